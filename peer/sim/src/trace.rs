@@ -2,6 +2,7 @@
 //! print with a violation, and optionally writes all events to a file.
 
 use std::collections::VecDeque;
+use std::fmt::Arguments;
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 
@@ -9,6 +10,8 @@ use sha2::{Digest, Sha256};
 
 /// Events of one peer that are remembered.
 const LAST_EVENTS: usize = 24;
+/// Characters of a message or report in the file; bodies would fill it.
+const NOTE_CHARS_MAX: usize = 1000;
 
 /// Kinds of events in the trace; their numbers are part of the hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,8 +66,12 @@ struct Event {
 
 impl Event {
     fn line(&self, peer: usize) -> String {
-        format!("{:>12.6} s  peer {peer:>3}  {}", self.at as f64 / 1e6, self.mark.describe(self.detail))
+        line_start(self.at, peer) + &self.mark.describe(self.detail)
     }
+}
+
+fn line_start(at: u64, peer: usize) -> String {
+    format!("{:>12.6} s  peer {peer:>3}  ", at as f64 / 1e6)
 }
 
 /// The hash so far.
@@ -102,6 +109,15 @@ impl Trace {
     /// Adds the content of a sent frame to the hash, without counting an event.
     pub fn add_frame(&mut self, encoded: &[u8]) {
         self.hash.update(encoded);
+    }
+
+    /// Writes a line to the file only, cut at `NOTE_CHARS_MAX`. It is no event, and is not formatted without a file.
+    pub fn note(&mut self, at: u64, peer: usize, text: Arguments) {
+        if let Some(file) = &mut self.file
+            && writeln!(file, "{}{:.NOTE_CHARS_MAX$}", line_start(at, peer), text.to_string()).is_err()
+        {
+            self.file = None;
+        }
     }
 
     fn remember(&mut self, peer: usize, event: Event) {

@@ -64,6 +64,7 @@ fn send_frame(state: &mut State, peer: usize, link: LinkId, class: SendPriority,
     };
     let (to, geography) = (state.network.other(link), state.network.conditions.geography);
     state.ledger.on_sent(peer, &frame.message, bytes, geography.region(peer) != geography.region(to));
+    state.trace.note(state.now, peer, format_args!("sends peer {to} {:?}", frame.message));
     state.ledger.on_traffic([peer, to], bytes);
     if let Some(checker) = state.checker.as_mut().filter(|_| state.machines[peer].adversary.is_none()) {
         checker.on_sent(state.now, peer, link, &frame, &state.machines[peer].disk);

@@ -23,6 +23,7 @@ pub(super) fn record_reply(state: &mut State, peer: usize, token: u64, reply: Re
 }
 
 pub(super) fn record_event(state: &mut State, peer: usize, event: &Event) {
+    state.trace.note(state.now, peer, format_args!("reports {event:?}"));
     match event {
         Event::Received { id, hops, .. } => state.ledger.on_received(id, *hops),
         Event::RegisterChanged { .. } => state.machines[peer].read_registers(),
