@@ -14,9 +14,12 @@ use super::registers::Finding;
 use super::secrecy::Secrecy;
 use crate::peers::Machine;
 use crate::property::Property;
+use crate::queue::Micros;
 
 /// Requests of an old version to one peer for one erased transaction that are allowed at rest. The answer to the first may be lost.
 const REQUESTS_AT_REST_MAX: u32 = 2;
+/// Requests for chunks count as one for this long: a download asks for many parts of a body before the first answer arrives.
+const DOWNLOAD_ATTEMPT: Micros = 1_000_000;
 
 /// Whether a declaration lets this signer erase.
 pub(crate) fn may_erase(declaration: &Declaration, signer: &str) -> bool {
@@ -44,8 +47,8 @@ pub struct ErasureChecker {
     admitted: BTreeMap<(usize, RegisterId), AdmittedErasures>,
     /// Each set of marks that a peer has had, by what a confirmation states of it: register, count and sum.
     confirmable: BTreeMap<(RegisterId, u64, u64), BTreeSet<u64>>,
-    /// While the network is at rest: how often each old version has asked each peer for each erased transaction.
-    requests_at_rest: Option<BTreeMap<(usize, usize, TxId), u32>>,
+    /// While the network is at rest: how often each old version has asked each peer for each erased transaction, and when last.
+    requests_at_rest: Option<BTreeMap<(usize, usize, TxId), (u32, Micros)>>,
 }
 
 impl ErasureChecker {
@@ -154,6 +157,7 @@ impl ErasureChecker {
     /// Inspects a message that a peer sends.
     pub(crate) fn inspect(
         &mut self,
+        at: Micros,
         from: &Machine,
         to: &Machine,
         message: &Message,
@@ -165,7 +169,7 @@ impl ErasureChecker {
             Message::Erasures(ErasureMessage::Confirmations(all)) => {
                 return self.check_confirmations(from, all);
             }
-            _ => return self.count_requests(from, to, message, secrecy),
+            _ => return self.count_requests(at, from, to, message, secrecy),
         };
         self.has_erased(from.number, secrecy.register_of(&id), &id).then(|| {
             let detail = format!("peer {} sent peer {} the erased body of {id}", from.number, to.number);
@@ -175,6 +179,7 @@ impl ErasureChecker {
 
     fn count_requests(
         &mut self,
+        at: Micros,
         from: &Machine,
         to: &Machine,
         message: &Message,
@@ -191,8 +196,11 @@ impl ErasureChecker {
             asked.iter().filter(|id| self.has_erased(to.number, secrecy.register_of(id), id)).collect();
         let requests = self.requests_at_rest.as_mut()?;
         let id = erased.into_iter().find(|id| {
-            let count = requests.entry((from.number, to.number, **id)).or_default();
-            *count += 1;
+            let (count, last) = requests.entry((from.number, to.number, **id)).or_default();
+            if matches!(message, Message::ChunkRequest { .. }) && at < *last + DOWNLOAD_ATTEMPT {
+                return false;
+            }
+            (*count, *last) = (*count + 1, at);
             *count == REQUESTS_AT_REST_MAX + 1
         })?;
         let detail =

@@ -74,6 +74,7 @@ fn send_frame(state: &mut State, peer: usize, link: LinkId, class: SendPriority,
             checker.violated(state.now, Property::OnlyMembersLearn, &[peer, to], detail);
         }
         let finding = checker.erasures.inspect(
+            state.now,
             &state.machines[peer],
             &state.machines[to],
             &frame.message,
