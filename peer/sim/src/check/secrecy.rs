@@ -280,7 +280,7 @@ fn is_removal_notice(
     // The grant proves the signer of the removal also if that owner has been removed since.
     let makes_owner =
         sent.peers().any(|peer| peer != &*sent.signer && !sent.changes(peer, Role::Owner).is_empty());
-    removal.into_iter().chain(removals_of_granters).any(|removal| {
-        has_made(sent, removal) || sent.number < removal.number && makes_owner && sent.has(uri, Role::Member)
-    })
+    let missed = believed.iter().filter_map(|one| changes.get(one.changes(uri, Role::Member).len()));
+    let mut removals = removal.into_iter().chain(removals_of_granters).chain(missed);
+    removals.any(|removal| has_made(sent, removal) || makes_owner && sent.has(uri, Role::Member))
 }
