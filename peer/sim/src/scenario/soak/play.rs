@@ -5,6 +5,7 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::event::Input;
+use sorcha_peer_core::types::TxId;
 
 use super::client::{Client, Draft};
 use super::mix::Mix;
@@ -313,9 +314,11 @@ fn is_drained(world: &mut World, leaver: usize) -> bool {
         (&machines[leaver], machines[leaver].disk.store.index.since(floor(machines)).to_vec());
     for (id, known) in machine.registers.iter().filter(|(id, _)| machine.counts_as_member(machine, id)) {
         let (store, has_old) = (&machine.disk.store, others.iter().any(|other| other.keeps_bodies));
-        // A drain does not wait for an old version to take an erased transaction.
+        // A drain does not wait for an old version to take an erased transaction, nor for members that all refuse its erasure.
+        let is_unshared = |tx: &TxId| !others.iter().any(|other| other.disk.store.erasures.names(*id, tx));
         let held = store.of_register(*id).map(|held| held.key());
-        let held = held.filter(|key| !(has_old && store.erasures.names(*id, &key.id)));
+        let held =
+            held.filter(|key| !(store.erasures.names(*id, &key.id) && (has_old || is_unshared(&key.id))));
         kept.extend(held.filter(|key| known.retention.age_ms.is_none() || key.published >= floor(machines)));
     }
     let mut left_behind =
