@@ -1,5 +1,5 @@
 //! Chooses the declarations that tell a peer that it is no member. It may learn nothing that happened afterwards, so it gets the
-//! declaration that ended its membership, and the earlier ones that prove the signer.
+//! declaration that ended its membership, and those that prove the signer and list the peer as a member.
 
 use crate::declaration::{Change, Declaration, Role};
 use crate::declarations::Declarations;
@@ -11,20 +11,27 @@ pub fn notice_of_removal(declarations: &Declarations, peer: &str) -> Vec<KeptDec
     find_with_proof(declarations.kept(), removal, peer)
 }
 
-/// What to send to a peer that takes itself for a member by the declaration `believed`, although that grant is void: the removal of the
-/// owner that signed it. Empty if the peer is a member, or was removed.
+/// What to send to a peer that takes itself for a member by the declaration `believed`, if [`notice_of_removal`] may not convince it.
+///
+/// If that grant is void, it is the removal of the owner that signed it. If the peer was removed several times since, it is the first of
+/// these removals: the signer of the last may have become an owner while the peer was no member, which the peer may not see.
 pub fn correction(declarations: &Declarations, believed: &Declaration, peer: &str) -> Vec<KeptDeclaration> {
     let merged = declarations.merged();
-    let changes = merged.changes(peer, Role::Member);
+    if merged.has(peer, Role::Member) || !believed.has(peer, Role::Member) {
+        return Vec::new();
+    }
+    let (changes, known) = (merged.changes(peer, Role::Member), believed.changes(peer, Role::Member).len());
     // Another owner may have added the peer too, without knowing of a removal that only the void grant had answered.
     let has_lost_answer = changes.last().is_some_and(|removal| believed.lists(removal));
-    let is_void = believed.has(peer, Role::Member)
-        && !merged.has(peer, Role::Member)
-        && (believed.changes(peer, Role::Member).len() > changes.len() || has_lost_answer);
-    find_with_proof(declarations.kept(), merged.end_of(believed.term()).filter(|_| is_void), peer)
+    let removal = if known > changes.len() || has_lost_answer {
+        merged.end_of(believed.term())
+    } else {
+        changes.get(known).filter(|_| known + 1 < changes.len())
+    };
+    find_with_proof(declarations.kept(), removal, peer)
 }
 
-/// The declaration that made a removal, preceded by the earlier ones that made its signer an owner while `peer` was a member.
+/// The declaration that made a removal, preceded by those that made its signer an owner while `peer` was a member.
 fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &str) -> Vec<KeptDeclaration> {
     let mut next = removal.and_then(|removal| find_earliest(kept, |one| has_made(one, removal)));
     let mut notice = Vec::new();
@@ -32,13 +39,14 @@ fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &st
         notice.push(found.clone());
         let (later, term) = (found.declaration(), found.declaration().term());
         let grant = later.changes(term.owner, Role::Owner).get(term.grant);
-        // The declaration that made the grant may have been replaced before this peer got it.
+        // The declaration that made the grant may have been replaced before this peer got it, also by one that was signed at the same
+        // time as the removal. Its signer still took `peer` for a member, and would have sent it there.
         next = grant.filter(|grant| grant.by != later.signer).and_then(|grant| {
             find_earliest(kept, |one| {
                 one.signer == grant.by
-                    && one.number < later.number
                     && one.names(term)
                     && one.has(peer, Role::Member)
+                    && notice.iter().all(|proved| proved.declaration().term() != one.term())
             })
         });
     }

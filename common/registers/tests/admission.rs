@@ -121,6 +121,36 @@ fn a_peer_with_a_void_grant_is_sent_the_removal_of_its_granter() {
     assert_eq!(correction(&member, &grant, &uri("will")), [], "he is a member");
 }
 
+/// Whether `will` knows that it is no member, if it has only the first declaration and is then sent these.
+fn convinces_will(notice: &[KeptDeclaration]) -> bool {
+    let mut will = member(&[&founded()]);
+    for one in notice {
+        will.admit(one.signed.clone(), Provenance::Peer);
+    }
+    !will.merged().has(&uri("will"), Role::Member)
+}
+
+#[test]
+fn a_concurrent_declaration_proves_the_signer_of_a_removal() {
+    let grant = changed(&founded(), "alice", &[("carol", Some(OWNER))]);
+    let removal = changed(&grant, "carol", &[("will", None)]);
+    let concurrent = changed(&grant, "alice", &[("rita", Some(READER))]);
+    let member = member(&[&founded(), &concurrent, &removal]);
+    assert!(convinces_will(&notice_of_removal(&member, &uri("will"))));
+}
+
+#[test]
+fn a_peer_that_was_removed_twice_is_sent_the_removal_whose_signer_it_knows() {
+    let first = changed(&founded(), "alice", &[("will", None)]);
+    let grant = changed(&first, "alice", &[("carol", Some(OWNER))]);
+    let again = changed(&grant, "carol", &[("will", Some(READER))]);
+    let second = changed(&again, "carol", &[("will", None)]);
+    let member = member(&[&founded(), &first, &grant, &again, &second]);
+    assert!(!convinces_will(&notice_of_removal(&member, &uri("will"))));
+    assert_eq!(decoded(&correction(&member, &founded(), &uri("will"))), [&first]);
+    assert_eq!(correction(&member, &again, &uri("will")), [], "the usual notice does");
+}
+
 #[test]
 fn a_long_history_keeps_few_declarations() {
     let mut member = member(&[&founded()]);
