@@ -98,6 +98,8 @@ pub(crate) enum Signal {
     Pushed { id: TxId },
     /// A part of a transaction has come in.
     Progressed { id: TxId },
+    /// Reconciliation has found that `peer` holds these transactions, which are arriving here.
+    HeldBy { peer: PeerId, ids: Vec<TxId> },
     /// A transaction refers to a certificate that is not known here.
     UnknownCertificate { link: LinkId, from: PeerId },
     /// A transaction from `from` has an untrusted signer and is to be quarantined.

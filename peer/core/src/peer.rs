@@ -100,6 +100,7 @@ impl Peer {
             context: Context::new(config, identity, incarnation, seed, store, now),
         };
         let ctx = &mut peer.context;
+        peer.registers.start(&registers, ctx);
         ctx.registers = RegisterTable::load(registers, &ctx.uri);
         ctx.registers.accept_expired(accepts_expired_before);
         ctx.erasures = ErasureTable::load(erasures);
@@ -368,6 +369,7 @@ impl Peer {
                 }
                 Signal::Pushed { id } => sync.schedule.pushed(&id),
                 Signal::Progressed { id } => sync.schedule.progressed(&id, ctx.now.time),
+                Signal::HeldBy { peer, ids } => dissemination.resume_transfers(peer, &ids),
                 Signal::UnknownCertificate { link, from } => {
                     // Other peers have had the origin's record for a while, so this peer has missed it.
                     membership.exchange.request_records(link, true, &membership.directory, links, ctx);

@@ -104,6 +104,8 @@ pub struct StoredRegister {
     pub bases: Vec<Basis>,
     /// Whether the store holds any of its transactions.
     pub has_transactions: bool,
+    /// Whether it holds one that these declarations do not allow: the run ended before the declaration that allowed it was saved.
+    pub has_invalid: bool,
 }
 
 /// A change of a private register, to be stored in one step.

@@ -200,7 +200,7 @@ impl RegisterTable {
     /// Loads the registers of earlier runs. `me` is this peer's URI.
     pub(crate) fn load(stored: Vec<StoredRegister>, me: &str) -> Self {
         let mut table = Self::default();
-        for StoredRegister { declarations, bases, has_transactions } in stored {
+        for StoredRegister { declarations, bases, has_transactions, .. } in stored {
             if let Some(declarations) = Declarations::load(declarations, &bases, me) {
                 table.insert(&declarations, me).has_transactions = has_transactions;
             }

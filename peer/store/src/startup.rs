@@ -124,15 +124,18 @@ fn find_recent_own(shared: &Shared, own: PeerId) -> Result<RoaringTreemap, Store
 fn read_recovered(shared: &Shared) -> RecoveredState {
     let contents = shared.contents.lock();
     let (state, mut registers) = (&contents.state, Vec::new());
-    for RegisterUpdate { id, declarations, bases, .. } in
-        state.registers.records().filter_map(RegisterRecord::to_update)
-    {
+    let saved = state.registers.records().filter_map(RegisterRecord::to_update);
+    let saved = saved.map(|update| (update.id, update)).collect();
+    // If the index cannot be read, the first request for those transactions reports it.
+    let invalid = contents.view.find_invalid(&saved).unwrap_or_default();
+    for RegisterUpdate { id, declarations, bases, .. } in saved.into_values() {
         shared.private_names.insert(&declarations);
         // Transactions that are set aside count too, because retention must reach them.
         registers.push(StoredRegister {
             declarations,
             bases,
             has_transactions: !contents.private.get(id).is_empty(),
+            has_invalid: invalid.contains(&id),
         });
     }
     RecoveredState {

@@ -245,6 +245,13 @@ impl Dissemination {
         download::receive_unavailable(from, ids, &mut self.split().0, links, ctx);
     }
 
+    /// Lets `holder` supply the bodies of these transactions, where all earlier holders have answered that they lack them.
+    pub(crate) fn resume_transfers(&mut self, holder: PeerId, ids: &[TxId]) {
+        for id in ids {
+            self.bodies.resume(id, holder);
+        }
+    }
+
     pub(crate) fn serve_fetch(
         &mut self,
         link: LinkId,

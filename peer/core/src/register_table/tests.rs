@@ -45,6 +45,7 @@ fn loaded_registers_of_one_signer_share_its_certificate() {
         declarations: vec![next(&founded(name, ALICE), &[ME])],
         bases: Vec::new(),
         has_transactions: false,
+        has_invalid: false,
     });
     let table = RegisterTable::load(stored.to_vec(), ME);
     let copies: Vec<_> = table.iter().map(|(_, register)| register.encoded[0].certificate.as_ptr()).collect();

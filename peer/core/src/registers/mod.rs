@@ -16,7 +16,7 @@ use self::exchange::Outgoing;
 use crate::context::{Context, Operations, Signal};
 use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
 use crate::links::{Links, Session};
-use crate::register::{Declaration, RegisterId, Role, SignedDeclaration, SignerCheck};
+use crate::register::{Declaration, RegisterId, Role, SignedDeclaration, SignerCheck, StoredRegister};
 use crate::register_table::Register;
 use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId};
@@ -121,6 +121,14 @@ impl Registers {
             Size { name: "registers to be saved again", len: self.unsaved.len(), max: 2 * REGISTERS_MAX },
             Size { name: "declarations under way", len: self.operations.len(), max: pending_max },
         ]
+    }
+
+    /// Saves the registers again that have invalid transactions, so that the store sets these aside.
+    pub(crate) fn start(&mut self, stored: &[StoredRegister], ctx: &mut Context) {
+        let invalid = stored.iter().filter(|register| register.has_invalid);
+        self.unsaved
+            .extend(invalid.filter_map(|register| Some(register.declarations.first()?.declaration.id())));
+        ctx.wake_at(Timer::Registers, (!self.unsaved.is_empty()).then_some(ctx.now.time));
     }
 
     /// Requests verification of a declaration, unless it is already known or is refused at once.

@@ -101,6 +101,8 @@ pub fn stream_of(origin: PeerId, register: Option<&str>) -> PeerId {
 pub struct SavedRegister {
     /// Its declarations.
     pub declarations: Declarations,
+    /// The write that saved them.
+    update: RegisterUpdate,
     /// The last position in the order of arrival when they were saved.
     pub saved_at: u64,
     /// For the checker: the members that this disk has ever had as removed by another peer, each with its changes then.
@@ -274,7 +276,8 @@ impl Store {
                     removals.insert(peer.to_owned(), changes.to_vec());
                 }
             }
-            self.registers.insert(update.id, SavedRegister { declarations, saved_at, removals });
+            let saved = SavedRegister { declarations, update: update.clone(), saved_at, removals };
+            self.registers.insert(update.id, saved);
         }
         restored
     }
@@ -283,7 +286,10 @@ impl Store {
     pub fn stored_registers(&self) -> Vec<StoredRegister> {
         let stored = |(id, saved): (&RegisterId, &SavedRegister)| {
             let (declarations, bases) = saved.declarations.to_stored();
-            StoredRegister { declarations, bases, has_transactions: self.of_register(*id).next().is_some() }
+            let has_transactions = self.of_register(*id).next().is_some();
+            let has_invalid = (self.of_register(*id).map(|held| held.header()))
+                .any(|header| !saved.update.allows(&header.origin, header.number()));
+            StoredRegister { declarations, bases, has_transactions, has_invalid }
         };
         self.registers.iter().map(stored).collect()
     }

@@ -1,7 +1,7 @@
 //! All parts of the index at one moment, in the order of the log. A reader clones the view, which is cheap, and then needs no lock: the
 //! writer changes copies of what a reader shares.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roaring::RoaringTreemap;
@@ -249,6 +249,27 @@ impl View {
         invalid.sort_by_key(|entry| entry.row.position);
         valid.sort_by_key(|entry| entry.row.position);
         Ok((invalid, valid))
+    }
+
+    /// The registers of which a transaction is held that their saved update does not allow.
+    pub(crate) fn find_invalid(
+        &self,
+        saved: &BTreeMap<RegisterId, RegisterUpdate>,
+    ) -> Result<BTreeSet<RegisterId>, StoreError> {
+        let mut found = BTreeSet::new();
+        for part in self.parts().iter().filter(|part| part.totals.private_bytes > 0) {
+            let labels = part.table().label_rows(part.table().private_labels()?)?;
+            for labels in labels.chunk_by(|one, next| one.register == next.register) {
+                let Some(update) = saved.get(&labels[0].register.id) else { continue };
+                // Labels count the transactions that are set aside too.
+                if labels.iter().any(|label| !update.allows(&label.origin, highest_number(label))) {
+                    let held = read_register(part, labels, |position| part.held.contains(position))?;
+                    let is_invalid = |entry: &Entry| !update.allows(&entry.label.origin, entry.number());
+                    found.extend(held.iter().any(is_invalid).then_some(update.id));
+                }
+            }
+        }
+        Ok(found)
     }
 
     /// The parts whose bound of the oldest open transaction is no longer exact, each with the exact time. Only parts with a bound

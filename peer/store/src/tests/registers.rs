@@ -64,7 +64,12 @@ fn transactions_of_a_removed_writer_are_set_aside_and_restored_as_new_arrivals()
         let declarations = update(ORDERS, &[]).declarations;
         assert_eq!(
             recovered.registers,
-            [StoredRegister { declarations, bases: vec![Basis::Own], has_transactions: true }]
+            [StoredRegister {
+                declarations,
+                bases: vec![Basis::Own],
+                has_transactions: true,
+                has_invalid: false
+            }]
         );
         store.remove_from_outbox(vec![all[1].0.key()]);
         save(&store, update(ORDERS, &[(OWN, ALL), (OTHER, ALL)]));
@@ -73,6 +78,23 @@ fn transactions_of_a_removed_writer_are_set_aside_and_restored_as_new_arrivals()
         let (_, _, register) = store.chunk(&all[2].0.id(), 5).expect("readable").expect("restored");
         assert_eq!(register, Some(id_of(ORDERS)));
         close_and_check(&store, directory.path());
+    }
+}
+
+#[test]
+fn a_start_reports_a_transaction_that_was_stored_without_its_declaration() {
+    for open in BOTH_SIZES {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (store, _) = open(directory.path());
+        save(&store, update(ORDERS, &[(OWN, ALL), (OTHER, 1)]));
+        persist_all(&store, &[private(ORDERS, OTHER, 1, 1), private(ORDERS, OTHER, 2, 2)]);
+        close_and_check(&store, directory.path());
+        for has_invalid in [true, false] {
+            let (store, recovered) = open(directory.path());
+            assert_eq!(recovered.registers[0].has_invalid, has_invalid);
+            save(&store, update(ORDERS, &[(OWN, ALL), (OTHER, 1)]));
+            close_and_check(&store, directory.path());
+        }
     }
 }
 

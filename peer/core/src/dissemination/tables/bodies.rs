@@ -132,6 +132,13 @@ impl Bodies {
         }
     }
 
+    /// Adds a holder to a transfer that has none left.
+    pub(crate) fn resume(&mut self, id: &TxId, holder: PeerId) {
+        if let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| !transfer.has_holder()) {
+            transfer.add_holder(holder);
+        }
+    }
+
     /// Removes a holder that does not have the body after all. Its outstanding chunks are requested from other holders.
     pub(crate) fn drop_holder(&mut self, id: &TxId, holder: &PeerId) {
         if let Some(transfer) = self.transfers.get_mut(id) {

@@ -93,6 +93,10 @@ impl Transfer {
         self.unlinked(holder);
     }
 
+    pub(super) fn has_holder(&self) -> bool {
+        !self.holders.is_empty()
+    }
+
     fn is_holder(&self, peer: &PeerId) -> bool {
         self.holders.iter().any(|known| known.peer == *peer)
     }
