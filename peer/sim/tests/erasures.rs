@@ -6,6 +6,7 @@ use sorcha_peer_core::erasure::{Erasure, MemberPresence};
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_sim::injected_fault::InjectedFault;
+use sorcha_peer_sim::network::partition::Partition;
 use sorcha_peer_sim::scenario::soak::Soak;
 use sorcha_peer_sim::world::{Settings, World};
 use sorcha_registers::{Declaration, Edit, Roles};
@@ -173,6 +174,49 @@ fn a_drain_does_not_wait_for_an_old_version_to_take_an_erased_transaction() {
     world.send_input(0, Input::Drain { leaving: Vec::new(), leave: false });
     wait(&mut world, 10);
     assert!(world.has_drained(0));
+    assert_no_violation(&world);
+}
+
+/// Peer 0 is cut off and erases a transaction, while peer 1 demotes it. Peer 2 is down; `is_shared`: it has the transaction.
+fn erase_while_demoted(is_shared: bool) -> (World, TxId) {
+    let mut world = network(None, &[(ORDERS, &[0, 1, 2])]);
+    world.set_partition(Partition::new(vec![0, 1, if is_shared { 0 } else { 2 }], false));
+    let id = submit(&mut world, ORDERS);
+    wait(&mut world, 1);
+    world.crash(2, false);
+    erase(&mut world, ORDERS, &[id]);
+    let [demoted, signer] = [0, 1].map(|peer| world.state.machines[peer].identity.uri.clone());
+    let known = world.state.machines[1].registers.values().next().expect("it is founded").clone();
+    let mut edit = Edit::of(&known);
+    edit.members.insert(demoted, Roles { is_owner: false, ..OWNER });
+    world.declare(1, known.edited(&edit, &signer, 2).expect("it is allowed"));
+    // The links of peer 0 end, and with them the frames that were under way.
+    wait(&mut world, 60);
+    (world, id)
+}
+
+#[test]
+fn a_drain_does_not_wait_for_a_header_whose_erasure_the_members_refuse() {
+    let (mut world, id) = erase_while_demoted(false);
+    world.set_partition(Partition::none());
+    world.send_input(0, Input::Drain { leaving: Vec::new(), leave: false });
+    wait(&mut world, 60);
+    assert!(!world.state.machines[1].disk.store.holds(&id));
+    assert!(world.has_drained(0));
+    assert_no_violation(&world);
+}
+
+#[test]
+fn a_header_whose_erasure_is_refused_does_not_keep_the_body_from_a_member() {
+    let (mut world, id) = erase_while_demoted(true);
+    world.set_partition(Partition::none());
+    while world.state.machines[1].core.as_ref().is_some_and(|core| core.view().status().peers_linked == 0) {
+        wait(&mut world, 1);
+    }
+    wait(&mut world, 5);
+    world.start(2, &KnownRecords::default());
+    wait(&mut world, 15);
+    assert!(has_bytes(&world, 1, &id));
     assert_no_violation(&world);
 }
 

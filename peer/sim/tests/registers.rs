@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::ValueEnum;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
+use sorcha_peer_sim::disk::Trouble;
 use sorcha_peer_sim::injected_fault::InjectedFault;
 use sorcha_peer_sim::network::Conditions;
 use sorcha_peer_sim::network::geography::Geography;
@@ -196,6 +197,52 @@ fn a_peer_whose_grant_is_void_learns_it_and_gets_its_transactions_back() {
     let outbox = machine.core.as_ref().expect("it runs").view().outbox(machine.now(world.state.now), 9);
     assert!(matches!(&outbox[..], [one] if one.undeliverable.contains("removed this peer")), "{outbox:?}");
     assert_no_violation(&world);
+}
+
+#[test]
+fn a_peer_with_two_void_grants_is_told_of_both() {
+    let mut world = network(3, true, |_| {});
+    change(&mut world, 0, &[(0, Some(OWNER)), (1, Some(OWNER))]);
+    wait(&mut world, 2);
+    // Each owner adds peer 2 while the other one removes that owner.
+    for (granter, remover) in [(0, 1), (1, 0)] {
+        world.cut_off(remover);
+        change(&mut world, remover, &[(granter, Some(WRITER))]);
+        change(&mut world, granter, &[(2, Some(WRITER))]);
+        wait(&mut world, 5);
+        world.crash(2, false);
+        world.set_partition(Partition::none());
+        wait(&mut world, 60);
+        if remover == 1 {
+            change(&mut world, 1, &[(0, Some(OWNER))]);
+        } else {
+            world.crash(1, false);
+        }
+        world.start(2, &KnownRecords::default());
+        wait(&mut world, 60);
+        assert!(!is_member(&world, 2, 2));
+    }
+    assert_no_violation(&world);
+}
+
+#[test]
+fn a_transaction_that_was_stored_before_its_declaration_is_set_aside_after_a_crash() {
+    let mut world = network(2, false, |_| {});
+    change(&mut world, 0, &[(0, Some(OWNER)), (1, Some(Roles { is_writer: false, ..WRITER }))]);
+    wait(&mut world, 2);
+    world.set_disk_faults(1, Trouble { writes_fail: true, ..Trouble::default() });
+    change(&mut world, 0, &[(1, Some(WRITER))]);
+    world.run_until(world.state.now + SECOND / 2);
+    world.set_disk_faults(1, Trouble::default());
+    world.submit_to(1, NAME, "allowed by a declaration in memory".into(), "");
+    world.run_until(world.state.now + SECOND / 50);
+    world.crash(0, false);
+    world.crash(1, false);
+    assert_eq!(world.state.machines[1].disk.store.transactions.len(), 1);
+    world.start(1, &KnownRecords::default());
+    wait(&mut world, 1);
+    let store = &world.state.machines[1].disk.store;
+    assert_eq!((store.transactions.len(), store.set_aside.len(), store.outbox.len()), (0, 1, 1));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Brings two linked members to the same erasures and confirmations. One sends sums, the other lists its marks where they differ, and the
 //! first then sends and requests erasures. No step keeps state, and each is bounded: a peer that has admitted an erasure sends sums again.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -10,15 +11,16 @@ use rand::seq::SliceRandom;
 use crate::context::Context;
 use crate::erasure::{
     Confirmation, Confirmations, ERASURE_SUMS_MAX, ErasureMessage, ErasureSummary, MARKS_PER_FRAME_MAX,
-    SignedErasure,
+    SignedErasure, erased_ids,
 };
 use crate::erasure_table::RegisterErasures;
 use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::Message;
 use crate::register::RegisterId;
+use crate::register_table::Register;
 use crate::types::bounds::FRAME_BYTES_MAX;
-use crate::types::{LinkId, PeerId};
+use crate::types::{LinkId, PeerId, TxId};
 
 /// Erasures in one part of a summary, as long as `ERASURE_SUMS_MAX` allows: their list takes 1 KB.
 const ERASURES_PER_SUM: usize = 128;
@@ -193,9 +195,41 @@ pub(super) fn send_erasures(
     let Some(known) = ctx.erasures.get(&register).filter(|_| shares(link, register, links, ctx)) else {
         return;
     };
+    if let Some(session) = links.get_mut(link) {
+        session.registers.set_refused_headers(
+            register,
+            find_refused(register, known, &marks, ctx),
+            ctx.now.time,
+        );
+    }
     let found = marks.iter().filter_map(|mark| known.by_mark.get(mark)).take(ANSWER_ERASURES_MAX);
     let bytes_of = |one: &Arc<SignedErasure>| one.signed.len() + one.signature.len() + one.certificate.len();
     for records in split_into_frames(found.cloned().collect(), bytes_of).into_iter().take(ANSWER_FRAMES_MAX) {
         send(link, ErasureMessage::Records(records), links, ctx);
     }
+}
+
+/// The transactions that a member cannot store if it lacks these erasures: only those name them that this peer has signed, and it is no
+/// owner any more.
+fn find_refused(
+    register: RegisterId,
+    known: &RegisterErasures,
+    lacked: &[u64],
+    ctx: &Context,
+) -> BTreeSet<TxId> {
+    let Some(declaration) = ctx.registers.get(&register).map(Register::declaration) else {
+        return BTreeSet::new();
+    };
+    let is_refused =
+        |one: &SignedErasure| one.erasure.signer == ctx.uri && !one.erasure.is_of_owner(&declaration);
+    let refused: BTreeSet<&u64> =
+        lacked.iter().filter(|mark| known.by_mark.get(mark).is_some_and(|one| is_refused(one))).collect();
+    let mut ids: BTreeSet<TxId> = refused.iter().flat_map(|mark| erased_ids(&known.by_mark[mark])).collect();
+    if !ids.is_empty() {
+        let others = known.by_mark.iter().filter(|(mark, _)| !refused.contains(mark));
+        for id in others.flat_map(|(_, one)| erased_ids(one)) {
+            ids.remove(&id);
+        }
+    }
+    ids
 }

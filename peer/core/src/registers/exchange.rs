@@ -258,8 +258,9 @@ pub(super) fn correct_membership(link: LinkId, sent: &Declaration, links: &mut L
     let id = sent.id();
     let (Some(session), Some(register)) = (links.get_mut(link), sendable(&id, ctx)) else { return };
     let declarations = correction(&register.declarations(), sent, &session.peer.uri);
-    if !declarations.is_empty()
-        && session.registers.may_notify_of_removal(id, RemovalNotice::Correction, ctx.now.time)
+    if let Some(notice) =
+        declarations.last().map(|last| RemovalNotice::Correction(last.declaration().digest()))
+        && session.registers.may_notify_of_removal(id, notice, ctx.now.time)
     {
         Outgoing { declarations, ..Outgoing::default() }.send(link, links, ctx);
     }

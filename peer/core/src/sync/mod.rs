@@ -21,7 +21,7 @@ use self::agreement::Agreement;
 use self::crossing::{LOCAL_ROUND_INTERVAL, Partner, PrivateCrossing, SiteCrossing};
 use self::ranges::{ListedRange, Step};
 use self::schedule::Schedule;
-use crate::context::{Context, Operations};
+use crate::context::{Context, Operations, Signal};
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::{Event, Output, RangeDetail, RangeQuery, RangeView, SendPriority};
 use crate::links::Links;
@@ -96,8 +96,8 @@ impl Reconciliation {
     }
 
     /// Queues rounds with a member of each private register. Returns these peers.
-    pub(crate) fn enqueue_co_members(&mut self, links: &Links, ctx: &mut Context) -> Vec<PeerId> {
-        let peers = scope::random_co_members(links, ctx);
+    pub(crate) fn enqueue_co_members(&mut self, links: &mut Links, ctx: &Context) -> Vec<PeerId> {
+        let peers = scope::next_co_members(links, ctx);
         for peer in &peers {
             self.schedule.enqueue(*peer, true);
         }
@@ -393,7 +393,7 @@ impl Reconciliation {
             self.ask_store(link, side, ctx);
             return self.compare(Comparison { link, side, round: number, ranges, listed, lists }, ctx);
         }
-        let requested = round.asked;
+        let (requested, peer) = (round.asked, round.peer);
         let (schedule, now, held_back) = (&self.schedule, ctx.now.time, transactions.intake.held_back());
         let leaves = side == Side::Answer && schedule.fills_gap(now);
         let wants = |id: &_, is_absent| {
@@ -416,6 +416,7 @@ impl Reconciliation {
         let is_arriving = |id: &_| known(id) == TransactionStatus::Pending;
         missing
             .retain(|id| !held_back.contains(id) && (known(id) == TransactionStatus::New || is_arriving(id)));
+        ctx.signal(Signal::HeldBy { peer, ids: missing.iter().copied().filter(is_arriving).collect() });
         self.schedule.lack(link, side, &missing, is_arriving);
         if let Some(from) = gap.filter(|_| ctx.store.fault.is_none()) {
             self.schedule.begin_gap(link, from, missing);

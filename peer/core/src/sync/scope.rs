@@ -3,17 +3,18 @@
 //! The scope is all open registers (`Open`), the open registers that both peers hold if one holds only some (`Chosen`), or the private
 //! registers of which both are members (`Private`). A floor is the publication time before which retention keeps nothing.
 
-use rand::seq::{IndexedRandom, SliceRandom};
+use rand::seq::IndexedRandom;
 
 use super::schedule::Round;
 use crate::context::Context;
 use crate::event::{RangeDetail, RangeView};
+use crate::grid;
 use crate::links::{Links, Session};
 use crate::message::{SyncContent, SyncRange};
 use crate::register::{RegisterId, Scope, Selection};
 use crate::types::{PeerId, TxId, WallTime};
 
-/// Most peers with which private registers are compared in one sync interval. If they do not cover all registers, later draws do.
+/// Most peers with which private registers are compared in one sync interval. If they do not cover all registers, later intervals do.
 const CO_MEMBERS_MAX: usize = 16;
 
 /// The scope of a round with this peer, and its registers unless it is [`Scope::Open`]. `None`: there is nothing to compare.
@@ -52,8 +53,9 @@ pub(super) fn selection(round: &Round, floor: WallTime, ctx: &Context) -> Option
         .then(|| Selection { is_open, registers: round.registers.iter().map(floor_of).collect() })
 }
 
-/// Takes erased transactions out of the store's `views` if the remote peer lacks them and cannot store a header alone. It would ask for them
-/// in every round, they would fill the lists, and a drain would wait for it to hold them.
+/// Takes erased transactions out of the store's `views` if the remote peer lacks them and cannot store their headers, because of its version
+/// or because it refuses the erasure. It would ask for them in every round, they would fill the lists, and a drain would wait for it to
+/// hold them.
 ///
 /// Returns whether the store must be asked again: a range that begins with a whole list of them now begins after that list.
 pub(super) fn hide_erased(
@@ -63,7 +65,7 @@ pub(super) fn hide_erased(
     session: &Session,
     ctx: &Context,
 ) -> bool {
-    if !round.is_private() || session.capabilities.reads_erasures {
+    if !round.is_private() {
         return false;
     }
     let mut has_skipped = false;
@@ -72,7 +74,13 @@ pub(super) fn hide_erased(
         // an id is hidden only after it was asked for once.
         let mut covered = round.registers.iter().filter(|id| (lower.register..=upper.register).contains(*id));
         let only = covered.next().copied().filter(|_| covered.next().is_none());
-        let is_erased = |id: &TxId| ctx.erasures.is_erased(only, id) || ctx.erasures.withheld.contains(id);
+        let is_erased = |id: &TxId| {
+            if session.capabilities.reads_erasures {
+                session.registers.refuses_header(id, ctx.now.time)
+            } else {
+                ctx.erasures.is_erased(only, id) || ctx.erasures.withheld.contains(id)
+            }
+        };
         let theirs = if let SyncContent::Ids(ids) = content { ids } else { &mut Vec::new() };
         match &mut view.detail {
             RangeDetail::First { ids, until }
@@ -108,18 +116,31 @@ pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context)
     if wanted.is_empty() { others } else { wanted }.choose(&mut ctx.rng).map(|session| session.peer.id)
 }
 
-/// Draws linked peers at random so that they include a member of each private register, as far as `CO_MEMBERS_MAX` allows.
-pub(super) fn random_co_members(links: &Links, ctx: &mut Context) -> Vec<PeerId> {
-    let mut sets: Vec<_> = ctx.registers.holder_sets().collect();
-    sets.shuffle(&mut ctx.rng);
-    let mut drawn: Vec<PeerId> = Vec::new();
-    for set in sets {
-        if drawn.len() < CO_MEMBERS_MAX && !drawn.iter().any(|peer| set.binary_search(peer).is_ok()) {
-            let knows = |peer: &&PeerId| {
-                links.active_link_to(peer).is_some_and(|session| session.capabilities.knows_registers)
-            };
-            drawn.extend(set.iter().filter(knows).collect::<Vec<_>>().choose(&mut ctx.rng).copied());
+/// Chooses linked peers so that they include a member of each private register, as far as `CO_MEMBERS_MAX` allows. The peer that has waited
+/// longest is always among them, because it may be the only one that has a transaction or a declaration.
+pub(super) fn next_co_members(links: &mut Links, ctx: &Context) -> Vec<PeerId> {
+    let turn = |peer: &PeerId| {
+        let session = links.active_link_to(peer).filter(|session| session.capabilities.knows_registers)?;
+        // The preference differs from peer to peer, so that they do not all begin with the same member.
+        Some((
+            session.registers.chosen_at.unwrap_or(session.since.time),
+            grid::preference(&ctx.me, peer),
+            *peer,
+        ))
+    };
+    let sets = ctx.registers.holder_sets();
+    let mut due: Vec<_> = sets.filter_map(|set| Some((set.iter().filter_map(turn).min()?, set))).collect();
+    due.sort_unstable_by_key(|(turn, _)| *turn);
+    let mut chosen: Vec<PeerId> = Vec::new();
+    for ((.., peer), set) in due {
+        if chosen.len() < CO_MEMBERS_MAX && !chosen.iter().any(|peer| set.binary_search(peer).is_ok()) {
+            chosen.push(peer);
         }
     }
-    drawn
+    for peer in &chosen {
+        if let Some(session) = links.active_link_to_mut(peer) {
+            session.registers.chosen_at = Some(ctx.now.time);
+        }
+    }
+    chosen
 }

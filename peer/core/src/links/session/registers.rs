@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::register::RegisterId;
-use crate::types::Time;
+use crate::types::{Time, TxId};
 
 /// How long a comparison of private registers counts as current. Guess: enough to compare with all members of a register.
 const COMPARISON_TTL: Duration = Duration::from_secs(10);
@@ -12,6 +12,8 @@ const COMPARISON_TTL: Duration = Duration::from_secs(10);
 const REFUSAL_TTL: Duration = Duration::from_secs(60);
 /// Shortest time between two notices of one removal. Guess: longer than a round trip, shorter than the periodic exchange.
 const REMOVAL_NOTICE_INTERVAL_MIN: Duration = Duration::from_secs(3);
+/// How long the remote peer counts as refusing erasures after it was sent them. Guess: several exchanges, each of which renews it.
+const ERASURE_REFUSAL_TTL: Duration = Duration::from_secs(120);
 /// Registers in `LinkRegisters::untrusted`. The remote peer offers further ones again after `REFUSAL_TTL`.
 const UNTRUSTED_MAX: usize = 256;
 
@@ -20,8 +22,9 @@ const UNTRUSTED_MAX: usize = 256;
 pub(crate) enum RemovalNotice {
     /// By the declaration that removed it.
     Usual,
-    /// By declarations that correct one with a void change, which the peer has sent (`sorcha_registers::correction`).
-    Correction,
+    /// By declarations that correct one which the peer has sent (`sorcha_registers::correction`). Each declaration of the peer may need
+    /// another correction, so the digest of the last one tells them apart.
+    Correction(u64),
 }
 
 /// The state of the private registers on one link.
@@ -31,10 +34,14 @@ pub(crate) struct LinkRegisters {
     pub(crate) refused: BTreeMap<RegisterId, Time>,
     /// When a round of reconciliation last showed that this peer holds all private transactions that it shares with the remote peer.
     pub(crate) compared_at: Option<Time>,
+    /// When the remote peer last had its turn in the periodic comparison of private registers. A new link is compared anyway.
+    pub(crate) chosen_at: Option<Time>,
     /// Private registers of whose removal the remote peer was notified, each with the time until which that notice is not repeated.
     removal_notices: BTreeMap<(RegisterId, RemovalNotice), Time>,
     /// Private registers of which the remote peer has sent a declaration whose signer this peer did not trust.
     untrusted: BTreeSet<RegisterId>,
+    /// By register: erased transactions whose erasures the remote peer lacks and cannot take from this peer, and until when that counts.
+    refused_headers: BTreeMap<RegisterId, (BTreeSet<TxId>, Time)>,
 }
 
 impl LinkRegisters {
@@ -60,6 +67,20 @@ impl LinkRegisters {
         std::mem::take(&mut self.untrusted).into_iter().collect()
     }
 
+    /// Replaces the erased transactions of a register that the remote peer cannot store, because it refuses their erasures.
+    pub(crate) fn set_refused_headers(&mut self, id: RegisterId, ids: BTreeSet<TxId>, now: Time) {
+        if ids.is_empty() {
+            self.refused_headers.remove(&id);
+        } else {
+            self.refused_headers.insert(id, (ids, now + ERASURE_REFUSAL_TTL));
+        }
+    }
+
+    /// Whether `set_refused_headers` has named this transaction recently.
+    pub(crate) fn refuses_header(&self, id: &TxId, now: Time) -> bool {
+        self.refused_headers.values().any(|(ids, until)| now < *until && ids.contains(id))
+    }
+
     /// Whether to tell the remote peer of its removal from a register now. Two peers that take each other for removed would
     /// otherwise answer each other for ever.
     pub(crate) fn may_notify_of_removal(&mut self, id: RegisterId, notice: RemovalNotice, now: Time) -> bool {
@@ -70,9 +91,10 @@ impl LinkRegisters {
         is_due
     }
 
-    /// Forgets the refusal and the notices of a register, because it has changed.
+    /// Forgets the refusals and the notices of a register, because it has changed.
     pub(crate) fn reset(&mut self, id: RegisterId) {
         self.refused.remove(&id);
+        self.refused_headers.remove(&id);
         self.removal_notices.retain(|(register, _), _| *register != id);
     }
 }
