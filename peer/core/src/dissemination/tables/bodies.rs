@@ -134,8 +134,8 @@ impl Bodies {
 
     /// Adds a holder to a transfer that has none left.
     pub(crate) fn resume(&mut self, id: &TxId, holder: PeerId) {
-        if let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| !transfer.has_holder()) {
-            transfer.add_holder(holder);
+        if let Some(transfer) = self.transfers.get_mut(id) {
+            transfer.resume(holder);
         }
     }
 

@@ -63,6 +63,8 @@ pub(super) struct Transfer {
     again: BTreeSet<u32>,
     asked: BTreeMap<u32, (PeerId, Time)>,
     holders: Vec<Holder>,
+    /// Former holders, which did not have the body after all.
+    dropped: Vec<PeerId>,
     /// Set if other receivers offer the chunks. The holders are then asked only while the swarm is stalled.
     pub(super) swarm: Option<Swarm>,
     pub(super) progress: Time,
@@ -89,12 +91,18 @@ impl Transfer {
     }
 
     pub(super) fn drop_holder(&mut self, holder: &PeerId) {
+        if self.is_holder(holder) && self.dropped.len() < SOURCES_MAX {
+            self.dropped.push(*holder);
+        }
         self.holders.retain(|known| known.peer != *holder);
         self.unlinked(holder);
     }
 
-    pub(super) fn has_holder(&self) -> bool {
-        !self.holders.is_empty()
+    /// Adds a holder if none is left, unless it was one before.
+    pub(super) fn resume(&mut self, holder: PeerId) {
+        if self.holders.is_empty() && self.dropped.len() < SOURCES_MAX && !self.dropped.contains(&holder) {
+            self.add_holder(holder);
+        }
     }
 
     fn is_holder(&self, peer: &PeerId) -> bool {
