@@ -22,6 +22,8 @@ use crate::world::World;
 
 /// Number of bootstrap peers; they are honest and not behind a NAT.
 pub(super) const BOOTSTRAP_PEERS: usize = 3;
+/// A bootstrap address at which no peer is.
+pub(super) const NOWHERE: &str = "10.255.255.255:7450";
 /// A supervisor kills a peer this long after telling it to stop.
 pub(super) const STOP_AFTER: Micros = 500_000;
 /// Bodies in runs with private registers have at most five chunks, which keeps a run short.
@@ -326,7 +328,7 @@ impl Plan {
             plan.act(at, Some("other bootstraps"), move |world, _| {
                 // One address that exists, and one that does not.
                 let existing = address_of((draw % world.state.machines.len() as u64) as usize);
-                let addresses = vec![existing, Address::new("10.255.255.255:7450")];
+                let addresses = vec![existing, Address::new(NOWHERE)];
                 world.send_input(peer, Input::Bootstrap { addresses });
             });
         });

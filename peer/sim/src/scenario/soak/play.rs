@@ -9,7 +9,7 @@ use sorcha_peer_core::types::TxId;
 
 use super::client::{Client, Draft};
 use super::mix::Mix;
-use super::plan::{Act, BOOTSTRAP_PEERS, STOP_AFTER, late};
+use super::plan::{Act, BOOTSTRAP_PEERS, NOWHERE, STOP_AFTER, late};
 use super::{erasures, recovery, registers};
 use crate::adversary::Adversary;
 use crate::check::registers::describe;
@@ -135,18 +135,22 @@ fn heal(world: &mut World, client: &mut Client) {
         }
         world.state.machines[number].trap = None;
         world.send_input(number, Input::Resume);
-        let machine = &world.state.machines[number];
-        if machine
-            .core
-            .as_ref()
-            .is_some_and(|core| core.view().peers(machine.now(world.state.now)).is_empty())
-        {
-            // It may have been given only unreachable bootstrap addresses.
+        if may_lack_entry(world, number) {
             let addresses = (0..BOOTSTRAP_PEERS).map(address_of).collect();
             world.send_input(number, Input::Bootstrap { addresses });
         }
         client.start_again(world, number);
     }
+}
+
+/// Whether a peer may have been given only unreachable bootstrap addresses, and is alone or in a part of the network without peer 0.
+fn may_lack_entry(world: &World, number: usize) -> bool {
+    let machine = &world.state.machines[number];
+    let Some(view) = machine.core.as_ref().map(|core| core.view()) else { return false };
+    let peers = view.peers(machine.now(world.state.now));
+    let is_replaced = view.status().bootstrap.iter().any(|entry| entry.address.as_str() == NOWHERE);
+    peers.is_empty()
+        || is_replaced && number != 0 && peers.iter().all(|peer| peer.id != world.state.machines[0].id)
 }
 
 /// How much longer the transaction with the latest publication time is held back at some peer.
