@@ -67,6 +67,20 @@ fn a_missing_directory_gives_one_message_and_is_not_created() -> anyhow::Result<
 }
 
 #[test]
+fn a_mistyped_location_does_not_replace_a_good_backup_in_the_status() -> anyhow::Result<()> {
+    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let _running = peer.start()?;
+    location.back_up(peer, &[])?;
+    let address = format!("{}/not/mounted", location.address());
+    let mut write = location.program();
+    let output =
+        Worker::start(write.args(["--api", &peer.api(), "backup", "write", &address]))?.finish(SOON)?;
+    ensure_one_message(&output, &[&address, "does not exist"])?;
+    await_answer(peer, "/v1/status", |status| text(&status["backup"]["location"]) == location.address())?;
+    Ok(())
+}
+
+#[test]
 fn a_full_volume_gives_one_message_and_the_writer_goes_on_when_there_is_room() -> anyhow::Result<()> {
     let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
     let Location::Directory(directory) = &location else { unreachable!() };

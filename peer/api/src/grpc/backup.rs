@@ -110,13 +110,17 @@ impl Backup for BackupService {
             )
             .into());
         }
-        // A writer that has just started and fails does not know its last success.
-        if let Some(last) = self
-            .node
-            .backup()
-            .filter(|last| report.completed_unix_ms == 0 && last.location == report.location)
+        let has_never_succeeded = report.completed_unix_ms == 0;
+        if let Some(last) =
+            self.node.backup().filter(|last| has_never_succeeded && last.completed_unix_ms > 0)
         {
-            report.completed_unix_ms = last.completed_unix_ms;
+            if last.location == report.location {
+                // A writer that has just started and fails does not know its last success.
+                report.completed_unix_ms = last.completed_unix_ms;
+            } else if report.every_ms == 0 {
+                // A command with a mistyped location has printed its error, and must not hide the backup that works.
+                return Ok(Response::new(report));
+            }
         }
         self.node.set_backup(report.clone());
         Ok(Response::new(report))
