@@ -64,17 +64,3 @@ pub fn describe(certificate: &[u8]) -> Result<CertificateInfo, CheckError> {
         key_sha256: public_key(&parsed).map(|key| hex::encode(Sha256::digest(key))).unwrap_or_default(),
     })
 }
-
-/// A certificate's SHA-256 as 64 lower-case digits, from a fingerprint as people copy it: also with `sha256:`, colons, blanks or capitals.
-pub fn parse_fingerprint(text: &str) -> Result<String, String> {
-    let lower = text.trim().to_ascii_lowercase();
-    let digits =
-        lower.rsplit('=').next().unwrap_or_default().trim_start_matches("sha256:").replace([':', ' '], "");
-    if digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return Ok(digits);
-    }
-    Err(format!(
-        "'{}' is no fingerprint: write the 64 hexadecimal digits of the certificate's SHA-256",
-        sorcha_text::excerpt(text)
-    ))
-}

@@ -13,6 +13,7 @@ pub mod doubts;
 pub mod duration;
 pub mod environment;
 pub mod file;
+pub mod fingerprint;
 pub mod ip_network;
 pub mod letters;
 pub mod log_filter;
@@ -31,12 +32,13 @@ pub use doubts::{
 };
 pub use duration::{format_duration, parse_duration, parse_duration_with_warning};
 pub use file::{TextError, decode_text, read_text_file, read_text_input};
+pub use fingerprint::parse_fingerprint;
 pub use ip_network::{IpNetwork, IpNetworkError};
 pub use letters::plain_letters;
 pub use log_filter::parse_log_filter;
 pub use size::{format_size, parse_size};
 pub use suggest::nearest;
-pub use time::{format_time, parse_time};
+pub use time::{format_time, parse_time, parse_zoned_time};
 pub use token::clean_token;
 pub use yaml::{YamlError, YamlKey, YamlNode, YamlValue, plain_yaml, read_yaml};
 

@@ -32,6 +32,17 @@ pub fn parse_time(text: &str) -> Result<i64, ValueError> {
     read.map(Timestamp::as_millisecond).ok_or_else(|| ValueError::new(text, "a time", advice))
 }
 
+/// As [`parse_time`], but refuses a time without a zone. For a time that limits what cannot be undone, such as a restore.
+pub fn parse_zoned_time(text: &str) -> Result<i64, ValueError> {
+    let written = plain_letters(text);
+    if written.trim().parse::<DateTime>().is_ok() && written.trim().parse::<Timestamp>().is_err() {
+        let advice =
+            "add the time of day and its zone, as in 2026-12-17T10:00:00Z or 2026-12-17T11:00:00+01:00";
+        return Err(ValueError::new(text, "a time with a zone", advice));
+    }
+    parse_time(text)
+}
+
 /// RFC 3339 in UTC, such as `2026-12-17T10:00:00Z`, with milliseconds if there are any; the number if it is no
 /// valid date.
 pub fn format_time(unix_ms: i64) -> String {

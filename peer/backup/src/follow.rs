@@ -9,8 +9,8 @@ use sorcha_cli::text::{self, now_unix_ms};
 use sorcha_cli::{Console, Failure, Format, escape};
 use sorcha_client::{Ask, Client};
 use sorcha_pki::authority::certificate_to_pem;
-use sorcha_pki::describe::parse_fingerprint;
 use sorcha_proto::v1::{AcceptExpiredRequest, BackupReport, FinishedRestore};
+use sorcha_text::parse_fingerprint;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

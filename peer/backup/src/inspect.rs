@@ -9,7 +9,7 @@ use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format, text};
 use sorcha_peer_core::sha256::sha256;
 use sorcha_pki::authority::certificate_to_pem;
-use sorcha_pki::describe::parse_fingerprint;
+use sorcha_text::parse_fingerprint;
 
 use crate::catalog::list_existing_series;
 use crate::journal::{ErasedIds, Journal};
@@ -41,7 +41,7 @@ pub(crate) async fn roots(
         .iter()
         .map(|text| parse_fingerprint(text))
         .collect::<Result<_, _>>()
-        .map_err(Failure::Usage)?;
+        .map_err(|error| Failure::Usage(error.to_string()))?;
     let roots = Backup::read(location, list_existing_series(location).await?).await?.roots();
     if !confirmed.is_empty() {
         let find = |fingerprint: &String| {

@@ -4,8 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use jiff::Timestamp;
-use jiff::civil::DateTime;
 use sorcha_cli::Failure;
 use sorcha_cli::text::long_duration;
 
@@ -77,14 +75,7 @@ impl RestoreArgs {
     }
 }
 
-/// Refuses a time without a zone: a restore that goes too far cannot be undone.
 fn parse_time(text: &str) -> Result<u64, String> {
-    if text.trim().parse::<DateTime>().is_ok() && text.trim().parse::<Timestamp>().is_err() {
-        return Err(
-            "add the time of day and its zone, as in 2026-12-17T10:00:00Z or 2026-12-17T11:00:00+01:00"
-                .to_owned(),
-        );
-    }
-    let unix_ms = sorcha_text::parse_time(text).map_err(|error| error.advice().to_owned())?;
+    let unix_ms = sorcha_text::parse_zoned_time(text).map_err(|error| error.advice().to_owned())?;
     Ok(u64::try_from(unix_ms).unwrap_or(0))
 }

@@ -2,6 +2,7 @@
 //! reports its state to that peer, which passes it on to the operator.
 
 use sorcha_crds::{Backup, Pool};
+use sorcha_text::parse_fingerprint;
 
 use crate::model::network::Validated;
 use crate::names;
@@ -127,7 +128,7 @@ impl<'a> WantedBackup<'a> {
     /// The fingerprints in `restore.trustRoots`, sorted.
     pub(crate) fn trust_roots(&self) -> Vec<String> {
         let listed = self.spec.restore.iter().flat_map(|restore| &restore.trust_roots);
-        let mut fingerprints: Vec<String> = listed.filter_map(|text| parse_fingerprint(text)).collect();
+        let mut fingerprints: Vec<String> = listed.filter_map(|text| parse_fingerprint(text).ok()).collect();
         fingerprints.sort();
         fingerprints.dedup();
         fingerprints
@@ -154,11 +155,4 @@ pub(crate) fn parse_bucket(text: &str) -> Result<String, &'static str> {
         return Err("a prefix has no part '.' or '..', and no control characters");
     }
     Ok(format!("s3://{}", parts.join("/")))
-}
-
-/// A SHA-256 as 64 lower-case digits. Accepts the spellings of `sorcha_pki::describe::parse_fingerprint`, which this pure crate cannot call.
-pub(crate) fn parse_fingerprint(text: &str) -> Option<String> {
-    let lower = text.trim().to_ascii_lowercase();
-    let digits = lower.rsplit('=').next()?.trim_start_matches("sha256:").replace([':', ' '], "");
-    (digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(digits)
 }

@@ -2,10 +2,10 @@
 //! are checked here first.
 
 use sorcha_crds::{Backup, Problem, Restore};
-use sorcha_text::{excerpt, parse_time};
+use sorcha_text::{excerpt, parse_fingerprint, parse_zoned_time};
 
 use super::rules::resources;
-use crate::model::backup::{WantedBackup, parse_bucket, parse_fingerprint};
+use crate::model::backup::{WantedBackup, parse_bucket};
 use crate::model::network::Validated;
 use crate::names;
 
@@ -60,15 +60,11 @@ fn restore_problems(restore: &Restore) -> Vec<Problem> {
         problems.push(Problem::new(format!("{PATH}.restore.{field}"), message));
     };
     for (index, text) in restore.trust_roots.iter().enumerate() {
-        if parse_fingerprint(text).is_none() {
-            let advice = "write the 64 hexadecimal digits of the root's SHA-256";
-            wrong(
-                &format!("trustRoots[{index}]"),
-                format!("'{}' is no fingerprint: {advice}.", excerpt(text)),
-            );
+        if let Err(error) = parse_fingerprint(text) {
+            wrong(&format!("trustRoots[{index}]"), format!("{error}."));
         }
     }
-    if let Some(Err(error)) = restore.until.as_deref().map(parse_time) {
+    if let Some(Err(error)) = restore.until.as_deref().map(parse_zoned_time) {
         wrong("until", format!("{error}."));
     }
     for (index, name) in restore.registers.iter().enumerate() {

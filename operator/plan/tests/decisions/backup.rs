@@ -280,7 +280,8 @@ fn a_wrong_backup_is_refused_with_the_reason() {
         ("claimName: a, peer: peers-0", "such as net-peers-0"),
         ("claimName: a, every: 25h", "spec.backup.every"),
         ("claimName: a, resources: {requests: {cpu: 2}, limits: {cpu: 1}}", "is above"),
-        ("claimName: a, restore: {trustRoots: [abc]}", "'abc' is no fingerprint"),
+        ("claimName: a, restore: {trustRoots: [abc]}", "'abc' is not a fingerprint"),
+        ("claimName: a, restore: {until: '2026-12-17 10:00'}", "add the time of day and its zone"),
         ("claimName: a, restore: {until: yesterday}", "write it as 2026-12-17T10:00:00Z"),
         ("claimName: a, restore: {registers: ['*']}", "is no register"),
     ] {
