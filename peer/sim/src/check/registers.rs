@@ -53,6 +53,14 @@ pub(super) fn answers(declaration: &Declaration, removal: &Change) -> bool {
     changes.windows(2).any(|pair| made(&pair[0]) == made(removal) && pair[1].is_grant)
 }
 
+/// Whether the owner that made a removal has added the peer again in this declaration, and no other owner has removed that owner.
+fn is_regrant_by_remover(signed: &Declaration, removal: &Change, known: &Declaration) -> bool {
+    let is_regrant = |last: &Change| last.is_grant && last.by == removal.by && last.number > removal.number;
+    signed.signer == removal.by
+        && signed.changes(&removal.peer, removal.role).last().is_some_and(is_regrant)
+        && removal_of_signer(signed, known).is_none_or(|end| end.by == signed.signer)
+}
+
 /// The first removal in `known` of the owner that signed a declaration, after it had signed.
 pub(crate) fn removal_of_signer<'a>(signed: &Declaration, known: &'a Declaration) -> Option<&'a Change> {
     let grants = signed.changes(&signed.signer, Role::Owner).iter().filter(|change| change.is_grant).count();
@@ -169,7 +177,7 @@ impl Settlement<'_> {
             for (id, saved) in &machine.disk.store.registers {
                 let Some(known) = machine.registers.get(id) else { continue };
                 let kept = saved.declarations.kept().iter().map(KeptDeclaration::declaration);
-                let of_owners = kept.filter(|signed| {
+                let of_owners = kept.clone().filter(|signed| {
                     signed.recoveries == known.recoveries
                         && known.has(&signed.signer, Role::Owner)
                         && removal_of_signer(signed, known).is_none()
@@ -177,9 +185,10 @@ impl Settlement<'_> {
                 // A removal that was repeated after a concurrent grant makes the history longer, until a grant answers it.
                 let is_undone = |(peer, changes): &(&String, &Vec<Change>)| {
                     known.changes(peer, Role::Member).len() < changes.len()
-                        && !of_owners
-                            .clone()
-                            .any(|signed| changes.last().is_some_and(|last| answers(signed, last)))
+                        && changes.last().is_none_or(|last| {
+                            !of_owners.clone().any(|signed| answers(signed, last))
+                                && !kept.clone().any(|signed| is_regrant_by_remover(signed, last, known))
+                        })
                 };
                 if let Some((peer, _)) = saved.removals.iter().find(is_undone) {
                     let detail = format!(
