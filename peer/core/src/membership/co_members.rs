@@ -216,6 +216,14 @@ impl CoMembers {
         ctx: &mut Context,
     ) {
         self.update_targets(directory, ctx);
+        // A relayed link may outlive its purpose. It would keep the grid from dialling, although it carries no open transactions.
+        for session in links.active().filter(|session| session.transport == TransportKind::Relayed) {
+            if self.targets.len() < ctx.config.links_max
+                && directory.is_dialable(&session.peer.id, &ctx.sites)
+            {
+                self.targets.entry(session.peer.id).or_default();
+            }
+        }
         if self.targets.is_empty() {
             return;
         }

@@ -113,6 +113,7 @@ pub(super) fn dial(state: &mut State, peer: usize, op: OpId, address: Address, e
 pub(super) fn dial_through(state: &mut State, peer: usize, op: OpId, relay: LinkId, target: PeerId) {
     state.ledger.dials += 1;
     let through = state.network.other(relay);
+    state.trace.note(state.now, peer, format_args!("dials {target:?} through peer {through}"));
     let to_relay = state.network.round_trip(peer, through);
     let found = state.machines.iter().position(|machine| machine.id == target && !machine.is_old);
     let Some(target) = found.filter(|target| state.network.carrier(*target, through).is_some()) else {
