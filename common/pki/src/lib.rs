@@ -25,7 +25,7 @@ pub mod trust;
 pub use authority::{Authority, AuthorityError, IssueRequest, IssuedCertificate, UnsignedAuthority};
 pub use denied::{BanTarget, Denied, DeniedError, Revoked};
 pub use describe::{CertificateInfo, describe};
-pub use pem::{PemError, certificates_from_pem};
+pub use pem::{PemError, bundle_from_pem, certificates_from_pem};
 pub use request::{KeyWithRequest, RequestError};
 pub use sign::{KeyError, PublicKey, SigningKey, private_key_from_pem};
 pub use spiffe::{SpiffeError, SpiffeId};

@@ -35,6 +35,17 @@ pub enum PemError {
 
 /// Reads all certificates of a PEM text, in order, as DER. Other sections, such as keys, are ignored. Reads files in DER too.
 pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
+    let found = bundle_from_pem(pem)?;
+    if found.len() > CERTIFICATES_PER_FILE_MAX {
+        return Err(PemError::Invalid(format!(
+            "it holds more than {CERTIFICATES_PER_FILE_MAX} certificates"
+        )));
+    }
+    Ok(found)
+}
+
+/// As [`certificates_from_pem`], without a limit on their number: for a bundle of public roots, such as that of an operating system.
+pub fn bundle_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
     let invalid = |why: String| Err(PemError::Invalid(why));
     let mut found = Vec::new();
     if container::is_der(pem) {
@@ -60,11 +71,7 @@ pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
             ));
         }
     }
-    match found.len() {
-        0 => Err(PemError::None),
-        1..=CERTIFICATES_PER_FILE_MAX => Ok(found),
-        _ => invalid(format!("it holds more than {CERTIFICATES_PER_FILE_MAX} certificates")),
-    }
+    if found.is_empty() { Err(PemError::None) } else { Ok(found) }
 }
 
 /// Describes the error in plain words, because the library's messages show bytes as numbers.

@@ -81,6 +81,29 @@ fn a_mistyped_location_does_not_replace_a_good_backup_in_the_status() -> anyhow:
 }
 
 #[test]
+fn a_writer_that_finds_no_backup_to_restore_does_not_report_success() -> anyhow::Result<()> {
+    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let _running = peer.start()?;
+    let _writer = location.follow(peer, &["--restore"])?;
+    let status = await_answer(peer, "/v1/status", |status| status["backup"]["restorePhase"] == "done")?;
+    ensure!(status["backup"]["restoreIncomplete"] == true, "{status}");
+    Ok(())
+}
+
+#[test]
+fn a_bundle_of_many_roots_is_accepted() -> anyhow::Result<()> {
+    if let Err(reason) = find_seaweedfs() {
+        skip!("a_bundle_of_many_roots_is_accepted", reason);
+    }
+    let (location, peer) = (Location::bucket()?, &Solo::prepare("first")?);
+    let (_running, bundle) = (peer.start()?, peer.path().join("bundle.crt"));
+    std::fs::write(&bundle, std::fs::read(peer.path().join("tls/ca.crt"))?.repeat(150))?;
+    let mut write = location.program();
+    write.env("AWS_CA_BUNDLE", bundle).args(["--api", &peer.api(), "backup", "write", &location.address()]);
+    Worker::start(&write)?.finish(SOON)?.ok().map(drop)
+}
+
+#[test]
 fn a_full_volume_gives_one_message_and_the_writer_goes_on_when_there_is_room() -> anyhow::Result<()> {
     let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
     let Location::Directory(directory) = &location else { unreachable!() };

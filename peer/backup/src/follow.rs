@@ -226,8 +226,13 @@ impl<A: Ask> Session<'_, A> {
             (self.args, writer.location());
         let (all, source) = (list_series(location).await?, describe(client, 0).await?);
         if all.is_empty() {
-            let message = format!("{location} had no backup, so nothing was restored.");
-            return Ok(FinishedRestore { message, position: source.head, ..FinishedRestore::default() });
+            let message = format!("{location} had no backup, so nothing was restored: check the location.");
+            return Ok(FinishedRestore {
+                message,
+                position: source.head,
+                incomplete: true,
+                options: String::new(),
+            });
         }
         let backup = Backup::read(location, all).await?;
         let unknown: Vec<_> =
@@ -286,7 +291,11 @@ impl<A: Ask> Session<'_, A> {
             report.transactions
         )?;
         if report.pending_erasures > 0 {
-            writeln!(console.out, "It still has the bodies of {} erasures.", report.pending_erasures)?;
+            writeln!(
+                console.out,
+                "{} erasures wait for their delay; until then it keeps the bodies that it has.",
+                report.pending_erasures
+            )?;
         }
         for register in &report.lacking_registers {
             writeln!(

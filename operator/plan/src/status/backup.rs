@@ -87,7 +87,19 @@ fn restored(state: &BackupState<'_>, before: Option<&SorchaPeerNetworkStatus>) -
     };
     let message = without_full_stop(&report.restore_message);
     match phase {
-        RestorePhase::Done if report.is_restore_incomplete => no("RestoreIncomplete", format!("{message}.")),
+        RestorePhase::Done if report.is_restore_incomplete => {
+            let roots: Vec<&str> =
+                report.unknown_roots.iter().map(|root| root.fingerprint.as_str()).collect();
+            let advice = if roots.is_empty() {
+                String::new()
+            } else {
+                format!(
+                    " spec.backup.restore.trustRoots lacks these roots of the backup: {}.",
+                    roots.join(", ")
+                )
+            };
+            no("RestoreIncomplete", format!("{message}.{advice}"))
+        }
         RestorePhase::Done => yes("RestoreComplete", format!("{message}.")),
         RestorePhase::Waiting => find_obstacle(state).unwrap_or_else(|| awaited_roots(state, report)),
         RestorePhase::Running => {

@@ -262,7 +262,9 @@ fn the_result_of_an_earlier_restore_does_not_count_for_other_options() {
     let mut cluster = with_writer("restore: {}", "");
     let done = report(&mut cluster);
     (done.restore_phase, done.is_restore_incomplete) = (Some(RestorePhase::Done), true);
-    expect(&mut cluster, "Restored", "False RestoreIncomplete", "");
+    done.unknown_roots =
+        vec![BackupRoot { fingerprint: "ab".repeat(32), trust_domain: String::new(), pem: String::new() }];
+    expect(&mut cluster, "Restored", "False RestoreIncomplete", "lacks these roots of the backup: abab");
     (cluster.manifest.metadata.generation, cluster.observed.backup.is_rolled_out) = (Some(2), false);
     expect(&mut cluster, "Restored", "False NoReport", "");
 }

@@ -36,7 +36,7 @@ impl Http {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         if let Some(file) = roots_file {
             let pem = sorcha_text::file::read_bytes(file).map_err(Failure::usage)?;
-            let further = sorcha_pki::certificates_from_pem(&pem)
+            let further = sorcha_pki::bundle_from_pem(&pem)
                 .map_err(|error| Failure::Usage(format!("{}: {error}", file.display())))?;
             roots.add_parsable_certificates(further.into_iter().map(Into::into));
         }
