@@ -37,6 +37,13 @@ struct AdmittedErasures {
     ids: BTreeSet<TxId>,
 }
 
+/// The requests of one peer to another for one transaction.
+#[derive(Debug, Default)]
+struct Requests {
+    count: u32,
+    last: Micros,
+}
+
 /// The erasures of a run, and which peer has admitted which.
 #[derive(Debug, Default)]
 pub struct ErasureChecker {
@@ -47,8 +54,8 @@ pub struct ErasureChecker {
     admitted: BTreeMap<(usize, RegisterId), AdmittedErasures>,
     /// Each set of marks that a peer has had, by what a confirmation states of it: register, count and sum.
     confirmable: BTreeMap<(RegisterId, u64, u64), BTreeSet<u64>>,
-    /// While the network is at rest: how often each old version has asked each peer for each erased transaction, and when last.
-    requests_at_rest: Option<BTreeMap<(usize, usize, TxId), (u32, Micros)>>,
+    /// While the network is at rest: how often each old version has asked each peer for each erased transaction.
+    requests_at_rest: Option<BTreeMap<(usize, usize, TxId), Requests>>,
 }
 
 impl ErasureChecker {
@@ -196,7 +203,7 @@ impl ErasureChecker {
             asked.iter().filter(|id| self.has_erased(to.number, secrecy.register_of(id), id)).collect();
         let requests = self.requests_at_rest.as_mut()?;
         let id = erased.into_iter().find(|id| {
-            let (count, last) = requests.entry((from.number, to.number, **id)).or_default();
+            let Requests { count, last } = requests.entry((from.number, to.number, **id)).or_default();
             if matches!(message, Message::ChunkRequest { .. }) && at < *last + DOWNLOAD_ATTEMPT {
                 return false;
             }
