@@ -41,7 +41,8 @@ struct AdmittedErasures {
 #[derive(Debug, Default)]
 struct Requests {
     count: u32,
-    last: Micros,
+    /// Until then further requests for chunks belong to the last one.
+    attempt_until: Micros,
 }
 
 /// The erasures of a run, and which peer has admitted which.
@@ -203,11 +204,15 @@ impl ErasureChecker {
             asked.iter().filter(|id| self.has_erased(to.number, secrecy.register_of(id), id)).collect();
         let requests = self.requests_at_rest.as_mut()?;
         let id = erased.into_iter().find(|id| {
-            let Requests { count, last } = requests.entry((from.number, to.number, **id)).or_default();
-            if matches!(message, Message::ChunkRequest { .. }) && at < *last + DOWNLOAD_ATTEMPT {
-                return false;
+            let Requests { count, attempt_until } =
+                requests.entry((from.number, to.number, **id)).or_default();
+            if matches!(message, Message::ChunkRequest { .. }) {
+                if at < *attempt_until {
+                    return false;
+                }
+                *attempt_until = at + DOWNLOAD_ATTEMPT;
             }
-            (*count, *last) = (*count + 1, at);
+            *count += 1;
             *count == REQUESTS_AT_REST_MAX + 1
         })?;
         let detail =
