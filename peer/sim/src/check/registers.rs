@@ -11,7 +11,7 @@ use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::register::{Declaration, RegisterId, Role};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_peer_core::view::OutboxView;
-use sorcha_registers::{Change, KeptDeclaration};
+use sorcha_registers::{Basis, Change, KeptDeclaration};
 
 use crate::peers::Machine;
 use crate::property::Property;
@@ -176,7 +176,11 @@ impl Settlement<'_> {
         for machine in &self.machines {
             for (id, saved) in &machine.disk.store.registers {
                 let Some(known) = machine.registers.get(id) else { continue };
-                let kept = saved.declarations.kept().iter().map(KeptDeclaration::declaration);
+                // A removed peer is sent nothing more, so what it kept as a mere link in the chain of owners stays one.
+                let is_member = machine.counts_as_member(machine, id);
+                let kept =
+                    saved.declarations.kept().iter().filter(|one| is_member || one.basis != Basis::Link);
+                let kept = kept.map(KeptDeclaration::declaration);
                 let of_owners = kept.clone().filter(|signed| {
                     signed.recoveries == known.recoveries
                         && known.has(&signed.signer, Role::Owner)

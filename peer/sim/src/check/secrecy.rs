@@ -282,5 +282,8 @@ fn is_removal_notice(
         sent.peers().any(|peer| peer != &*sent.signer && !sent.changes(peer, Role::Owner).is_empty());
     let missed = believed.iter().filter_map(|one| changes.get(one.changes(uri, Role::Member).len()));
     let mut removals = removal.into_iter().chain(removals_of_granters).chain(missed);
-    removals.any(|removal| has_made(sent, removal) || makes_owner && sent.has(uri, Role::Member))
+    removals.any(|removal| {
+        has_made(sent, removal)
+            || makes_owner && (sent.has(uri, Role::Member) || sent.number < removal.number)
+    })
 }
