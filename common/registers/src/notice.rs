@@ -1,5 +1,5 @@
 //! Chooses the declarations that tell a peer that it is no member. It may learn nothing that happened afterwards, so it gets the
-//! declaration that ended its membership, and those that prove the signer and list the peer as a member.
+//! declaration that ended its membership, and those that prove the signer, if they list the peer as a member or say nothing more.
 
 use crate::declaration::{Change, Declaration, Role};
 use crate::declarations::Declarations;
@@ -14,7 +14,7 @@ pub fn notice_of_removal(declarations: &Declarations, peer: &str) -> Vec<KeptDec
 /// What to send to a peer that takes itself for a member by the declaration `believed`, if [`notice_of_removal`] may not convince it.
 ///
 /// If that grant is void, it is the removal of the owner that signed it. If the peer was removed several times since, it is the first of
-/// these removals: the signer of the last may have become an owner while the peer was no member, which the peer may not see.
+/// these removals: the proof of the last one's signer may be in a declaration that the peer may not see.
 pub fn correction(declarations: &Declarations, believed: &Declaration, peer: &str) -> Vec<KeptDeclaration> {
     let merged = declarations.merged();
     if merged.has(peer, Role::Member) || !believed.has(peer, Role::Member) {
@@ -31,7 +31,7 @@ pub fn correction(declarations: &Declarations, believed: &Declaration, peer: &st
     find_with_proof(declarations.kept(), removal, peer)
 }
 
-/// The declaration that made a removal, preceded by those that made its signer an owner while `peer` was a member.
+/// The declaration that made a removal, preceded by those that made its signer an owner, as far as `peer` may see them.
 fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &str) -> Vec<KeptDeclaration> {
     let mut next = removal.and_then(|removal| find_earliest(kept, |one| has_made(one, removal)));
     let mut notice = Vec::new();
@@ -45,7 +45,7 @@ fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &st
             find_earliest(kept, |one| {
                 one.signer == grant.by
                     && one.names(term)
-                    && one.has(peer, Role::Member)
+                    && (one.has(peer, Role::Member) || is_within(one, notice[0].declaration()))
                     && notice.iter().all(|proved| proved.declaration().term() != one.term())
             })
         });
@@ -56,6 +56,11 @@ fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &st
     }
     notice.reverse();
     notice
+}
+
+/// Whether `one` reveals nothing that `removal` does not.
+fn is_within(one: &Declaration, removal: &Declaration) -> bool {
+    one.number < removal.number && !one.has_change_beyond(removal)
 }
 
 fn find_earliest(kept: &[KeptDeclaration], fits: impl Fn(&Declaration) -> bool) -> Option<&KeptDeclaration> {

@@ -145,10 +145,20 @@ fn a_peer_that_was_removed_twice_is_sent_the_removal_whose_signer_it_knows() {
     let grant = changed(&first, "alice", &[("carol", Some(OWNER))]);
     let again = changed(&grant, "carol", &[("will", Some(READER))]);
     let second = changed(&again, "carol", &[("will", None)]);
-    let member = member(&[&founded(), &first, &grant, &again, &second]);
+    let later = changed(&second, "alice", &[("rita", Some(READER))]);
+    let member = member(&[&founded(), &first, &later, &second]);
     assert!(!convinces_will(&notice_of_removal(&member, &uri("will"))));
     assert_eq!(decoded(&correction(&member, &founded(), &uri("will"))), [&first]);
     assert_eq!(correction(&member, &again, &uri("will")), [], "the usual notice does");
+}
+
+#[test]
+fn a_peer_with_a_void_grant_is_sent_the_proof_of_an_owner_that_it_never_knew() {
+    let void = changed(&founded(), "bob", &[("rita", Some(READER))]);
+    let grant = changed(&founded(), "alice", &[("carol", Some(OWNER))]);
+    let removal = changed(&grant, "carol", &[("bob", None)]);
+    let member = member(&[&founded(), &grant, &removal]);
+    assert_eq!(decoded(&correction(&member, &void, &uri("rita"))), [&grant, &removal]);
 }
 
 #[test]
