@@ -284,6 +284,6 @@ fn is_removal_notice(
     let mut removals = removal.into_iter().chain(removals_of_granters).chain(missed);
     removals.any(|removal| {
         has_made(sent, removal)
-            || makes_owner && (sent.has(uri, Role::Member) || sent.number < removal.number)
+            || makes_owner && (sent.has(uri, Role::Member) || sent.number <= removal.number)
     })
 }
