@@ -60,7 +60,7 @@ fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &st
 
 /// Whether `one` reveals nothing that `removal` does not.
 fn is_within(one: &Declaration, removal: &Declaration) -> bool {
-    one.number < removal.number && !one.has_change_beyond(removal)
+    one.number <= removal.number && !one.has_change_beyond(removal)
 }
 
 fn find_earliest(kept: &[KeptDeclaration], fits: impl Fn(&Declaration) -> bool) -> Option<&KeptDeclaration> {

@@ -162,6 +162,17 @@ fn a_peer_with_a_void_grant_is_sent_the_proof_of_an_owner_that_it_never_knew() {
 }
 
 #[test]
+fn a_concurrent_removal_proves_the_signer_of_the_one_that_counts() {
+    for remover in ["aaron", "carol"] {
+        let grant = changed(&founded(), "alice", &[(remover, Some(OWNER))]);
+        let [by_alice, by_other] =
+            ["alice", remover].map(|signer| changed(&grant, signer, &[("will", None)]));
+        let member = member(&[&founded(), &by_alice, &by_other]);
+        assert!(convinces_will(&notice_of_removal(&member, &uri("will"))), "{remover}");
+    }
+}
+
+#[test]
 fn a_long_history_keeps_few_declarations() {
     let mut member = member(&[&founded()]);
     for step in 0..100 {
