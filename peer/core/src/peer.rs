@@ -130,7 +130,12 @@ impl Peer {
 
     /// The next output for the driver, in order; `None` when all are drained.
     pub fn poll_output(&mut self) -> Option<Output> {
-        self.context.outputs.pop_front()
+        let outputs = &mut self.context.outputs;
+        if outputs.is_empty() {
+            // Returns to the start of the ring buffer, which is the part that the processor has cached.
+            outputs.clear();
+        }
+        outputs.pop_front()
     }
 
     /// When `handle` wants to be called with [`Input::Tick`] at the latest, and why.

@@ -93,7 +93,7 @@ mod tests {
         assert_eq!((schedule.0.len(), schedule.next()), (5, Some(at(40))));
         // One goes with another frame, one link ends.
         sessions[&LinkId(1)].stamp(Message::Ack);
-        sessions.remove(&LinkId(3));
+        sessions.shift_remove(&LinkId(3));
         assert_eq!(schedule.take_due(at(39), &mut sessions), []);
         let due: Vec<u64> =
             schedule.take_due(at(50), &mut sessions).into_iter().map(|(link, _)| link.0).collect();

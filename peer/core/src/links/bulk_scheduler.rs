@@ -145,7 +145,7 @@ mod tests {
         assert!(scheduler.under_way < u64::from(scheduler.window.bytes) + 20 * 1024);
         // A link that ends leaves its share to the other links.
         for link in 0..25 {
-            scheduler.remove_link(&sessions.remove(&LinkId(link)).expect("it is there"));
+            scheduler.remove_link(&sessions.shift_remove(&LinkId(link)).expect("it is there"));
         }
         assert!(load_all(&mut scheduler, &mut sessions).1 > most + 1);
         assert_eq!(scheduler.turns.len(), 25);

@@ -13,7 +13,8 @@ mod transactions;
 
 use std::time::Duration;
 
-use litemap::LiteMap;
+use foldhash::fast::RandomState;
+use indexmap::IndexMap;
 
 pub(crate) use self::acks::AckTiming;
 use self::acks::Acks;
@@ -39,8 +40,8 @@ use crate::site::Location;
 use crate::types::{Address, LinkId, Now, Time, TxId};
 use crate::view::{LinkView, Size};
 
-/// All sessions. Looked up for every frame. Links mostly arrive in id order, and a sorted list is faster to search than a tree.
-pub(super) type Sessions = LiteMap<LinkId, Box<Session>>;
+/// All sessions, in the order of their ids. Hashed, because one is looked up for every frame.
+pub(super) type Sessions = IndexMap<LinkId, Box<Session>, RandomState>;
 
 /// The lifecycle phase of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

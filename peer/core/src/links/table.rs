@@ -16,7 +16,7 @@ use super::bulk_scheduler::BulkScheduler;
 use super::rtt::MeanRtt;
 use super::session::{AckTiming, Acknowledged, LinkPhase, Session, Sessions};
 use crate::context::Context;
-use crate::event::{EvidenceKind, Output, SendPriority};
+use crate::event::{EvidenceKind, Output, SendPriority, TransportKind};
 use crate::message::{Frame, GoodbyeReason, Message};
 use crate::timers::Timer;
 use crate::types::{LinkId, Now, PeerId, Time, WallTime};
@@ -33,8 +33,10 @@ pub(crate) struct Links {
     active: LiteMap<PeerId, LinkId>,
     /// A superset of the links that still wait for a hello.
     awaiting_hello: Vec<LinkId>,
-    /// Number of *visits*, in any phase: links opened only to bootstrap or to check that a peer is alive. Usually zero.
-    visits: usize,
+    /// The *visits*, in any phase: links opened only to bootstrap, or to check that a peer is alive or near. Few.
+    visits: Vec<(PeerId, LinkId)>,
+    /// The links through a relay, in any phase. Few.
+    relayed: Vec<(PeerId, LinkId)>,
     acks: AckSchedule,
     bulk: BulkScheduler,
     mean_rtt: MeanRtt,
@@ -54,14 +56,17 @@ pub(crate) enum LinkChoice {
 impl Links {
     pub(super) fn insert(&mut self, session: Session) {
         self.awaiting_hello.push(session.link);
-        self.visits += usize::from(session.visit);
-        self.sessions.insert(session.link, Box::new(session));
+        let entry = (session.peer.id, session.link);
+        self.visits.extend(session.visit.then_some(entry));
+        self.relayed.extend((session.transport == TransportKind::Relayed).then_some(entry));
+        self.sessions.insert_sorted(session.link, Box::new(session));
     }
 
     /// Removes a session. If it was the active link, its peer has none afterwards.
     pub(crate) fn remove(&mut self, link: LinkId) -> Option<Session> {
-        let session = self.sessions.remove(&link)?;
-        self.visits -= usize::from(session.visit);
+        let session = self.sessions.shift_remove(&link)?;
+        self.visits.retain(|(_, visit)| *visit != link);
+        self.relayed.retain(|(_, relayed)| *relayed != link);
         self.awaiting_hello.retain(|waiting| *waiting != link);
         self.bulk.remove_link(&session);
         self.release(&session.peer.id, link);
@@ -131,7 +136,7 @@ impl Links {
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Session> {
-        self.sessions.iter_mut().map(|(_, session)| session.as_mut())
+        self.sessions.values_mut().map(Box::as_mut)
     }
 
     /// Active links in the order of their peers' ids.
@@ -157,22 +162,29 @@ impl Links {
     pub(crate) fn reached(&self) -> Vec<PeerId> {
         let handshaking = self.awaiting_hello().map(|session| session.peer.id);
         let mut reached: Vec<PeerId> = self.active.keys().copied().chain(handshaking).collect();
-        reached.sort_unstable();
+        // Unlike the unstable sort, this one makes use of the long sorted run.
+        reached.sort();
         reached.dedup();
         reached
     }
 
-    /// Peers whose active link is a visit, by id.
-    pub(crate) fn visited(&self) -> Vec<PeerId> {
-        if !self.has_visits() {
-            return Vec::new();
-        }
-        self.active().filter(|session| session.visit).map(|session| session.peer.id).collect()
+    /// Whether a peer is one of [`Links::reached`].
+    pub(crate) fn is_reached(&self, peer: &PeerId) -> bool {
+        self.is_linked(peer) || self.awaiting_hello().any(|session| session.peer.id == *peer)
     }
 
-    /// Whether there is a visit: a link that is not needed for spreading transactions.
-    pub(crate) fn has_visits(&self) -> bool {
-        self.visits > 0
+    /// Peers whose active link is a visit, in no particular order.
+    pub(crate) fn visited(&self) -> impl Iterator<Item = &PeerId> {
+        self.active_among(&self.visits)
+    }
+
+    /// Peers whose active link goes through a relay, in no particular order.
+    pub(crate) fn relayed(&self) -> impl Iterator<Item = &PeerId> {
+        self.active_among(&self.relayed)
+    }
+
+    fn active_among<'a>(&'a self, links: &'a [(PeerId, LinkId)]) -> impl Iterator<Item = &'a PeerId> {
+        links.iter().filter(|(peer, link)| self.active.get(peer) == Some(link)).map(|(peer, _)| peer)
     }
 
     /// Number of dialled links that still wait for a hello.
@@ -357,7 +369,7 @@ impl Links {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::{LinkOrigin, LinkUp, TransportKind};
+    use crate::event::{LinkOrigin, LinkUp};
     use crate::message::LinkPeer;
     use crate::types::Address;
 

@@ -217,11 +217,9 @@ impl CoMembers {
     ) {
         self.update_targets(directory, ctx);
         // A relayed link may outlive its purpose. It would keep the grid from dialling, although it carries no open transactions.
-        for session in links.active().filter(|session| session.transport == TransportKind::Relayed) {
-            if self.targets.len() < ctx.config.links_max
-                && directory.is_dialable(&session.peer.id, &ctx.sites)
-            {
-                self.targets.entry(session.peer.id).or_default();
+        for peer in links.relayed() {
+            if self.targets.len() < ctx.config.links_max && directory.is_dialable(peer, &ctx.sites) {
+                self.targets.entry(*peer).or_default();
             }
         }
         if self.targets.is_empty() {

@@ -105,7 +105,9 @@ impl Connector {
         ctx: &mut Context,
     ) {
         let rows = directory.link_rows(&ctx.sites);
-        if rows.is_single() || !is_caught_up || !links.has_visits() {
+        let is_wanted = |peer: &PeerId| self.co_members.wants(peer) || self.near_links.wants(peer);
+        // This runs after every change of a link, and near links stay for good.
+        if rows.is_single() || !is_caught_up || links.visited().all(is_wanted) {
             return;
         }
         let (mut needed, mut visits) = (Tally::new(rows), Vec::new());
@@ -114,11 +116,9 @@ impl Connector {
             // A peer that answers only at a bootstrap address would be dialled there again at once.
             let is_only_way =
                 session.reachable && !session.location.is_exposed && ctx.sites.is_foreign(session.location);
-            let is_wanted =
-                self.co_members.wants(&session.peer.id) || self.near_links.wants(&session.peer.id);
             // Reports that its peer is missing are ignored while the link stands, so it has to end as a failure.
-            let is_silent = session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval);
-            if session.visit && !is_only_way && !is_wanted && !is_silent {
+            let is_silent = || session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval);
+            if session.visit && !is_only_way && !is_wanted(&session.peer.id) && !is_silent() {
                 visits.push((session.link, session.peer.id, row));
             } else {
                 needed.add(row, session.reachable);

@@ -117,12 +117,11 @@ impl DialScheduler {
         let room = ctx.config.links_max.saturating_sub(links.len() + self.dialling);
         let width = self.window.width.saturating_sub(links.count_dialled_awaiting_hello());
         let slots = width.saturating_sub(self.dialling).min(room);
-        let reached = links.reached();
         // A known member needs no bootstrap dial: it is dialled if the grid needs it.
         let is_linked = links.linked() > 0;
         let banned = &self.banned;
         let is_settled = |peer: &PeerId| {
-            reached.binary_search(peer).is_ok()
+            links.is_reached(peer)
                 || is_linked && directory.is_dialable(peer, &ctx.sites)
                 || banned.contains(peer)
         };
@@ -132,7 +131,7 @@ impl DialScheduler {
             self.begin(DialPurpose::Bootstrap(address.clone()), address, None, ctx);
         }
         if self.list.is_none() || self.list_until.is_some_and(|until| until <= now) {
-            let (list, again, is_missing) = self.candidates(&reached, directory, links, ctx);
+            let (list, again, is_missing) = self.candidates(directory, links, ctx);
             let later = is_missing.then_some(now + CANDIDATES_TTL);
             (self.list, self.list_until) = (Some(list), again.into_iter().chain(later).min());
             self.note_state(Some(is_missing), directory, links, ctx);
@@ -142,12 +141,12 @@ impl DialScheduler {
         let (mut suspected, next_suspected) = self.suspected(directory, ctx);
         let mut list = self.list.take().unwrap_or_default();
         let had_any = !list.is_empty();
-        self.dial_from(&mut list, width, &reached, directory, links, ctx);
+        self.dial_from(&mut list, width, directory, links, ctx);
         self.list.get_or_insert(list);
         if had_any {
             self.recheck_if_degraded(now);
         }
-        self.dial_from(&mut suspected, width, &reached, directory, links, ctx);
+        self.dial_from(&mut suspected, width, directory, links, ctx);
         next = next.into_iter().chain(self.list_until).chain(next_suspected).min();
         // Due dials that did not start wait for a free slot. The end of a dial sets this timer again.
         ctx.wake_at(Timer::Dial, next.filter(|next| *next > now));
@@ -201,15 +200,15 @@ impl DialScheduler {
         &mut self,
         list: &mut Vec<PeerId>,
         width: usize,
-        reached: &[PeerId],
         directory: &Directory,
         links: &Links,
         ctx: &mut Context,
     ) {
-        if list.is_empty() {
+        if list.is_empty() || self.dialling >= width {
             return;
         }
-        let mut linked = self.links_by_row(reached, directory, links, &ctx.sites);
+        let reached = links.reached();
+        let mut linked = self.links_by_row(&reached, directory, links, &ctx.sites);
         let own = directory.wanted_grid.row(&ctx.me);
         while self.dialling < width && links.len() + self.dialling < ctx.config.links_max {
             let Some(peer) = list.pop() else { break };
@@ -238,15 +237,14 @@ impl DialScheduler {
     }
 
     /// Returns the members to dial now (best last), the time at which a wanted member's backoff ends, and whether the grid lacks
-    /// any link. `reached`: peers with an active link or a handshake in progress.
+    /// any link.
     fn candidates(
         &self,
-        reached: &[PeerId],
         directory: &Directory,
         links: &Links,
         ctx: &Context,
     ) -> (Vec<PeerId>, Option<Time>, bool) {
-        let now = ctx.now.time;
+        let (now, reached) = (ctx.now.time, &links.reached());
         // When a whole network starts, both sides would dial, so the higher id waits. A peer without an address cannot be dialled
         // and does not wait.
         let higher = ctx.began.time + HIGHER_ID_WAIT;
@@ -332,10 +330,10 @@ impl DialScheduler {
     /// Counts by row the peers that are linked, in a handshake or being dialled, except for visits. `reached`: see [`Links::reached`].
     fn links_by_row(&self, reached: &[PeerId], directory: &Directory, links: &Links, sites: &Sites) -> Tally {
         let (mut linked, members) = (Tally::new(directory.link_rows(sites)), &directory.members);
-        let visited = links.visited();
+        let visited: BTreeSet<&PeerId> = links.visited().collect();
         let has_hidden = members.known.hidden > 0;
         let is_hidden = |peer: &PeerId| members.get(peer).is_some_and(|member| !member.is_reachable);
-        for peer in reached.iter().filter(|peer| visited.binary_search(peer).is_err()) {
+        for peer in reached.iter().filter(|peer| !visited.contains(peer)) {
             linked.add(directory.link_row(peer, sites), !(has_hidden && is_hidden(peer)));
         }
         // Two peers that dial each other count as one link, and a peer that was banned meanwhile as none.
@@ -361,8 +359,7 @@ impl DialScheduler {
             return if self.is_alone(directory, ctx) { State::Online } else { State::Offline };
         }
         // Links that the grid wants but that may not be dialled (members without address) do not count.
-        let is_missing =
-            is_missing.unwrap_or_else(|| self.candidates(&links.reached(), directory, links, ctx).2);
+        let is_missing = is_missing.unwrap_or_else(|| self.candidates(directory, links, ctx).2);
         if is_missing { State::Degraded } else { State::Online }
     }
 

@@ -432,11 +432,13 @@ impl Membership {
         let (peer, dialled) = (session.peer.clone(), session.dialled);
         self.connector.dial_scheduler.contacts.linked(peer.id);
         session.was_active = true;
-        session.reachable = self.directory.members.get(&peer.id).is_none_or(|member| member.is_reachable);
+        let member = self.directory.members.get(&peer.id);
+        session.reachable = member.is_none_or(|member| member.is_reachable);
         // The record in the hello is not verified yet, but it is this peer's own claim either way.
-        let known = self.directory.members.get(&peer.id).map(|member| &member.record);
-        let record = known.or(hello.record.as_ref()).map(|signed| &signed.record);
-        session.location = record.map_or(ctx.sites.location, Record::location);
+        let record =
+            member.map(|member| &member.record).or(hello.record.as_ref()).map(|signed| &signed.record);
+        let location = member.map(|member| member.location).or_else(|| record.map(Record::location));
+        session.location = location.unwrap_or(ctx.sites.location);
         session.apart = record.map(|record| FailureDomains::between(&ctx.config, record)).unwrap_or_default();
         let ping = session.ping(self.directory.checksum(), now);
         links.send(link, SendPriority::Control, ping, ctx);

@@ -71,8 +71,8 @@ impl NearLinks {
         visits
     }
 
-    /// Keeps the visits that are nearest in their rows. Returns the rows that are still far.
-    fn judge(&mut self, directory: &Directory, links: &Links, ctx: &Context) -> BTreeSet<u32> {
+    /// Keeps the visits that are nearest in their rows. Returns the rows that are still far, the farthest first.
+    fn judge(&mut self, directory: &Directory, links: &Links, ctx: &Context) -> Vec<u32> {
         let grid = &directory.wanted_grid;
         let can_be_head = |session: &&Session| {
             session.reachable
@@ -91,33 +91,33 @@ impl NearLinks {
         }
         self.kept = nearest.values().map(|(_, peer)| *peer).filter(|peer| self.wants(peer)).collect();
         own.sort_unstable();
-        let Some(near) = own.get(own.len() / NEAR_SHARE) else { return BTreeSet::new() };
-        nearest
-            .into_iter()
-            .filter(|(_, (round_trip, _))| *round_trip > *near + FAR_MARGIN)
-            .map(|(row, _)| row)
-            .collect()
+        let Some(near) = own.get(own.len() / NEAR_SHARE) else { return Vec::new() };
+        let mut far: Vec<(Duration, u32)> =
+            nearest.into_iter().map(|(row, (round_trip, _))| (round_trip, row)).collect();
+        far.retain(|(round_trip, _)| *round_trip > *near + FAR_MARGIN);
+        far.sort_unstable();
+        far.into_iter().rev().map(|(_, row)| row).collect()
     }
 }
 
-/// A random member without a link in each of these rows. A quarter of the links stays free for the grid.
-fn choose_members(
-    rows: &BTreeSet<u32>,
-    directory: &Directory,
-    links: &Links,
-    ctx: &mut Context,
-) -> Vec<PeerId> {
-    let mut candidates: BTreeMap<u32, Vec<PeerId>> = BTreeMap::new();
+/// A random member without a link in each of these rows, in their order: a round dials only as many as may be dialled at once. A quarter
+/// of the links stays free for the grid.
+fn choose_members(rows: &[u32], directory: &Directory, links: &Links, ctx: &mut Context) -> Vec<PeerId> {
+    let grid = &directory.wanted_grid;
+    let mut candidates: Vec<Option<Vec<&PeerId>>> = vec![None; grid.rows as usize];
+    for row in rows {
+        candidates[*row as usize] = Some(Vec::new());
+    }
+    // Links and members are both sorted by id.
+    let mut linked = links.active_links().iter().map(|(peer, _)| peer).peekable();
     for (peer, member) in directory.members.iter() {
-        let row = directory.wanted_grid.row(peer);
-        if rows.contains(&row)
-            && member.is_reachable
-            && !ctx.sites.is_foreign(member.location)
-            && !links.is_linked(peer)
-        {
-            candidates.entry(row).or_default().push(*peer);
+        let Some(in_row) = &mut candidates[grid.row(peer) as usize] else { continue };
+        while linked.next_if(|other| *other < peer).is_some() {}
+        if member.is_reachable && !ctx.sites.is_foreign(member.location) && linked.peek() != Some(&peer) {
+            in_row.push(peer);
         }
     }
     let room = (ctx.config.links_max / 4 * 3).saturating_sub(links.len());
-    candidates.values().filter_map(|peers| peers.choose(&mut ctx.rng).copied()).take(room).collect()
+    let chosen = rows.iter().filter_map(|row| candidates[*row as usize].as_ref()?.choose(&mut ctx.rng));
+    chosen.map(|peer| **peer).take(room).collect()
 }

@@ -16,6 +16,8 @@ use crate::types::{PeerId, TxId, WallTime};
 
 /// Most peers with which private registers are compared in one sync interval. If they do not cover all registers, later intervals do.
 const CO_MEMBERS_MAX: usize = 16;
+/// With more links, a random one is tried as a partner before all are scanned. Guess.
+const LINKS_SCANNED_MAX: usize = 128;
 
 /// The scope of a round with this peer, and its registers unless it is [`Scope::Open`]. `None`: there is nothing to compare.
 pub(super) fn of(session: &Session, is_private: bool, ctx: &Context) -> Option<(Scope, Vec<RegisterId>)> {
@@ -106,6 +108,15 @@ pub(super) fn is_best_partner(session: &Session, links: &Links) -> bool {
 
 /// A random linked peer to compare open registers with. If possible it holds them all, and is of another site or not, as wanted.
 pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context) -> Option<PeerId> {
+    if links.linked() > LINKS_SCANNED_MAX
+        && let Some(session) =
+            links.active_links().choose(&mut ctx.rng).and_then(|(_, link)| links.get(*link))
+        && of(session, false, ctx).is_some()
+        && !session.capabilities.holds.is_partial()
+        && ctx.sites.is_foreign(session.location) == is_foreign
+    {
+        return Some(session.peer.id);
+    }
     let (partial, full): (Vec<&Session>, Vec<&Session>) = links
         .active()
         .filter(|session| of(session, false, ctx).is_some())
