@@ -30,6 +30,7 @@ mod storage;
 mod subscriptions;
 mod transport;
 mod warm;
+mod warm_turn;
 
 use std::sync::Arc;
 

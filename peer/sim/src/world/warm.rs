@@ -2,34 +2,34 @@
 //!
 //! The real core (the protocol state machine) creates the links from its ordinary inputs: it dials the peers that it needs in the grid (the
 //! arrangement of peers in rows by which transactions spread), and both sides exchange hellos with equal member lists, measure their round
-//! trip and reconcile. Only the network in between is skipped. Peers take turns; in each turn a peer handles everything sent to it since
-//! its last one, so that its memory is touched once per turn instead of once per frame. Effects are answered immediately. A pong arrives
-//! after the pair's round-trip time, which keeps the estimates realistic. No frame is dropped, and no transaction may be in flight.
+//! trip and reconcile. Only the network in between is skipped. Peers take [turns](super::warm_turn), so that the memory of each is touched
+//! once per step instead of once per frame. No frame is dropped, and no transaction may be in flight.
+//!
+//! The turns of a batch of peers run on all processors. Their effects are applied afterwards in the order of the peers, so the result does
+//! not depend on the number of processors.
 
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::num::NonZero;
+use std::sync::Mutex;
 
 use sorcha_peer_core::event::{DialError, Input, LinkOrigin, Output};
-use sorcha_peer_core::message::{Frame, Message};
-use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::types::{Address, LinkId, OpId};
 
 use super::state::State;
+use super::warm_turn::Turn;
 use super::{driver, effects, transport};
 use crate::network::opposite;
 use crate::peers::number_of;
 use crate::queue::Micros;
-use crate::seal;
 use crate::trace::Mark;
 
-/// Minimum duration: by then the peer with the higher id of a pair dials too.
-const DURATION_MIN: Micros = 3_000_000;
+/// Minimum duration: by then the search for near links has ended, which takes 70 s.
+const DURATION_MIN: Micros = 75_000_000;
 /// Maximum duration: rounds of reconciliation on new links run one after another, 64 at most.
 const DURATION_MAX: Micros = 120_000_000;
-/// Maximum wake-ups of a peer per turn; the rest wait for the next turn.
-const TICKS_PER_TURN_MAX: u32 = 1_000;
 /// Below this many frames per peer and step, linking and reconciliation count as done and the normal network takes over. Guess.
 const IDLE_FRAMES_PER_PEER: f64 = 0.25;
+/// Peers that take their turns at once. Guess: what they send fits into the processor's cache.
+const BATCH_PEERS: usize = 256;
 
 /// An input queued for a peer's next turn.
 #[derive(Debug)]
@@ -40,15 +40,12 @@ enum QueuedInput {
     At(LinkId, Input),
 }
 
-/// The inputs queued for each peer, and the current peer's pending pongs as (arrival time, link, nonce).
-#[derive(Debug, Default)]
+/// The inputs queued for each peer.
+#[derive(Debug)]
 struct WarmStart {
     queued: Vec<Vec<QueuedInput>>,
-    /// A spare buffer that is reused between turns to avoid allocations.
-    spare: Vec<QueuedInput>,
     /// Number of inputs queued since the current step began.
     queued_count: usize,
-    pings: BinaryHeap<Reverse<(Micros, LinkId, u64)>>,
 }
 
 impl WarmStart {
@@ -57,70 +54,18 @@ impl WarmStart {
         self.queued_count += 1;
     }
 
-    /// Runs one peer's turn in a step that ends at `end`. Returns the peer's time afterwards.
-    fn take_turn(&mut self, state: &mut State, peer: usize, at: Micros, end: Micros) -> Micros {
-        self.handle(state, peer, at, None);
-        let spare = std::mem::take(&mut self.spare);
-        let mut all = std::mem::replace(&mut self.queued[peer], spare);
-        for queued in all.drain(..) {
-            if let Some(input) = unwrap_input(state, queued) {
-                self.handle(state, peer, at, Some(input));
-            }
-        }
-        self.spare = all;
-        let (mut clock, mut ticks) = (at, 0);
-        loop {
-            let machine = &state.machines[peer];
-            let deadline = machine.core.as_ref().and_then(Peer::poll_deadline);
-            let due = deadline.map(|(time, _)| machine.at(time)).filter(|due| *due < end);
-            let back = self.pings.peek().map(|Reverse((back, ..))| *back);
-            if back.is_some_and(|back| due.is_none_or(|due| back <= due))
-                && let Some(Reverse((back, link, nonce))) = self.pings.pop()
-            {
-                clock = clock.max(back);
-                // Sequence 0 needs no acknowledgement: the other side did not really send this frame.
-                let message = Message::Pong { nonce, members: 0, clock: None, transactions: 0 };
-                let pong = Frame { sequence: 0, ack: 0, ack_bits: 0, message };
-                let bytes = sorcha_peer_wire::frame_len(&pong) as u32;
-                self.handle(state, peer, clock, Some(Input::Frame { link, frame: pong, bytes }));
-            } else if let Some(due) = due
-                && ticks < TICKS_PER_TURN_MAX
-            {
-                clock = clock.max(due);
-                ticks += 1;
-                self.handle(state, peer, clock, Some(Input::Tick));
-            } else {
-                return clock;
-            }
-        }
+    /// Takes the inputs of a peer's next turn.
+    fn take_inputs(&mut self, state: &mut State, peer: usize) -> impl Iterator<Item = Input> {
+        std::mem::take(&mut self.queued[peer]).into_iter().filter_map(|queued| unwrap_input(state, queued))
     }
 
-    /// Hands a peer an input and executes its effects.
-    fn handle(&mut self, state: &mut State, peer: usize, at: Micros, input: Option<Input>) {
-        // Usually there is one input and no answer, and then nothing is allocated.
-        let (mut next, mut inputs) = (input, VecDeque::new());
-        loop {
-            if let Some(input) = next.take() {
-                let machine = &mut state.machines[peer];
-                let now = machine.now(at);
-                let Some(core) = &mut machine.core else { return };
-                core.handle(now, input);
-            }
-            while let Some(output) = state.machines[peer].core.as_mut().and_then(Peer::poll_output) {
-                inputs.extend(self.execute(state, peer, at, output));
-            }
-            next = inputs.pop_front();
-            if next.is_none() {
-                return;
-            }
-        }
-    }
-
-    /// Executes one output of a peer. Returns the answer if the effect completes immediately.
-    fn execute(&mut self, state: &mut State, peer: usize, at: Micros, output: Output) -> Option<Input> {
+    /// Executes an output that concerns other peers or the world.
+    fn execute(&mut self, state: &mut State, peer: usize, output: Output) {
         match output {
-            Output::Send { link, frame, .. } => self.send(state, peer, at, link, frame),
-            Output::Dial { op, address, .. } => return Some(self.connect(state, peer, op, address)),
+            Output::Dial { op, address, .. } => {
+                let answer = self.connect(state, peer, op, address);
+                self.enqueue(peer, QueuedInput::Own(answer));
+            }
             Output::Close { link, reason } if state.network.is_open(link) => {
                 state.network.set_open(link, false);
                 state.trace.add(state.now, Mark::Link, peer, link.0 << 1);
@@ -129,41 +74,8 @@ impl WarmStart {
                 self.enqueue(state.network.other(link), QueuedInput::At(far, down));
                 self.enqueue(peer, QueuedInput::Own(Input::LinkDown { link, reason }));
             }
-            Output::Close { .. } | Output::RenewLink { .. } => {}
-            Output::SignRecord { op, record } => {
-                let record = seal::record(record, &state.machines[peer].certificate);
-                return Some(Input::RecordSigned { op, result: Ok(record) });
-            }
-            Output::Verify { op, item } => {
-                return Some(Input::Verified { op, verdict: seal::verdict(&item) });
-            }
-            Output::SummarizeRanges { op, queries, selection } => {
-                let views = state.machines[peer].disk.store.inspect(&queries, selection.as_ref());
-                return Some(Input::RangesSummarized { op, views });
-            }
+            Output::Close { .. } => {}
             other => effects::execute(state, peer, other),
-        }
-        None
-    }
-
-    fn send(&mut self, state: &mut State, peer: usize, at: Micros, link: LinkId, frame: Frame) {
-        if !state.network.is_open(link) {
-            return;
-        }
-        let to = state.network.other(link);
-        match frame.message {
-            Message::Ping { nonce, .. } => {
-                let back = at + state.network.round_trip(peer, to);
-                self.pings.push(Reverse((back, link, nonce)));
-            }
-            // No peer waits for an acknowledgement, because no transaction is in flight.
-            Message::Ack => {}
-            Message::Records { .. } if state.settings.records_frozen => {}
-            _ => {
-                let link = opposite(link);
-                let bytes = sorcha_peer_wire::frame_len(&frame) as u32;
-                self.enqueue(to, QueuedInput::At(link, Input::Frame { link, frame, bytes }));
-            }
         }
     }
 
@@ -186,20 +98,35 @@ impl WarmStart {
 
 /// Links peers that have been booted and have sent nothing yet.
 pub(super) fn link_at_once(state: &mut State) {
-    let began = state.now;
+    let (began, peers) = (state.now, state.machines.len());
     // About as long as a dial and hellos take.
     let step = (state.network.conditions.delay.mean_ms * 4_000.0) as Micros + 25_000;
-    let mut clocks = vec![began; state.machines.len()];
-    let mut warm_start =
-        WarmStart { queued: state.machines.iter().map(|_| Vec::new()).collect(), ..WarmStart::default() };
-    let idle_frames = (state.machines.len() as f64 * IDLE_FRAMES_PER_PEER) as usize;
+    let mut clocks = vec![began; peers];
+    let mut warm_start = WarmStart { queued: (0..peers).map(|_| Vec::new()).collect(), queued_count: 0 };
+    let mut turns: Vec<Turn> = (0..BATCH_PEERS.min(peers)).map(|_| Turn::default()).collect();
+    let idle_frames = (peers as f64 * IDLE_FRAMES_PER_PEER) as usize;
+    let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let threads = processors.min(peers.div_ceil(BATCH_PEERS));
     for at in (began..began + DURATION_MAX).step_by(usize::try_from(step).unwrap_or(usize::MAX)) {
         if at >= began + DURATION_MIN && warm_start.queued_count <= idle_frames {
             break;
         }
         warm_start.queued_count = 0;
-        for (peer, clock) in clocks.iter_mut().enumerate() {
-            *clock = warm_start.take_turn(state, peer, at.max(*clock), at + step);
+        for first in (0..peers).step_by(BATCH_PEERS) {
+            for (peer, turn) in (first..peers).zip(&mut turns) {
+                turn.clock = at.max(clocks[peer]);
+                turn.inputs.extend(warm_start.take_inputs(state, peer));
+            }
+            take_turns(state, first, &mut turns, at + step, threads);
+            for (peer, turn) in (first..peers).zip(&mut turns) {
+                clocks[peer] = turn.clock;
+                for (to, link, frame) in turn.frames.drain(..) {
+                    warm_start.enqueue(to, QueuedInput::At(link, frame));
+                }
+                for output in turn.outputs.drain(..) {
+                    warm_start.execute(state, peer, output);
+                }
+            }
         }
     }
     state.now = clocks.into_iter().max().unwrap_or(began);
@@ -212,6 +139,24 @@ pub(super) fn link_at_once(state: &mut State) {
         }
         state.schedule_wake(peer);
     }
+}
+
+/// Runs the turns of the peers from `first` on, in a step that ends at `end`.
+fn take_turns(state: &mut State, first: usize, turns: &mut [Turn], end: Micros, threads: usize) {
+    let (network, records_frozen) = (&state.network, state.settings.records_frozen);
+    let pending = Mutex::new(state.machines[first..].iter_mut().zip(turns));
+    let next = || pending.lock().ok()?.next();
+    let work = || {
+        while let Some((machine, turn)) = next() {
+            turn.take(machine, network, records_frozen, end);
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 1..threads {
+            scope.spawn(work);
+        }
+        work();
+    });
 }
 
 /// Unwraps an input and updates the state of its link. `None` if the link is closed.
