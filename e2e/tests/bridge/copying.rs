@@ -8,11 +8,11 @@ use anyhow::ensure;
 use serde_json::Value;
 use sorcha_e2e::figure;
 
-use crate::REGISTER;
 use crate::installation::docket::{text, unique};
 use crate::installation::redis::skip_without_redis;
 use crate::installation::store::Storage;
 use crate::site::{self, Sharing};
+use crate::{A_WHILE, REGISTER};
 
 /// MiB of a bridge, however much it has copied. Guess: twice what it takes.
 const MEMORY_MAX: u64 = 64;
@@ -139,6 +139,25 @@ fn changed_and_foreign_dockets_are_refused_by_name() -> anyhow::Result<()> {
     home.bridge.await_error(REGISTER, "payload 1 of transaction")?;
     ensure!(copy.height(REGISTER) == 3, "a damaged docket was copied");
     change_payload("f", "e");
+    copy.await_copy_of(home, REGISTER)
+}
+
+#[test]
+fn a_docket_that_is_published_again_beside_a_new_one_does_not_lower_the_height_of_the_home()
+-> anyhow::Result<()> {
+    skip_without_redis!();
+    let [home, copy] = &site::start_sharing(Sharing::Public, ["home", "copy"])?;
+    let (peer, label) = (&home.peer.solo, format!("sorcha/{REGISTER}/dockets"));
+    let held =
+        peer.cli(&["tail", "--from=earliest", "--no-follow", "--register", &label, "-o", "json"])?.ok()?;
+    let first: Value = serde_json::from_str(held.text().lines().next().unwrap_or_default())?;
+    let old_message = peer.cli(&["get", text(&first["id"])])?.ok()?;
+    home.seal(REGISTER, 1);
+    copy.await_copy_of(home, REGISTER)?;
+    // Until the home's note has the new height. No further note follows.
+    std::thread::sleep(A_WHILE / 2);
+    peer.cli(&["submit", "--register", &label, "--text", &old_message.text()])?.ok()?;
+    std::thread::sleep(A_WHILE);
     copy.await_copy_of(home, REGISTER)
 }
 

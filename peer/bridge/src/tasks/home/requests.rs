@@ -94,7 +94,7 @@ async fn is_readable(context: &RegisterContext, number: u64) -> bool {
 async fn publish_again(context: &RegisterContext, next: &mut u64, height: u64) -> Result<(), TaskError> {
     let mut dockets = context.read_dockets(*next..height, None);
     while let Some(docket) = dockets.next().await {
-        // A replica takes the height in the latest message for the home's, so it must not be that of a while ago.
+        // A replica of release aae4963 takes the height in the latest message for the home's, so it must not be that of a while ago.
         let (record, published) = {
             let observed = context.register.observed.lock();
             (observed.record.clone().ok_or(TaskError::Moved)?, observed.next)

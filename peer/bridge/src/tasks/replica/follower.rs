@@ -159,7 +159,11 @@ impl<'a> Follower<'a> {
         }
         self.context.register.observed.lock().heard_unix_ms = message.header.received_unix_ms;
         let (after, height) = (number.saturating_add(1), docket.register.height);
-        if self.head.as_ref().is_none_or(|known| known.unix_ms <= unix_ms) {
+        // A docket that is published again may cross a new one. A home that has lost dockets says so in its note.
+        let is_news = |known: &HomeHead| {
+            known.unix_ms <= unix_ms && !(self.has_note && height.max(after) < known.height)
+        };
+        if self.head.as_ref().is_none_or(is_news) {
             let (hash, name) =
                 ((after >= height).then(|| docket.docket.hash.clone()), docket.register.name.clone());
             self.head = Some(HomeHead { unix_ms, height: height.max(after), hash, name });
