@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn acknowledgements_are_sent_when_they_are_due_and_not_earlier() {
         let (mut schedule, mut sessions) = (AckSchedule::default(), sessions(5));
-        for (link, session) in sessions.iter_mut() {
+        for (link, session) in &mut sessions {
             assert!(schedule.mark(session, 1, at(link.0), AckTiming::Lazily).is_empty());
             schedule.mark(session, 2, at(link.0), AckTiming::Soon);
         }
