@@ -100,8 +100,8 @@ impl NearLinks {
     }
 }
 
-/// A random member without a link in each of these rows, in their order: a round dials only as many as may be dialled at once. A quarter
-/// of the links stays free for the grid.
+/// A random member without a link in each of these rows, in the order of `rows`: the limit on concurrent dials may leave out the last
+/// ones. A quarter of the links stays free for the grid.
 fn choose_members(rows: &[u32], directory: &Directory, links: &Links, ctx: &mut Context) -> Vec<PeerId> {
     let grid = &directory.wanted_grid;
     let mut candidates: Vec<Option<Vec<&PeerId>>> = vec![None; grid.rows as usize];

@@ -16,7 +16,7 @@ use crate::types::{PeerId, TxId, WallTime};
 
 /// Most peers with which private registers are compared in one sync interval. If they do not cover all registers, later intervals do.
 const CO_MEMBERS_MAX: usize = 16;
-/// With more links, a random one is tried as a partner before all are scanned. Guess.
+/// With more links than this, `random_partner` first tries one random link, which usually fits and saves a scan of all sessions. Guess.
 const LINKS_SCANNED_MAX: usize = 128;
 
 /// The scope of a round with this peer, and its registers unless it is [`Scope::Open`]. `None`: there is nothing to compare.

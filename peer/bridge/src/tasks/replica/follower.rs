@@ -159,7 +159,7 @@ impl<'a> Follower<'a> {
         }
         self.context.register.observed.lock().heard_unix_ms = message.header.received_unix_ms;
         let (after, height) = (number.saturating_add(1), docket.register.height);
-        // A docket that is published again may cross a new one. A home that has lost dockets says so in its note.
+        // Only a note lowers the home's height: an old docket that is published again may name a height that is already outdated.
         let is_news = |known: &HomeHead| {
             known.unix_ms <= unix_ms && !(self.has_note && height.max(after) < known.height)
         };
