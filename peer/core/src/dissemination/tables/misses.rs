@@ -17,9 +17,9 @@ use crate::view::Size;
 const GAIN: f64 = 0.05;
 /// Share of peers that may miss all pushes of a transaction. With 20 % of frames dropped, a whole number of heads and a share of 0.1 need
 /// three heads: 2.4 copies, above the target of 2.2. With two, the slowest tenth waits for announcements. A mean over rows between the two
-/// meets both targets (simulated, 1,000 peers at 80 ms: 0.14 gives 2.22 copies, 0.16 gives 2.13; at 60 ms p95 to 90 % of peers is 277 and
-/// 285 ms).
-const MISSED_MAX: f64 = 0.16;
+/// meets both targets (simulated, 1,000 peers at 60 ms: 0.16 gives 2.21 copies, 0.18 gives 2.13; to 90 % of peers, the median is 184 and
+/// 197 ms, and p95 is 267 ms with both).
+const MISSED_MAX: f64 = 0.18;
 /// Extra heads per unit of loss, even if fewer would satisfy `MISSED_MAX`: at 10 % loss, the slowest tenth of the peers should not all wait
 /// for announcements (docs/internals/dissemination.md).
 const HEADS_FOR_MISSED: f64 = 2.3;
