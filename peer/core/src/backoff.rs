@@ -51,6 +51,13 @@ impl Retry {
         self.next = self.next.max(next);
     }
 
+    /// Allows one attempt now if the last one failed. If that fails too, the waits go on growing.
+    pub(crate) fn end_backoff(&mut self, now: Time) {
+        if self.failures > 0 {
+            self.next = self.next.min(now);
+        }
+    }
+
     /// Clears the backoff after a success, or when new information suggests that a dial may work.
     pub(crate) fn reset(&mut self) {
         *self = Self::default();

@@ -166,6 +166,16 @@ impl Sites {
         self.foreign_index(location.site).is_some()
     }
 
+    /// Whether this peer can expect to dial a peer: that has an address, and one for other sites if it is in another.
+    pub(crate) fn can_dial(&self, location: Location, has_address: bool) -> bool {
+        location.is_exposed || has_address && !self.is_foreign(location)
+    }
+
+    /// Whether every member can expect to dial a peer. If not, some of them learn only from a newer record that it is alive.
+    pub(crate) fn can_all_dial(&self, location: Location, has_address: bool) -> bool {
+        location.is_exposed || has_address && !self.is_split()
+    }
+
     /// The other sites, beginning with the one after this peer's.
     pub(crate) fn others(&self) -> impl Iterator<Item = &Site> {
         self.all.iter().skip(self.own + 1).chain(&self.all[..self.own])

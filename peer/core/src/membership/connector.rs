@@ -148,6 +148,7 @@ impl Connector {
                 dial_scheduler.bootstrap.reached(&address, peer, &ctx.me, now, &mut ctx.rng);
                 visit
             }
+            Some(DialPurpose::Forgotten) => true,
             None => false,
         }
     }
@@ -181,7 +182,8 @@ impl Connector {
             Some(DialPurpose::Member { peer, address, .. }) => {
                 let contacts = &mut self.dial_scheduler.contacts;
                 let was_gone = contacts.get(&peer).is_some_and(|contact| contact.is_gone);
-                let failures = if is_unfinished {
+                // It may have dialled this peer meanwhile, or answer through a relay.
+                let failures = if is_unfinished || links.is_linked(&peer) {
                     contacts.unfinished(&peer, error.to_string(), now, &mut ctx.rng)
                 } else {
                     contacts.failed(&peer, error.to_string(), now, &mut ctx.rng)
@@ -192,6 +194,7 @@ impl Connector {
                 }
                 (address, Some(peer), failures)
             }
+            Some(DialPurpose::Forgotten) => return ctx.wake_in(Timer::Dial, DIAL_PAUSE),
             None => return,
         };
         if is_unfinished {

@@ -4,13 +4,14 @@
 //! The *grid* divides the peers into rows. A peer needs a link to every member of its own row, and a few links into each other row. A link
 //! that the grid does not need is a *visit*. The peer's connectivity state follows from whether the needed links are up.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::bootstrap::Bootstrap;
 use super::directory::Directory;
 use super::failure::Contacts;
 use super::known_records::Member;
+use super::tombstones::TOMBSTONES_MAX;
 use super::window::{DIALS_MAX, DialWindow};
 use crate::context::{Context, Operations, Phase};
 use crate::event::{Event, Output};
@@ -43,6 +44,8 @@ pub(crate) enum DialPurpose {
         address: Address,
         visit: bool,
     },
+    /// A visit to a peer that was forgotten here, and that another peer still lists.
+    Forgotten,
 }
 
 /// Pending dials, and the state that decides the next ones.
@@ -56,6 +59,8 @@ pub(crate) struct DialScheduler {
     /// Cached dial candidates, best last; `None`: recompute them. `list_until` is when the cache expires.
     list: Option<Vec<PeerId>>,
     list_until: Option<Time>,
+    /// Forgotten peers that wait to be dialled.
+    forgotten: BTreeMap<PeerId, Address>,
     /// Number of pending dials.
     dialling: usize,
     /// Limit on pending dials.
@@ -64,9 +69,20 @@ pub(crate) struct DialScheduler {
 }
 
 impl DialScheduler {
-    /// Number of pending dials and their limit.
-    pub(super) fn size(&self) -> Size {
-        Size { name: "dials under way", len: self.dialling, max: DIALS_MAX }
+    /// Sizes of the bounded collections.
+    pub(super) fn sizes(&self) -> [Size; 2] {
+        [
+            Size { name: "dials under way", len: self.dialling, max: DIALS_MAX },
+            Size { name: "forgotten members to dial", len: self.forgotten.len(), max: TOMBSTONES_MAX },
+        ]
+    }
+
+    /// Dials a forgotten peer once, when the other dials leave room. If it answers, its hello makes it a member again.
+    pub(super) fn recheck(&mut self, peer: PeerId, address: Address, ctx: &mut Context) {
+        if self.forgotten.len() < TOMBSTONES_MAX {
+            self.forgotten.insert(peer, address);
+            ctx.wake_in(Timer::Dial, DIAL_PAUSE);
+        }
     }
 
     /// Recomputes the dial candidates after `DIAL_PAUSE`.
@@ -147,9 +163,22 @@ impl DialScheduler {
             self.recheck_if_degraded(now);
         }
         self.dial_from(&mut suspected, width, directory, links, ctx);
+        self.dial_forgotten(width, directory, links, ctx);
         next = next.into_iter().chain(self.list_until).chain(next_suspected).min();
         // Due dials that did not start wait for a free slot. The end of a dial sets this timer again.
         ctx.wake_at(Timer::Dial, next.filter(|next| *next > now));
+    }
+
+    fn dial_forgotten(&mut self, width: usize, directory: &Directory, links: &Links, ctx: &mut Context) {
+        while self.dialling < width && links.len() + self.dialling < ctx.config.links_max {
+            let Some((peer, address)) = self.forgotten.pop_first() else { break };
+            if directory.members.get(&peer).is_none()
+                && !links.is_reached(&peer)
+                && !self.banned.contains(&peer)
+            {
+                self.begin(DialPurpose::Forgotten, address, Some(peer), ctx);
+            }
+        }
     }
 
     /// Dials these members for a visit, as far as the grid's dials leave room.

@@ -60,6 +60,11 @@ impl Contact {
         self.unreachable.is_some()
     }
 
+    /// Whether this peer has reported the member missing, or another peer has at `time` or later.
+    pub(super) fn is_reported_since(&self, time: Time) -> bool {
+        self.is_gone && !self.awaits_reconnect || self.missed.is_some_and(|at| at >= time)
+    }
+
     fn failed(&mut self, error: String, now: Time, rng: &mut ChaCha8Rng) -> u32 {
         self.address = self.address.wrapping_add(1);
         self.last_error = Some(error);
@@ -115,7 +120,7 @@ impl Contacts {
         contact.failed(error, now, rng)
     }
 
-    /// Like [`Contacts::failed`], for a peer that answered but did not finish the handshake in time. Does not mark it as gone.
+    /// Like [`Contacts::failed`], for a peer that is linked, or answered but did not finish the handshake in time. Does not mark it as gone.
     pub(crate) fn unfinished(
         &mut self,
         peer: &PeerId,
@@ -141,8 +146,15 @@ impl Contacts {
         self.dialled.remove(peer);
     }
 
-    /// Records an established link.
-    pub(crate) fn linked(&mut self, peer: PeerId) {
+    /// Records an established link. If the member seemed gone, a cut may have ended, so the others that failed are dialled again at once.
+    pub(crate) fn linked(&mut self, peer: PeerId, now: Time) {
+        if self.get(&peer).is_some_and(|contact| contact.is_gone) {
+            for other in &self.suspected {
+                if let Some(contact) = self.all.get_mut(other).filter(|contact| contact.is_gone) {
+                    contact.retry.end_backoff(now);
+                }
+            }
+        }
         self.note_alive(&peer);
         let contact = self.all.entry(peer).or_default();
         contact.retry.reset();
@@ -330,8 +342,22 @@ mod tests {
         expected.sort();
         assert_eq!(contacts.unreachable(at(62), minute), expected);
         assert_eq!(contacts.unreachable(at(300), minute).len(), 3);
-        contacts.linked(peers[1]);
+        contacts.linked(peers[1], at(300));
         assert!(!contacts.get(&peers[1]).is_some_and(Contact::is_suspected));
+    }
+
+    #[test]
+    fn a_link_to_a_member_that_seemed_gone_ends_the_backoff_of_the_others() {
+        let (mut contacts, mut rng) = (Contacts::default(), ChaCha8Rng::seed_from_u64(1));
+        let ([back, other, new], now) = (["back", "other", "new"].map(PeerId::of_uri), Time::from_micros(1));
+        for peer in [back, other] {
+            contacts.dialling(peer, 1);
+            contacts.failed(&peer, "no answer".into(), now, &mut rng);
+        }
+        contacts.linked(new, now);
+        assert!(contacts.next(&other) > Some(now));
+        contacts.linked(back, now);
+        assert_eq!(contacts.next(&other), Some(now));
     }
 
     #[test]
@@ -348,7 +374,7 @@ mod tests {
             contacts.dialling(peer, 1);
         }
         contacts.failed(&dead, "refused".into(), at(2), &mut rng);
-        contacts.linked(alive);
+        contacts.linked(alive, Time::ZERO);
         assert_eq!(contacts.unreachable(at(15), minute), []);
         assert_eq!(contacts.unreachable(at(16), minute), [dead]);
         assert_eq!(contacts.unreachable(at(500), minute), [dead]);
@@ -356,7 +382,7 @@ mod tests {
         assert!(contacts.suspect(alive, at(61), at(62), true));
         // The report arrives before the loss of the link is detected.
         let linked = PeerId::of_uri("linked");
-        contacts.linked(linked);
+        contacts.linked(linked, Time::ZERO);
         assert!(contacts.missed(linked, at(100), minute));
         contacts.lost(linked, WallTime::default(), at(102), at(103), true);
         contacts.failed(&linked, "refused".into(), at(103), &mut rng);
@@ -402,7 +428,7 @@ mod tests {
         assert_eq!(contacts.failed(&peer, "refused".into(), at(5), &mut rng), 2);
         assert_eq!(contacts.unreachable(at(60), Duration::from_secs(60)), []);
         assert_eq!(contacts.unreachable(at(61), Duration::from_secs(60)), [peer]);
-        contacts.linked(peer);
+        contacts.linked(peer, Time::ZERO);
         assert_eq!(contacts.unreachable(at(99), Duration::from_secs(60)), []);
         assert!(contacts.get(&peer).is_some_and(|contact| contact.last_error.is_none()));
     }

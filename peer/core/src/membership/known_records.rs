@@ -43,9 +43,9 @@ impl Member {
         Self { record, received_at, is_reachable, location, introducer, certificate_since_s, mark }
     }
 
-    /// Whether this peer can expect to dial it: it has an address, and one for other sites if it is in another.
+    /// See [`Sites::can_dial`].
     pub(crate) fn is_dialable(&self, sites: &Sites) -> bool {
-        self.location.is_exposed || self.is_reachable && !sites.is_foreign(self.location)
+        sites.can_dial(self.location, self.is_reachable)
     }
 
     /// The introducer and address that determine its group in a full member table.

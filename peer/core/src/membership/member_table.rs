@@ -1,10 +1,7 @@
 //! `MemberTable`: the newest verified record (signed self-description) of every known peer, or *member*, and tombstones of those that are gone.
-//! It decides whether a received record changes anything.
-//!
-//! Knows nothing of links. A tombstone keeps a forgotten member from coming back with a record that is
-//! not newer than the one it was forgotten with; a newer record, or the peer itself on a link, revives it.
+//! It decides whether a received record changes anything, and knows nothing of links.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,22 +10,12 @@ use bytes::Bytes;
 use super::eviction::{self, EvictionQuota};
 use super::known_records::{KnownRecords, Member};
 use super::marks::{MarkedRecord, short_id};
+use super::tombstones::Tombstones;
 use crate::envelope::{SignedRecord, mark};
 use crate::message::{Marks, Missing};
 use crate::types::bounds::{KNOWN_MEMBERS_MAX, MISSED_PER_FRAME_MAX};
 use crate::types::{PeerId, Time};
 use crate::view::Size;
-
-/// Maximum number of tombstones. Beyond it the oldest is dropped, and a stale record may return until it is forgotten again.
-const TOMBSTONES_MAX: usize = 4096;
-
-#[derive(Debug)]
-struct Tombstone {
-    last: Missing,
-    at: Time,
-    /// Short id of the member's last known record, as used in records requests.
-    mark: [u8; 8],
-}
 
 /// What a record changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +36,7 @@ pub(crate) struct MemberTable {
     pub(super) known: KnownRecords,
     /// When this peer began.
     began: Time,
-    tombstones: BTreeMap<PeerId, Tombstone>,
+    pub(super) tombstones: Tombstones,
     /// Lower bound of the arrival times of all members' records.
     oldest: Time,
     /// Decides which members to evict once the member table is full.
@@ -59,28 +46,17 @@ pub(crate) struct MemberTable {
 impl MemberTable {
     /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self) -> [Size; 2] {
-        [
-            Size { name: "members", len: self.known.len(), max: KNOWN_MEMBERS_MAX },
-            Size { name: "members forgotten", len: self.tombstones.len(), max: TOMBSTONES_MAX },
-        ]
+        [Size { name: "members", len: self.known.len(), max: KNOWN_MEMBERS_MAX }, self.tombstones.size()]
     }
 
     /// Whether a record received from `from` would change anything and so should be verified.
     pub(crate) fn wants(&self, record: &SignedRecord, from: &PeerId) -> bool {
-        let from_itself = record.peer == *from;
         if let Some(member) = self.known.get(&record.peer) {
             return record.record.is_newer_than(&member.record.record);
         }
-        match self.tombstones.get(&record.peer) {
-            Some(tombstone) => {
-                let offered = (record.record.incarnation, record.record.sequence);
-                let known = (tombstone.last.incarnation, tombstone.last.sequence);
-                offered > known || from_itself && offered == known && !record.record.leaving
-            }
-            None => {
-                record.record.leaving || self.known.len() < KNOWN_MEMBERS_MAX || self.admits(record, from)
-            }
-        }
+        self.tombstones.yields_to(record, from).unwrap_or_else(|| {
+            record.record.leaving || self.known.len() < KNOWN_MEMBERS_MAX || self.admits(record, from)
+        })
     }
 
     fn admits(&self, record: &SignedRecord, from: &PeerId) -> bool {
@@ -123,7 +99,7 @@ impl MemberTable {
         known: &Marks,
         missed: impl Iterator<Item = &'a PeerId>,
     ) -> Vec<Missing> {
-        let forgotten = self.tombstones.values().map(|tombstone| (tombstone.mark, tombstone.last));
+        let forgotten = self.tombstones.reports();
         let members = missed.filter_map(|peer| self.known.get(peer));
         let members = members.map(|member| (member.mark, Missing::from(&*member.record)));
         let mut gone = forgotten.chain(members).peekable();
@@ -151,7 +127,7 @@ impl MemberTable {
         let old = self.known.remove(&peer);
         if record.record.leaving {
             let mark = old.as_ref().map_or_else(|| short_id(&record), |old| old.mark);
-            self.add_tombstone(&record, mark, now);
+            self.tombstones.add(&record, mark, now);
             return if old.is_some() { Change::Left } else { Change::None };
         }
         self.tombstones.remove(&peer);
@@ -174,18 +150,8 @@ impl MemberTable {
     /// Forgets a member and leaves a tombstone.
     pub(crate) fn forget(&mut self, peer: &PeerId, now: Time) -> Option<Arc<SignedRecord>> {
         let member = self.known.remove(peer)?;
-        self.add_tombstone(&member.record, member.mark, now);
+        self.tombstones.add(&member.record, member.mark, now);
         Some(member.record)
-    }
-
-    fn add_tombstone(&mut self, record: &SignedRecord, mark: [u8; 8], at: Time) {
-        if self.tombstones.len() >= TOMBSTONES_MAX
-            && let Some(oldest) =
-                self.tombstones.iter().min_by_key(|(_, tombstone)| tombstone.at).map(|(id, _)| *id)
-        {
-            self.tombstones.remove(&oldest);
-        }
-        self.tombstones.insert(record.peer, Tombstone { last: record.into(), at, mark });
     }
 
     pub(crate) fn get(&self, peer: &PeerId) -> Option<&Member> {
@@ -383,16 +349,5 @@ mod tests {
             assert!(!members.wants(&evicted, &liar) && members.wants(&evicted, &honest));
         }
         assert!(linked.iter().all(|peer| members.get(peer).is_some()));
-    }
-
-    #[test]
-    fn tombstones_keep_under_their_bound() {
-        let mut members = MemberTable::default();
-        for number in 0..TOMBSTONES_MAX + 10 {
-            let record = record(&number.to_string(), 1, 1);
-            members.apply(record.clone(), &OTHER, NOW);
-            members.forget(&record.peer, NOW);
-        }
-        assert_eq!(members.tombstones.len(), TOMBSTONES_MAX);
     }
 }

@@ -4,9 +4,9 @@
 //! dial a member that it has no link to, and the receiver forwards it only if that dial fails. So a false report reaches only the
 //! sender's linked peers and costs each one dial.
 //!
-//! A member that cannot be dialled is reported by the peers whose links to it were lost and not restored, and every receiver
-//! forwards the report. If the member is alive, it receives the report too and signs a newer record, as SWIM's members refute a
-//! suspicion.
+//! A member that cannot be dialled, at all or from other sites, is reported by the peers whose links to it were lost and not restored,
+//! and every receiver that cannot dial it forwards the report. If the member is alive, it receives the report too and signs a newer
+//! record, as SWIM's members refute a suspicion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -84,6 +84,21 @@ impl MissingReports {
     }
 }
 
+/// The report that a newly linked peer has to refute: it was reported missing or forgotten, and some members cannot dial it.
+pub(super) fn unrefuted_report(
+    peer: &PeerId,
+    directory: &Directory,
+    contacts: &Contacts,
+    ctx: &Context,
+) -> Option<Missing> {
+    let signed = match directory.members.get(peer) {
+        Some(member) => contacts.get(peer)?.is_reported_since(member.received_at).then_some(&member.record),
+        None => directory.members.tombstones.forgotten(peer),
+    }?;
+    let can_all_dial = ctx.sites.can_all_dial(signed.record.location(), !signed.record.addresses.is_empty());
+    (!can_all_dial).then(|| Missing::from(&**signed))
+}
+
 /// Dials a member that is reported missing, or forwards the report if the member cannot be dialled.
 fn suspect_member(
     missing: &Missing,
@@ -106,8 +121,7 @@ fn suspect_member(
         return;
     }
     if let Some(link) = links.active_link_to(&missing.peer).map(|session| session.link) {
-        // Other sites cannot dial it either, and wait for its answer.
-        if !can_be_dialled || ctx.sites.is_split() && !member.location.is_exposed {
+        if !ctx.sites.can_all_dial(member.location, member.is_reachable) {
             links.send(link, SendPriority::Control, Message::Missed { peers: vec![*missing] }, ctx);
         }
         return;

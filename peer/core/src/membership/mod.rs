@@ -35,6 +35,7 @@ mod near_links;
 mod own_record;
 mod renewals;
 mod site_links;
+mod tombstones;
 mod verification;
 mod window;
 
@@ -182,7 +183,7 @@ impl Membership {
         false
     }
 
-    /// Requests verification of a received record if it would change anything.
+    /// Requests verification of a received record if it would change anything. If its peer was forgotten here, dials that instead.
     pub(crate) fn receive_record(&mut self, received: ReceivedRecord, ctx: &mut Context) {
         let ReceivedRecord { record, from, source } = &received;
         let is_wanted = if record.peer == ctx.me {
@@ -192,6 +193,10 @@ impl Membership {
         };
         if is_wanted {
             self.verifications.begin(received, ctx);
+        } else if let Some(address) =
+            self.directory.members.tombstones.begin_recheck(&record.peer, &ctx.sites, ctx.now.time)
+        {
+            self.connector.dial_scheduler.recheck(record.peer, address, ctx);
         }
     }
 
@@ -430,7 +435,9 @@ impl Membership {
         let now = ctx.now.time;
         let Some(session) = links.get_mut(link) else { return };
         let (peer, dialled) = (session.peer.clone(), session.dialled);
-        self.connector.dial_scheduler.contacts.linked(peer.id);
+        let contacts = &mut self.connector.dial_scheduler.contacts;
+        let report = missing::unrefuted_report(&peer.id, &self.directory, contacts, ctx);
+        contacts.linked(peer.id, now);
         session.was_active = true;
         let member = self.directory.members.get(&peer.id);
         session.reachable = member.is_none_or(|member| member.is_reachable);
@@ -442,6 +449,9 @@ impl Membership {
         session.apart = record.map(|record| FailureDomains::between(&ctx.config, record)).unwrap_or_default();
         let ping = session.ping(self.directory.checksum(), now);
         links.send(link, SendPriority::Control, ping, ctx);
+        if let Some(report) = report {
+            links.send(link, SendPriority::Control, Message::Missed { peers: vec![report] }, ctx);
+        }
         ctx.event(Event::LinkReady { link, peer: peer.clone(), dialled });
         if dialled {
             connector::check_certificate(link, &peer.id, hello.record.as_deref(), &self.directory, ctx);
@@ -492,9 +502,8 @@ impl Membership {
     /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
         let Connector { dial_scheduler, co_members, .. } = &self.connector;
-        let sizes =
-            [self.missing.size(), self.verifications.size(), dial_scheduler.size(), co_members.size(ctx)];
-        [self.directory.members.sizes(), self.gossip.sizes(), self.duplicates.sizes()]
+        let sizes = [self.missing.size(), self.verifications.size(), co_members.size(ctx)];
+        [self.directory.members.sizes(), self.gossip.sizes(), self.duplicates.sizes(), dial_scheduler.sizes()]
             .into_iter()
             .flatten()
             .chain(sizes)

@@ -104,7 +104,7 @@ impl OwnRecord {
         is_first_link && is_old || self.members_forgotten * 4 >= network_size && self.members_forgotten > 0
     }
 
-    /// Refutes a report about this peer. If it has no address for other peers to dial, it signs a newer record to show that it is alive.
+    /// Refutes a report about this peer. If some members cannot dial it, it signs a newer record to show that it is alive.
     pub(super) fn refute_missing(
         &mut self,
         missing: &Missing,
@@ -113,7 +113,7 @@ impl OwnRecord {
         ctx: &mut Context,
     ) {
         let is_answered = |own: &Arc<SignedRecord>| own.record.sequence > missing.sequence;
-        if ctx.config.advertise.is_empty()
+        if !ctx.sites.can_all_dial(ctx.sites.location, !ctx.config.advertise.is_empty())
             && missing.incarnation == duplicates.advertised_incarnation(ctx.incarnation)
             && missing.sequence <= sequence_max(ctx.now)
             && !directory.own().is_some_and(is_answered)

@@ -1,0 +1,143 @@
+//! `Tombstones`: the peers that have left or were forgotten. A tombstone keeps the last record from coming back through peers that
+//! have not heard of the end. A newer record, or the peer itself on a link, removes it.
+//!
+//! After a cut, each side has forgotten living peers. So a forgotten peer is dialled again when another peer still offers its record.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::envelope::SignedRecord;
+use crate::message::Missing;
+use crate::site::Sites;
+use crate::types::{Address, PeerId, Time};
+use crate::view::Size;
+
+/// Maximum number of tombstones. Beyond it the oldest is dropped, and a stale record may return until it is forgotten again.
+pub(super) const TOMBSTONES_MAX: usize = 4096;
+/// The least time between two dials to a forgotten peer, at first. It doubles with each. Guess: longer than a dial takes to fail.
+const RECHECK_PAUSE_MIN: Duration = Duration::from_secs(4);
+/// The pause then ends at about a quarter of an hour, in which a living peer renews its record.
+const RECHECK_DOUBLINGS_MAX: u8 = 8;
+
+#[derive(Debug)]
+struct Tombstone {
+    last: Missing,
+    at: Time,
+    /// Short id of the member's last known record, as used in records requests.
+    mark: [u8; 8],
+    /// `None` if the peer said that it leaves.
+    record: Option<Arc<SignedRecord>>,
+    /// Dials since it was forgotten, and the earliest time for the next.
+    rechecks: u8,
+    recheck_from: Time,
+}
+
+/// One for each peer that is gone.
+#[derive(Debug, Default)]
+pub(super) struct Tombstones {
+    all: BTreeMap<PeerId, Tombstone>,
+}
+
+impl Tombstones {
+    pub(super) fn size(&self) -> Size {
+        Size { name: "members forgotten", len: self.all.len(), max: TOMBSTONES_MAX }
+    }
+
+    /// `mark`: of the last record with which the peer was a member.
+    pub(super) fn add(&mut self, record: &Arc<SignedRecord>, mark: [u8; 8], at: Time) {
+        if self.all.len() >= TOMBSTONES_MAX
+            && let Some(oldest) = self.all.iter().min_by_key(|(_, tombstone)| tombstone.at).map(|(id, _)| *id)
+        {
+            self.all.remove(&oldest);
+        }
+        let (last, record) = (Missing::from(&**record), (!record.record.leaving).then(|| record.clone()));
+        self.all.insert(last.peer, Tombstone { last, at, mark, record, rechecks: 0, recheck_from: at });
+    }
+
+    pub(super) fn remove(&mut self, peer: &PeerId) {
+        self.all.remove(peer);
+    }
+
+    /// Whether a record received from `from` would remove its peer's tombstone. `None` if there is none.
+    pub(super) fn yields_to(&self, record: &SignedRecord, from: &PeerId) -> Option<bool> {
+        let last = self.all.get(&record.peer)?.last;
+        let offered = (record.record.incarnation, record.record.sequence);
+        let known = (last.incarnation, last.sequence);
+        Some(offered > known || record.peer == *from && offered == known && !record.record.leaving)
+    }
+
+    /// The last record of a peer that was forgotten, and did not leave.
+    pub(super) fn forgotten(&self, peer: &PeerId) -> Option<&Arc<SignedRecord>> {
+        self.all.get(peer)?.record.as_ref()
+    }
+
+    /// The short id and the report of each peer.
+    pub(super) fn reports(&self) -> impl Iterator<Item = ([u8; 8], Missing)> {
+        self.all.values().map(|tombstone| (tombstone.mark, tombstone.last))
+    }
+
+    /// Another peer still lists `peer`. Returns the address to dial, if it was forgotten, can be dialled, and was not dialled a short
+    /// while ago. The address is from the verified record, not from the offered one.
+    pub(super) fn begin_recheck(&mut self, peer: &PeerId, sites: &Sites, now: Time) -> Option<Address> {
+        let tombstone = self.all.get_mut(peer).filter(|tombstone| tombstone.recheck_from <= now)?;
+        let record = &tombstone.record.as_ref()?.record;
+        let location = record.location();
+        if !sites.can_dial(location, !record.addresses.is_empty()) {
+            return None;
+        }
+        let addresses = sites.rank_addresses(location, &record.addresses);
+        let address = addresses[usize::from(tombstone.rechecks) % addresses.len()].clone();
+        tombstone.recheck_from =
+            now + RECHECK_PAUSE_MIN * (1 << tombstone.rechecks.min(RECHECK_DOUBLINGS_MAX));
+        tombstone.rechecks = tombstone.rechecks.wrapping_add(1);
+        Some(address)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::record;
+
+    fn at(seconds: u64) -> Time {
+        Time::ZERO + Duration::from_secs(seconds)
+    }
+
+    fn with_addresses(name: &str, addresses: &[&str], leaving: bool) -> Arc<SignedRecord> {
+        let mut signed = (*record(name, 1, 1)).clone();
+        signed.record.addresses = addresses.iter().copied().map(Address::new).collect();
+        signed.record.leaving = leaving;
+        Arc::new(signed)
+    }
+
+    #[test]
+    fn a_forgotten_peer_is_dialled_ever_less_often_and_at_each_address_in_turn() {
+        let (mut tombstones, gone) = (Tombstones::default(), with_addresses("a", &["a:1", "a:2"], false));
+        tombstones.add(&gone, [0; 8], at(0));
+        let mut recheck = |second| {
+            let address = tombstones.begin_recheck(&gone.peer, &Sites::default(), at(second))?;
+            Some(format!("{second} {address}"))
+        };
+        let dials: Vec<String> = (0..60).filter_map(&mut recheck).collect();
+        assert_eq!(dials, ["0 a:1", "4 a:2", "12 a:1", "28 a:2"]);
+    }
+
+    #[test]
+    fn a_peer_that_left_or_has_no_address_is_not_dialled() {
+        for gone in [with_addresses("left", &["a:1"], true), with_addresses("behind NAT", &[], false)] {
+            let mut tombstones = Tombstones::default();
+            tombstones.add(&gone, [0; 8], at(0));
+            assert_eq!(tombstones.begin_recheck(&gone.peer, &Sites::default(), at(1)), None);
+        }
+    }
+
+    #[test]
+    fn tombstones_keep_under_their_bound() {
+        let mut tombstones = Tombstones::default();
+        for number in 0..TOMBSTONES_MAX + 10 {
+            tombstones.add(&record(&number.to_string(), 1, 1), [0; 8], at(0));
+        }
+        assert_eq!(tombstones.all.len(), TOMBSTONES_MAX);
+    }
+}
