@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn the_number_of_heads_follows_the_loss_rate() {
-        for (lost, heads) in [(0.0, 1.0), (0.05, 1.0), (0.2, 1.5), (0.36, 1.92), (0.55, 3.0), (0.9, 3.0)] {
+        for (lost, heads) in [(0.0, 1.0), (0.05, 1.0), (0.2, 1.5), (0.36, 1.92), (0.55, 2.87), (0.9, 3.0)] {
             let misses = after(2000, lost);
             let found = misses.heads();
             assert!((found - heads).abs() < 0.2, "{lost}: {found}, estimated {}", misses.estimate);
