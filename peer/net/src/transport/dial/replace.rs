@@ -36,6 +36,8 @@ const SPREAD_MAX: Duration = Duration::from_secs(60);
 /// The core closes the old link two seconds after the hello on the new one. If the old link is still open after this time, the replacement
 /// has failed.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Divisor of `links.climbAfter` for the wait before the best transport's second chance: about a second, in which hellos are exchanged.
+const SECOND_CHANCE_DIVISOR: u32 = 32;
 
 /// Reads a link in the background until it ends, and replaces it meanwhile if that becomes necessary.
 pub(super) fn run_link(dialer: &Arc<Dialer>, dialled: DialledLink) {
@@ -54,9 +56,14 @@ pub(super) fn run_link(dialer: &Arc<Dialer>, dialled: DialledLink) {
     });
 }
 
-/// From a link on a worse transport: tries the better ones from time to time, until one opens a link.
+/// From a link on a worse transport: tries the best one again soon, and then the better ones from time to time, until one opens a link.
 async fn promote(dialer: Arc<Dialer>, address: Address, peer: PeerId, from: TransportKind) {
-    while !dialer.selector.better_than(from).is_empty() {
+    if dialer.selector.better_than(from).is_empty()
+        || Box::pin(retry_best_transport(&dialer, &address, peer)).await
+    {
+        return;
+    }
+    loop {
         dialer.selector.wait_for_promotion(&address).await;
         if dialer.context.stopping.is_cancelled() {
             return;
@@ -69,6 +76,18 @@ async fn promote(dialer: Arc<Dialer>, address: Address, peer: PeerId, from: Tran
             }
         }
     }
+}
+
+/// Returns whether a new link is open.
+async fn retry_best_transport(dialer: &Arc<Dialer>, address: &Address, peer: PeerId) -> bool {
+    sleep(dialer.context.config.timeouts.promote_after / SECOND_CHANCE_DIVISOR).await;
+    let Some(best) = dialer.selector.take_second_chance(address) else { return false };
+    let _permit = dialer.permits.acquire().await;
+    if dialer.context.stopping.is_cancelled() {
+        return false;
+    }
+    let opened = replacement(dialer, address, peer).open_with(&[best]).await;
+    opened.map(|link| run_link(dialer, link)).is_ok()
 }
 
 async fn dial_better_transport(

@@ -31,6 +31,8 @@ struct Fallback {
     until: Instant,
     /// How often links of a better transport broke soon after they opened.
     early_breaks: u32,
+    /// Whether the best transport was tried once more since the fallback began: see [`TransportSelector::take_second_chance`].
+    is_confirmed: bool,
 }
 
 #[derive(Debug)]
@@ -72,6 +74,15 @@ impl TransportSelector {
 
     fn next_worse(&self, transport: TransportKind) -> Option<TransportKind> {
         self.transports.iter().copied().find(|worse| *worse > transport)
+    }
+
+    /// Returns the best transport, once for each fallback, unless its links broke early. It may have failed only because the remote peer
+    /// was down or cut off, and came back just in time for a worse one.
+    pub(super) fn take_second_chance(&self, address: &Address) -> Option<TransportKind> {
+        let mut fallbacks = self.fallbacks.lock();
+        let fallback = fallbacks.get_mut(address).filter(|it| !it.is_confirmed && it.early_breaks == 0)?;
+        fallback.is_confirmed = true;
+        self.transports.first().copied()
     }
 
     /// Waits until a link to this address may be replaced by one on a better transport.
@@ -150,7 +161,7 @@ impl TransportSelector {
             }
         }
         let others = fallbacks.iter().filter(|(at, fallback)| *at != address && fallback.until > now).count();
-        let new = Fallback { transport, until: now, early_breaks: 0 };
+        let new = Fallback { transport, until: now, early_breaks: 0, is_confirmed: false };
         let fallback = fallbacks.entry(address.clone()).or_insert(new);
         fallback.early_breaks += u32::from(is_broken);
         if fallback.transport != transport || fallback.until <= now {
@@ -269,6 +280,18 @@ mod tests {
             selector.record_success(&address, TransportKind::Stream);
             assert_eq!(selector.candidates(&address), TRANSPORTS);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_best_transport_gets_one_second_chance_and_none_if_its_links_break() {
+        let (selector, [refused, cut]) = (selector(), ["a:1", "b:1"].map(Address::new));
+        for expected in [Some(TransportKind::Stream), None] {
+            selector.record_success(&refused, TransportKind::Rest);
+            assert_eq!(selector.take_second_chance(&refused), expected);
+            tokio::time::advance(46 * SECOND).await;
+        }
+        selector.record_link_end(&cut, TransportKind::Stream, SECOND, true);
+        assert_eq!(selector.take_second_chance(&cut), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -11,6 +11,7 @@ use sorcha_peer_core::types::{Address, OpId};
 use sorcha_stopwatch::Stopwatch;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::{Peer, TIMEOUT, TestAuthority, chunk, ping};
@@ -33,6 +34,8 @@ struct MiddleboxRules {
     /// Connections are accepted, and nothing passes.
     is_silent: AtomicBool,
     connections: AtomicU64,
+    /// The number of connections that `blocks_h2` has reset.
+    resets: watch::Sender<u64>,
 }
 
 /// A middlebox in front of a peer; returns its address.
@@ -64,6 +67,7 @@ async fn forward(
     let hello = &hello[..length];
     // The list of ALPN (RFC 7301) begins with the length of "h2".
     if rules.blocks_h2.load(Ordering::Relaxed) && hello.windows(3).any(|part| part == b"\x02h2") {
+        rules.resets.send_modify(|resets| *resets += 1);
         return near.set_zero_linger();
     }
     let mut far = TcpStream::connect(to).await?;
@@ -143,12 +147,36 @@ async fn a_link_is_not_promoted_to_a_stream_that_would_be_cut() {
     let address = middlebox(&bob, Arc::clone(&rules)).await;
     let link = open_link(&mut alice, &mut bob, &address).await;
     assert_eq!(link.0.transport, TransportKind::Rest);
+    // The stream, the calls, and the stream's second chance.
+    timeout(TIMEOUT, rules.resets.subscribe().wait_for(|resets| *resets >= 3)).await.unwrap().unwrap();
     rules.cut_after_ms.store(700, Ordering::Relaxed);
     rules.blocks_h2.store(false, Ordering::Relaxed);
     // Calls over HTTP/2 are better than those over HTTP/1.1, and survive the cuts.
     let better = (alice.up().await, bob.up().await);
     assert_eq!((better.0.transport, better.1.transport), (TransportKind::Exchange, TransportKind::Exchange));
     exchange_pings(&mut alice, &mut bob, &better, 1..20).await;
+}
+
+#[tokio::test]
+async fn a_link_that_an_outage_left_on_calls_moves_to_a_stream_at_once() {
+    let authority = TestAuthority::new();
+    let tls = |name| authority.tls("net", name, Timestamp::now(), &[]);
+    // Neither passes within the test.
+    let timeouts = Timeouts { promote_after: 2 * TIMEOUT, stable_after: 2 * TIMEOUT, ..TIMEOUTS };
+    let mut alice = Peer::start_with(tls("alice"), 100, timeouts).await;
+    let mut bob = Peer::start_with(tls("bob"), 100, timeouts).await;
+    let rules = Arc::<MiddleboxRules>::default();
+    let address = middlebox(&bob, Arc::clone(&rules)).await;
+    rules.is_silent.store(true, Ordering::Relaxed);
+    alice.transport.dial(OpId(1), address.clone(), None);
+    assert!(alice.dial_failed().await.to_string().contains("timed out"));
+    rules.is_silent.store(false, Ordering::Relaxed);
+
+    let link = open_link(&mut alice, &mut bob, &address).await;
+    assert_eq!(link.0.transport, TransportKind::Exchange);
+    let better = (alice.up().await, bob.up().await);
+    assert_eq!((better.0.transport, better.0.opened), (TransportKind::Stream, LinkOrigin::Replacement));
+    exchange_pings(&mut alice, &mut bob, &better, 1..5).await;
 }
 
 #[tokio::test]
