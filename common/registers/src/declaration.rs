@@ -62,6 +62,17 @@ impl TransactionNumber {
     pub const UNLIMITED: Self = Self { incarnation: u64::MAX, sequence: u64::MAX - 1 };
 }
 
+/// Whether the last valid transaction in a removal can still rise. The numbers are encoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Finality {
+    /// In a grant, and in all that a version before 0.3.0 has signed. Such a removal counts as final.
+    Unstated = 0,
+    /// Later transactions stay valid too, if a member stored them before it learnt of the removal.
+    Pending = 1,
+    /// All members have reported what they hold, or an administrator has forced the removal.
+    Final = 2,
+}
+
 /// One grant or removal of a role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
@@ -79,13 +90,27 @@ pub struct Change {
     pub at_unix_ms: u64,
     /// Set only in a removal: the peer's last transaction that stays valid, if it had published any. Boxed, because few changes have one.
     pub last_valid: Option<Box<TransactionNumber>>,
+    /// Whether `last_valid` can still rise. In the removal of an owner it applies to the writers that this owner had added unseen.
+    pub finality: Finality,
 }
 
 impl Change {
     /// Decides between two changes at the same position in the history of a peer and role. The higher rank wins the merge: the change that
     /// keeps more transactions valid, then the earlier change.
     fn rank(&self) -> impl Ord {
-        (&self.last_valid, Reverse(self.at_unix_ms), self.number, &self.by)
+        (&self.last_valid, Reverse(self.at_unix_ms), self.number, &self.by, self.finality)
+    }
+
+    /// Merges another change at the same position in the history.
+    fn merge(&mut self, other: &Self) {
+        let is_stated = self.finality.max(other.finality) != Finality::Unstated;
+        if self.rank() < other.rank() {
+            *self = other.clone();
+        }
+        // An owner before 0.3.0 has not asked the members, so its removal must not end the wait.
+        if is_stated {
+            self.finality = self.finality.max(Finality::Pending);
+        }
     }
 
     /// Whether two changes of one peer and role were made by the same declaration.
@@ -241,6 +266,14 @@ impl Declaration {
         (!last.is_grant).then_some(last)
     }
 
+    /// The change by which a former writer lost the right to publish, if its last valid transaction is not final yet.
+    pub fn pending_removal(&self, peer: &str) -> Option<&Change> {
+        self.writer_removal(peer).filter(|removal| {
+            removal.finality == Finality::Pending
+                && removal.last_valid.as_deref() < Some(&TransactionNumber::UNLIMITED)
+        })
+    }
+
     /// The last valid transaction of a peer: [`TransactionNumber::MAX`] for a writer, `None` if none is valid.
     pub fn last_valid(&self, peer: &str) -> Option<TransactionNumber> {
         if self.has(peer, Role::Writer) {
@@ -333,7 +366,8 @@ impl Declaration {
         self.history.chunk_by(|one, other| (&one.peer, one.role) == (&other.peer, other.role))
     }
 
-    /// A digest that two members compare to find out whether their merged declarations are equal.
+    /// A digest that two members compare to find out whether their merged declarations are equal. It leaves out
+    /// [`Change::finality`], which versions before 0.3.0 do not read.
     pub fn digest(&self) -> u64 {
         let mut hash = Sha256::new().chain_update(self.id().0).chain_update(self.signer.as_bytes());
         let (set_in, age_ms) = self.retention.rank();
@@ -400,8 +434,7 @@ pub(crate) fn join_entries<'a>(entries: impl Iterator<Item = &'a [Change]>) -> V
         let known = joined.entry((&changes[0].peer, changes[0].role)).or_default();
         for (step, change) in changes.iter().enumerate() {
             match known.get_mut(step) {
-                Some(known) if known.rank() < change.rank() => *known = change.clone(),
-                Some(_) => {}
+                Some(known) => known.merge(change),
                 None => known.push(change.clone()),
             }
         }

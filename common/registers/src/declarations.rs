@@ -286,7 +286,11 @@ impl Declarations {
         all.insert(if is_first { 0 } else { all.len() }, new);
         let mut notices: Vec<&KeptDeclaration> =
             all.iter().filter(|one| is_replaced(one, &all) && is_notice(one.declaration())).collect();
-        notices.sort_by_key(|one| Reverse(one.declaration().number));
+        // Both steps of a removal have the same number, and the later one is enough.
+        notices.sort_by_key(|one| Reverse((one.declaration().number, one.declaration().issued_unix_ms)));
+        notices.dedup_by(|earlier, later| {
+            earlier.declaration().number == later.declaration().number && replaces(later, earlier)
+        });
         *self = Self::of(current(&all).chain(notices.into_iter().take(NOTICES_MAX)).cloned().collect());
     }
 }

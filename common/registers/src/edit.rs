@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::declaration::{Change, Declaration, Retention, Role, TransactionNumber};
+use crate::declaration::{Change, Declaration, Finality, Retention, Role, TransactionNumber};
 use crate::name::trust_domain_of;
 use crate::{DECLARATION_BYTES_MAX, RETENTION_AGE_MS_MIN};
 
 /// Upper bounds of the encoded size: the fixed fields, what a URI takes besides its text, a grant, a removal. Times count
-/// with six bytes, which last until 2109.
+/// with six bytes, which last until 2109, and the number of a removal with three, which last for two million declarations.
 const FIXED_BYTES: usize = 1024;
 const URI_BYTES: usize = 3;
 const GRANT_BYTES: usize = 23;
@@ -26,6 +26,15 @@ pub struct Roles {
     pub is_owner: bool,
 }
 
+/// Where the valid transactions of a removed writer end. [`PendingRemovals`](crate::PendingRemovals) decides that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cutoff {
+    /// The transactions up to this one stay valid, besides those that the removal keeps already.
+    pub last_valid: Option<TransactionNumber>,
+    /// All later transactions are void, also those that a member holds.
+    pub is_final: bool,
+}
+
 /// The wanted state of a register.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Edit {
@@ -33,8 +42,10 @@ pub struct Edit {
     pub members: BTreeMap<String, Roles>,
     /// How long transactions are kept; `None`: for ever.
     pub retention_age_ms: Option<u64>,
-    /// The last transaction of each writer that the signer knows of. If the edit removes a writer, its later transactions are not valid.
+    /// The last transaction of each writer that the signer knows of. If the edit removes a writer, the members report later ones.
     pub last_numbers: BTreeMap<String, TransactionNumber>,
+    /// By the URI of a peer that this edit removes, or whose removal is pending.
+    pub cutoffs: BTreeMap<String, Cutoff>,
 }
 
 impl Edit {
@@ -47,12 +58,17 @@ impl Edit {
         Self {
             members: declaration.with_role(Role::Member).map(|peer| (peer.to_owned(), roles(peer))).collect(),
             retention_age_ms: declaration.retention.age_ms,
-            last_numbers: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
-    /// Whether applying it would change members, roles or retention.
+    /// Whether applying it would change members, roles, retention or a pending removal.
     pub fn changes(&self, declaration: &Declaration) -> bool {
+        self.changes_roles_or_retention(declaration)
+            || self.cutoffs.keys().any(|peer| declaration.pending_removal(peer).is_some())
+    }
+
+    fn changes_roles_or_retention(&self, declaration: &Declaration) -> bool {
         let now = Self::of(declaration);
         (&self.members, self.retention_age_ms) != (&now.members, now.retention_age_ms)
     }
@@ -126,16 +142,42 @@ impl Declaration {
                 let is_grant = edit.wants(peer, role);
                 if is_grant != self.is_granted(peer, role) {
                     // The transactions of a peer that had lost the right to publish before stay as they were.
-                    let earlier = self.writer_removal(peer).map(|removal| removal.last_valid.as_deref());
-                    let last = earlier.unwrap_or(edit.last_numbers.get(peer));
+                    let earlier = self.writer_removal(peer);
+                    let last = earlier.map_or(edit.last_numbers.get(peer), |it| it.last_valid.as_deref());
+                    let finality = match earlier {
+                        _ if is_grant => Finality::Unstated,
+                        Some(earlier) if role == Role::Writer => earlier.finality,
+                        // Also for a reader, which another owner may just have made a writer.
+                        _ => Finality::Pending,
+                    };
                     let last_valid = last.filter(|_| !is_grant && role != Role::Owner).copied().map(Box::new);
                     let (peer, by, at_unix_ms) = (uri.clone(), signer.clone(), now_unix_ms);
-                    history.push(Change { peer, role, is_grant, by, number, at_unix_ms, last_valid });
+                    history.push(Change {
+                        peer,
+                        role,
+                        is_grant,
+                        by,
+                        number,
+                        at_unix_ms,
+                        last_valid,
+                        finality,
+                    });
                     has_grant |= is_grant;
                 }
             }
         }
         let mut next = Self { number, signer, issued_unix_ms: now_unix_ms, history, ..self.clone() };
+        for (peer, cutoff) in &edit.cutoffs {
+            next.apply_cutoff(peer, *cutoff);
+        }
+        if !edit.cutoffs.is_empty()
+            && next.history.len() == self.history.len()
+            && !edit.changes_roles_or_retention(self)
+        {
+            // The second step of a removal is no new change, so it keeps the number. Its later time makes it replace the first step.
+            next.number = self.number;
+            next.issued_unix_ms = now_unix_ms.max(self.issued_unix_ms.saturating_add(1));
+        }
         if !self.is_of_operator() {
             next.concurrent_removals.get_or_insert_default();
         }
@@ -152,6 +194,22 @@ impl Declaration {
             return Err(EditError::Full { register: next.name, peers, changes });
         }
         Ok(next)
+    }
+
+    /// Applies a cutoff to the pending removal of a peer, and to the roles that this declaration takes from it.
+    fn apply_cutoff(&mut self, peer: &str, cutoff: Cutoff) {
+        let pending = self.pending_removal(peer).cloned();
+        for change in self.history.iter_mut().filter(|change| &*change.peer == peer && !change.is_grant) {
+            if change.number != self.number && pending.as_ref().is_none_or(|it| !it.is_same(change)) {
+                continue;
+            }
+            if change.role != Role::Owner {
+                change.last_valid = change.last_valid.take().max(cutoff.last_valid.map(Box::new));
+            }
+            if cutoff.is_final {
+                change.finality = Finality::Final;
+            }
+        }
     }
 
     fn check_edit(&self, edit: &Edit, signer: &str) -> Result<(), EditError> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::declaration::{Change, Declaration, Retention, Role, TransactionNumber};
+use crate::declaration::{Change, Declaration, Finality, Retention, Role, TransactionNumber};
 
 #[derive(prost::Message)]
 struct Encoded {
@@ -69,6 +69,8 @@ struct EncodedChange {
     last_incarnation: u64,
     #[prost(uint64, tag = "8")]
     last_sequence: u64,
+    #[prost(int32, tag = "9")]
+    finality: i32,
 }
 
 /// Encodes a declaration into the bytes that its owner signs.
@@ -88,6 +90,7 @@ pub fn encode(declaration: &Declaration) -> Bytes {
             at_unix_ms: change.at_unix_ms,
             last_incarnation: last.incarnation,
             last_sequence: last.sequence,
+            finality: change.finality as i32,
         }
     };
     // Version 0.1.0 refuses a history in which a removed owner becomes one again, and ignores `later_terms`.
@@ -138,6 +141,11 @@ pub fn decode(signed: &[u8]) -> Result<Declaration, String> {
             number: change.number,
             at_unix_ms: change.at_unix_ms,
             last_valid: (last.sequence > 0).then(|| Box::new(last)),
+            finality: match change.finality {
+                0 => Finality::Unstated,
+                1 => Finality::Pending,
+                _ => Finality::Final,
+            },
         });
     }
     if !encoded.later_terms.is_empty() {

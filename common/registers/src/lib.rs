@@ -14,14 +14,15 @@ mod migration;
 mod name;
 mod notice;
 mod pattern;
+mod removal;
 mod resolve;
 mod sender;
 mod signed;
 pub mod wildcard;
 
-pub use declaration::{Change, Declaration, Retention, Role, TransactionNumber};
+pub use declaration::{Change, Declaration, Finality, Retention, Role, TransactionNumber};
 pub use declarations::{Admission, Declarations, Provenance};
-pub use edit::{Edit, EditError, Roles};
+pub use edit::{Cutoff, Edit, EditError, Roles};
 pub use encoding::{decode, encode};
 pub use erasure::{
     ERASED_IDS_MAX, ERASURE_BYTES_MAX, ERASURE_DOMAIN, ERASURE_REASON_BYTES_MAX, Erasure, SignedErasure,
@@ -29,6 +30,7 @@ pub use erasure::{
 pub use name::{NAME_BYTES_MAX, NameError, RegisterId, backup_uri, full_name, operator_uri, trust_domain_of};
 pub use notice::{correction, notice_of_removal};
 pub use pattern::{PatternError, PeerPattern};
+pub use removal::{AwaitedPeers, PendingRemovals, ReportsOutcome};
 pub use sender::{Sender, SignerCheck};
 pub use signed::{Basis, DECLARATION_DOMAIN, KeptDeclaration, SignedDeclaration};
 

@@ -1,13 +1,13 @@
 //! Computes what the declarations of one register say together (docs/internals/registers.md).
 //!
 //! The declarations of the remaining owners are joined. To that come the *late removals*: those of a removed owner that its remover had not
-//! seen. Such an owner may have been a thief, so its grants do not count, and its removals void no transaction. Last, a removal is
+//! seen. Such an owner may have been a thief, so its grants end with it, and its removals void no transaction. Last, a removal is
 //! repeated if the peer was admitted again by an owner that did not know of it.
 
 use std::sync::Arc;
 
 use crate::authority::{Authority, find_authorities};
-use crate::declaration::{Change, Declaration, Role, TransactionNumber, join_entries};
+use crate::declaration::{Change, Declaration, Finality, Role, TransactionNumber, join_entries};
 use crate::signed::{Basis, KeptDeclaration};
 
 /// Grants that the late removals of one declaration may add to the history, as the steps before them. Above this only removals of roles
@@ -115,20 +115,28 @@ fn add_undisputed(of_owners: Option<&Declaration>, judged: &[(&Declaration, Auth
 /// counts as removed, not as one that never was a writer, because no remaining owner has decided against it.
 fn find_late_removals(base: &Declaration, one: &Declaration, keeps_transactions: bool) -> Vec<Vec<Change>> {
     let mut late: Vec<(&[Change], Vec<Change>)> = Vec::new();
+    // The signer may have been appointed by the owner that was removed.
+    let last_owner_removal =
+        || base.removals().filter(|it| it.role == Role::Owner).max_by_key(|it| it.number);
+    let signer_removal = base.end_of(one.term()).or_else(last_owner_removal);
     for changes in one.entries() {
         let (peer, role) = (&changes[0].peer, changes[0].role);
         let known = base.changes(peer, role);
         let mut unseen =
             changes.get(known.len()..).filter(|_| !is_spared(base, one, peer)).unwrap_or_default().to_vec();
-        if let Some(grant) = unseen.pop_if(|last| last.is_grant)
-            && keeps_transactions
-            && role == Role::Writer
-        {
-            let (by, number, at_unix_ms) = (base.signer.clone(), base.number, base.issued_unix_ms);
-            let removal = Change { is_grant: false, by, number, at_unix_ms, ..grant.clone() };
-            unseen.extend([grant, removal]);
-        }
         unseen.iter_mut().for_each(keep_transactions);
+        if let Some(grant) = unseen.pop_if(|last| last.is_grant).filter(|_| role == Role::Writer) {
+            if keeps_transactions {
+                let (by, number, at_unix_ms) = (base.signer.clone(), base.number, base.issued_unix_ms);
+                let mut removal = Change { is_grant: false, by, number, at_unix_ms, ..grant.clone() };
+                keep_transactions(&mut removal);
+                unseen.extend([grant, removal]);
+            } else if let Some(end) = signer_removal.filter(|end| end.finality == Finality::Pending) {
+                // The writer is removed together with that owner, and keeps what the members have stored.
+                let last_valid = base.last_valid(peer).map(Box::new);
+                unseen.extend([grant, Change { peer: peer.clone(), role, last_valid, ..end.clone() }]);
+            }
+        }
         if !unseen.is_empty() {
             late.push((known, unseen));
         }

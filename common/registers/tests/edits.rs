@@ -2,7 +2,9 @@
 
 mod support;
 
-use sorcha_registers::{Declaration, Edit, EditError, Role, TransactionNumber, operator_uri};
+use sorcha_registers::{
+    Declaration, Edit, EditError, Finality, PendingRemovals, Role, TransactionNumber, operator_uri,
+};
 use support::{OWNER, READER, WRITER, changed, edit, founded, names, uri};
 
 fn number(sequence: u64) -> TransactionNumber {
@@ -120,4 +122,35 @@ fn a_malformed_declaration_is_refused() {
     refuses(|one| one.history[0].is_grant = false, "do not alternate");
     refuses(|one| one.signer = uri("will").into(), "no owner");
     refuses(|one| one.retention.age_ms = Some(1), "shorter than a minute");
+}
+
+#[test]
+fn an_owner_that_does_not_know_pending_removals_cannot_end_the_wait() {
+    let pending = changed(&founded(), "alice", &[("will", None)]);
+    let as_version_0_2 = |mut declaration: Declaration| {
+        declaration.history.iter_mut().for_each(|change| change.finality = Finality::Unstated);
+        declaration
+    };
+    let signed_again = as_version_0_2(changed(&pending, "bob", &[("new", Some(READER))]));
+    let concurrent = as_version_0_2(changed(&founded(), "bob", &[("will", None)]));
+    for old in [signed_again, concurrent] {
+        assert!(old.pending_removal(&uri("will")).is_none());
+        for merged in [old.merged(&pending), pending.merged(&old)] {
+            assert!(merged.pending_removal(&uri("will")).is_some());
+            assert_eq!(merged.digest(), old.merged(&as_version_0_2(pending.clone())).digest());
+        }
+    }
+}
+
+#[test]
+fn neither_a_demoted_writer_nor_a_stranger_can_report_for_the_members() {
+    let (will, alice) = (uri("will"), uri("alice"));
+    let demoted = changed(&founded(), "alice", &[("will", Some(READER))]);
+    let mut claimed = PendingRemovals::default().carried_over(&demoted);
+    claimed.report(&uri("bob"), |_| Some(number(9)));
+    for (sender, expected) in [("will", None), ("stranger", None), ("bob", Some(number(9)))] {
+        let mut known = PendingRemovals::default().carried_over(&demoted);
+        known.merge(&demoted, &claimed.encode(&demoted), &uri(sender), &alice);
+        assert_eq!(known.last_valid(&demoted, &will), expected, "from {sender}");
+    }
 }

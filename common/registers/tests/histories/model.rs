@@ -21,12 +21,36 @@ pub(crate) struct Decision {
     pub(crate) is_recovery: bool,
 }
 
+/// A member has stored a transaction while it took its writer for a writer.
+#[derive(Debug)]
+pub(crate) struct Confirmation {
+    pub(crate) writer: usize,
+    pub(crate) sequence: u64,
+    pub(crate) member: usize,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Model {
+    pub(crate) confirmations: Vec<Confirmation>,
+    /// The machines whose removal an administrator has forced.
+    pub(crate) forced: BTreeSet<usize>,
+    /// The machines that have lost their disks, or were restored from a backup.
+    pub(crate) replaced_disks: BTreeSet<usize>,
     pub(crate) decisions: Vec<Decision>,
 }
 
 impl Model {
+    /// Whether the promise covers a transaction: no removal was forced, and its member has kept its disk and was removed neither as a
+    /// member nor as an owner. A removed owner may be alone in having taken the writer for one.
+    pub(crate) fn must_stay(&self, &Confirmation { writer, member, .. }: &Confirmation) -> bool {
+        let was_removed = self
+            .decisions
+            .iter()
+            .flat_map(|one| &one.removals)
+            .any(|(peer, role)| *peer == member && *role != Role::Writer);
+        !was_removed && !self.replaced_disks.contains(&member) && !self.forced.contains(&writer)
+    }
+
     /// These decisions, and all that they knew of.
     pub(crate) fn with_past(&self, ids: impl Iterator<Item = DecisionId>) -> BTreeSet<DecisionId> {
         ids.flat_map(|id| self.decisions[id].knew.iter().copied().chain([id])).collect()

@@ -1,12 +1,13 @@
 //! Machines that exchange declarations as peers do, with a verifier that knows each machine's key and the CA.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use sorcha_registers::{
-    Admission, Basis, Declaration, Declarations, KeptDeclaration, Provenance, Role, Sender,
-    SignedDeclaration, SignerCheck, correction, decode, encode, notice_of_removal,
+    Admission, Basis, Declaration, Declarations, KeptDeclaration, PendingRemovals, Provenance,
+    ReportsOutcome, Role, Sender, SignedDeclaration, SignerCheck, TransactionNumber, correction, decode,
+    encode, notice_of_removal,
 };
 
 use crate::model::{Decision, DecisionId, Model};
@@ -19,10 +20,17 @@ pub(crate) fn uri(machine: usize) -> String {
     format!("spiffe://{}.example/net/m{machine}", if machine < MAY_OWN { "own" } else { "partner" })
 }
 
+pub(crate) fn number(sequence: u64) -> TransactionNumber {
+    TransactionNumber { incarnation: 1, sequence }
+}
+
 /// What a backup copies.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Disk {
     pub(crate) declarations: Option<Declarations>,
+    pub(crate) removals: PendingRemovals,
+    /// The last stored transaction of each writer, by URI.
+    pub(crate) last_stored: BTreeMap<String, TransactionNumber>,
     /// Decisions of other machines that this one stored before it learnt of any removal of their signer.
     pub(crate) witnessed: BTreeSet<DecisionId>,
     /// Its own decisions that a witness has sent back to it.
@@ -123,6 +131,10 @@ impl Network {
             }
             None => false,
         };
+        if let Some(declarations) = disk.declarations.as_ref().filter(|_| is_kept) {
+            disk.removals = std::mem::take(&mut disk.removals).carried_over(declarations.merged());
+            disk.removals.report(&uri(at), |writer| disk.last_stored.get(writer).copied());
+        }
         if is_kept && is_in_time {
             disk.witnessed.insert(id);
         }
@@ -172,7 +184,28 @@ impl Network {
         if is_new_member && lacks_proof {
             self.send(from, to, limit.saturating_sub(offers.len()));
         }
-        kept > 0
+        let has_new_reports = limit > offers.len() && self.send_reports(from, to);
+        kept > 0 || has_new_reports
+    }
+
+    /// Sends the reports on pending removals. Returns whether either machine has learnt something.
+    fn send_reports(&mut self, from: usize, to: usize) -> bool {
+        if !self.shares(from, to) || !self.shares(to, from) {
+            return false;
+        }
+        let encoded = self.machines[from].disk.removals.encode(self.view(from).unwrap());
+        let Disk { declarations, removals, .. } = &mut self.machines[to].disk;
+        let before = removals.clone();
+        let outcome = removals.merge(declarations.as_ref().unwrap().merged(), &encoded, &uri(from), &uri(to));
+        let mut has_learnt = *removals != before;
+        if outcome == ReportsOutcome::DeclarationsDiffer {
+            for (from, to) in [(to, from), (from, to)] {
+                for one in self.machines[from].disk.declarations.as_ref().unwrap().current() {
+                    has_learnt |= self.deliver(from, to, &one);
+                }
+            }
+        }
+        has_learnt
     }
 
     /// Lets all machines that are there compare until nothing changes.

@@ -3,21 +3,27 @@
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use sorcha_registers::{Declaration, Declarations, Edit, Provenance, Role, Roles, TransactionNumber};
+use sorcha_registers::{Declaration, Declarations, Edit, Provenance, Role, Roles};
 
-use crate::check;
-use crate::network::{Disk, MACHINES, MAY_OWN, Network, decision_of, uri};
+use crate::model::Confirmation;
+use crate::network::{Disk, MACHINES, MAY_OWN, Network, decision_of, number, uri};
+use crate::{check, transactions};
 
 struct Game {
     network: Network,
     rng: ChaCha8Rng,
     story: Vec<String>,
+    has_transactions: bool,
 }
 
 /// The error is the story, which ends with the broken promise.
-pub(crate) fn run(seed: u64) -> Result<(), String> {
-    let mut game =
-        Game { network: Network::default(), rng: ChaCha8Rng::seed_from_u64(seed), story: Vec::new() };
+pub(crate) fn run(seed: u64, has_transactions: bool) -> Result<(), String> {
+    let mut game = Game {
+        network: Network::default(),
+        rng: ChaCha8Rng::seed_from_u64(seed),
+        story: Vec::new(),
+        has_transactions,
+    };
     game.play().map_err(|broken| {
         let views = (0..MACHINES).map(|machine| game.describe(machine));
         game.story.iter().cloned().chain(views).chain([broken]).collect::<Vec<_>>().join("\n")
@@ -29,12 +35,67 @@ impl Game {
         self.found();
         for _ in 0..self.rng.random_range(3..40) {
             self.step();
+            if self.has_transactions {
+                self.publish();
+                let (owner, draw) = (self.rng.random_range(0..MAY_OWN), self.rng.random_range(0..30));
+                self.sign_cutoffs(owner, draw == 0);
+            }
         }
         self.story.push("all machines are back".to_owned());
         self.network.machines.iter_mut().for_each(|machine| machine.is_away = false);
         self.network.settle();
         check::promises(&self.network)?;
+        if self.has_transactions {
+            transactions::promises(&self.network)?;
+            self.finish_removals()?;
+        }
         self.recover()
+    }
+
+    /// A machine publishes, whatever its role. Another one confirms the transaction if it takes that machine for a writer.
+    fn publish(&mut self) {
+        let (writer, member) = (self.rng.random_range(0..MACHINES), self.rng.random_range(0..MACHINES));
+        let (network, sequence) = (&mut self.network, self.story.len() as u64);
+        network.machines[writer].disk.last_stored.insert(uri(writer), number(sequence));
+        if writer != member && network.shares(member, writer) && network.has(member, writer, Role::Writer) {
+            network.machines[member].disk.last_stored.insert(uri(writer), number(sequence));
+            network.model.confirmations.push(Confirmation { writer, sequence, member });
+            self.story.push(format!("m{member} confirms transaction {sequence} of m{writer}"));
+        }
+    }
+
+    /// An owner signs what the reports allow, or its administrator forces the pending removals. Returns whether it has signed.
+    fn sign_cutoffs(&mut self, owner: usize, is_forced: bool) -> bool {
+        if !self.network.has(owner, owner, Role::Owner) {
+            return false;
+        }
+        let (view, removals) =
+            (self.network.view(owner).unwrap().clone(), &self.network.machines[owner].disk.removals);
+        let mut edit = Edit { cutoffs: removals.cutoffs_to_sign(&view), ..Edit::of(&view) };
+        for writer in
+            (0..MACHINES).filter(|writer| is_forced && view.pending_removal(&uri(*writer)).is_some())
+        {
+            edit.cutoffs.insert(uri(writer), removals.forced_cutoff(&uri(writer)));
+            self.network.model.forced.insert(writer);
+        }
+        let has_cutoffs = !edit.cutoffs.is_empty();
+        if has_cutoffs {
+            self.story.push(format!("m{owner} signs {:?}", edit.cutoffs));
+            self.edit(owner, &view, edit);
+        }
+        has_cutoffs
+    }
+
+    /// The owners sign until no removal needs it, and the promises must still hold.
+    fn finish_removals(&mut self) -> Result<(), String> {
+        for _ in 0..10 {
+            if (0..MAY_OWN).filter(|owner| self.sign_cutoffs(*owner, false)).count() == 0 {
+                check::promises(&self.network)?;
+                return transactions::promises(&self.network);
+            }
+            self.network.settle();
+        }
+        Err("the owners never stop signing".to_owned())
     }
 
     fn found(&mut self) {
@@ -78,10 +139,12 @@ impl Game {
             88..93 => {
                 let Some(at) = (0..machines[one].backups.len()).choose(&mut self.rng) else { return };
                 machines[one].disk = machines[one].backups[at].clone();
+                self.network.model.replaced_disks.insert(one);
                 format!("m{one} is restored from its backup {at}")
             }
             93..97 => {
                 machines[one].disk = Disk::default();
+                self.network.model.replaced_disks.insert(one);
                 machines[one].certificate += 1;
                 format!("m{one} loses its disk and is installed again")
             }
@@ -124,8 +187,12 @@ impl Game {
     }
 
     fn edit(&mut self, signer: usize, view: &Declaration, mut edit: Edit) {
-        let last = TransactionNumber { incarnation: 1, sequence: self.rng.random_range(1..4) };
+        let last = number(self.rng.random_range(1..4));
         edit.last_numbers = (0..MACHINES).map(|machine| (uri(machine), last)).collect();
+        if self.has_transactions {
+            edit.last_numbers.clone_from(&self.network.machines[signer].disk.last_stored);
+            edit.last_numbers.remove(&uri(signer));
+        }
         self.network.machines[signer].clock_ms += 1000;
         if let Ok(next) = view.edited(&edit, &uri(signer), self.network.machines[signer].clock_ms) {
             self.sign(signer, view, &next);
