@@ -27,8 +27,8 @@ fn ensure_fails(peer: &Solo, args: &[&str], expected: &[&str]) -> anyhow::Result
 }
 
 #[test]
-fn a_writer_is_not_removed_while_an_absent_member_may_hold_its_confirmed_transactions() -> anyhow::Result<()>
-{
+fn a_writer_is_not_removed_together_with_an_absent_member_that_may_hold_its_transactions()
+-> anyhow::Result<()> {
     let [owner, member, writer, holder] = &network(["owner", "member", "writer", "holder"])?;
     let [owner_runs, member_runs, writer_runs, holder_runs] = start_linked([owner, member, writer, holder])?;
     create(owner, ORDERS, &[member, writer, holder])?;
@@ -40,13 +40,7 @@ fn a_writer_is_not_removed_while_an_absent_member_may_hold_its_confirmed_transac
 
     let _running = start_linked([owner, member])?;
     await_register(owner, ORDERS, |known| known["caughtUp"] == true)?;
-    for removal in [&["writer"][..], &["writer", "--writer"], &["writer,holder"]] {
-        ensure_fails(
-            owner,
-            &[&["register", "remove", "orders"], removal].concat(),
-            &["could void", "--force"],
-        )?;
-    }
+    ensure_fails(owner, &["register", "remove", "orders", "writer,holder"], &["could void", "--force"])?;
     let _holder_runs = holder.start()?;
     await_register(owner, ORDERS, |known| contains_peer(&known["linked"], holder))?;
     run_register_command(owner, &["remove", "orders", "writer"])?;
