@@ -1,7 +1,7 @@
 //! Compiles the .proto files in Rust (protox), so that no protoc is needed.
 
 /// Messages that REST and command lines write as JSON, each with the name of its schema in the OpenAPI document.
-const JSON_MESSAGES: [(&str, &str); 40] = [
+const JSON_MESSAGES: [(&str, &str); 42] = [
     ("BackupReport", "Backup"),
     ("BanEntry", "Ban"),
     ("Bans", "Bans"),
@@ -28,6 +28,7 @@ const JSON_MESSAGES: [(&str, &str); 40] = [
     ("ParkedTransaction", "ParkedTransaction"),
     ("ParkedTransactions", "ParkedTransactions"),
     ("PeerInfo", "Peer"),
+    ("PendingRemovalInfo", "PendingRemoval"),
     ("PingResponse", "Ping"),
     ("Quarantine", "Quarantine"),
     ("QuarantineEntry", "QuarantineEntry"),
@@ -36,6 +37,7 @@ const JSON_MESSAGES: [(&str, &str); 40] = [
     ("RegisterHistoryEntry", "RegisterHistoryEntry"),
     ("RegisterInfo", "Register"),
     ("ListRegistersResponse", "Registers"),
+    ("RemovedWriterTransaction", "RemovedWriterTransaction"),
     ("RestoreRefusal", "RestoreRefusal"),
     ("Status", "Status"),
     ("SubmitResponse", "Submitted"),
@@ -61,12 +63,16 @@ const JSON_IDS: [(&str, &str); 9] = [
 ];
 
 /// Other fields whose JSON differs from their type.
-const JSON_FIELDS: [(&str, &str); 11] = [
+const JSON_FIELDS: [(&str, &str); 15] = [
     (
         "Status.backup",
         r#"#[serde(skip_serializing_if = "Option::is_none")] #[schemars(with = "BackupReport")]"#,
     ),
     ("Transaction.erased", r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#),
+    ("RegisterInfo.pending_removals", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
+    ("RegisterInfo.void_transactions", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
+    ("RegisterInfo.stored_after_removal", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
+    ("RegisterInfo.lists_truncated", r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#),
     ("RegisterInfo.history", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
     (
         "Status.registers",

@@ -17,6 +17,7 @@ pub mod links;
 pub mod members;
 pub mod outbox;
 pub mod ping;
+mod register_removals;
 pub mod registers;
 pub mod several;
 pub mod status;

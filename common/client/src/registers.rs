@@ -18,6 +18,7 @@ use crate::client::{Ask, Client};
 use crate::erasures::{self, EraseArgs};
 use crate::ids::TypedId;
 use crate::print_list;
+use crate::register_removals::{announce_removal, print_removals};
 
 /// Longest list of registers: 16 KiB for each that a peer may hold.
 const LIST_BYTES_MAX: usize = 256 << 20;
@@ -69,7 +70,7 @@ pub enum RegisterVerb {
         /// Take only the right to change the register
         #[arg(long)]
         owner: bool,
-        /// Remove a writer although this peer may lack some of its transactions, which then become invalid
+        /// Do not wait for absent members: the writer's transactions that only they hold become void
         #[arg(long)]
         force: bool,
     },
@@ -199,6 +200,7 @@ pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<
                 (false, false) => "member",
             };
             let request = RemoveFromRegisterRequest { name, peers, role: role.to_owned(), force };
+            announce_removal(&client, &request, console).await?;
             client.answer(client.node().remove_from_register(request)).await?
         }
         RegisterVerb::Set { name, retention_age } => {
@@ -309,7 +311,8 @@ async fn show(
         (Readers { name, transaction: None, at_unix_ms, members }, heading)
     } else if format == Format::Table {
         print_register(console, &register)?;
-        return print_history(console, &register.history);
+        print_history(console, &register.history)?;
+        return print_removals(console, &register);
     } else {
         return console.value(format, &register);
     };

@@ -77,6 +77,7 @@ pub(crate) fn hello() -> v1::Frame {
             references: false,
             offers: false,
             witnesses: false,
+            removal_reports: false,
             erasures: false,
             holds: None,
             quiet: false,

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sorcha_proto::{declaration, v1};
-use sorcha_registers::{Admission, Declaration, Declarations, Edit, Provenance, Role, SignedDeclaration};
+use sorcha_registers::{
+    Admission, Declaration, Declarations, Edit, PendingRemovals, Provenance, Role, SignedDeclaration,
+};
 
 use crate::script::Script;
 
@@ -39,6 +41,11 @@ pub(crate) fn declarations(input: &[u8]) {
         assert_eq!(Declarations::restore(stored, &bases).as_ref(), Some(&member));
         check(member.merged());
     }
+    // Reports on removed writers are read only behind the right digest, which is field 1.
+    let merged = member.merged();
+    let reports = [&[0x09][..], &merged.digest().to_le_bytes(), script.part()].concat();
+    let removals = PendingRemovals::decode(merged, &reports);
+    assert_eq!(PendingRemovals::decode(merged, &removals.encode(merged)), removals);
 }
 
 /// What a member acts on must be valid and round-trip, and so must the next declaration of an owner.

@@ -58,7 +58,13 @@ fn frames() -> Vec<Vec<u8>> {
         .map(|of| bytes(&of["frame"]))
         .chain([bytes(&GROUP["group"]), cursor_exchange()])
         .chain(erasure_frames())
+        .chain([removal_reports_frame()])
         .collect()
+}
+
+fn removal_reports_frame() -> Vec<u8> {
+    let message = Message::RemovalReports(vec![(RegisterId([7; 16]), Bytes::from_static(b"reports"))]);
+    sorcha_peer_wire::encode_frame(&Frame { sequence: 0, ack: 0, ack_bits: 0, message }).to_vec()
 }
 
 fn erasure() -> Erasure {

@@ -208,6 +208,8 @@ pub enum Message {
         /// Each signed by a present or former owner.
         declarations: Vec<Arc<SignedDeclaration>>,
     },
+    /// What members hold of removed writers: for each register its encoded `sorcha_registers::PendingRemovals`.
+    RemovalReports(Vec<(RegisterId, Bytes)>),
     /// A step of the exchange of erasures.
     Erasures(ErasureMessage),
     /// A frame of a later version, or an extension: ignored, and not acknowledged.
@@ -272,6 +274,8 @@ pub struct Hello {
     pub offers: bool,
     /// The sender reads witnessed declarations, and follows the recovery of a register.
     pub witnesses: bool,
+    /// The sender reports what it holds of a removed writer, and reads such reports.
+    pub removal_reports: bool,
     /// The sender reads erasures, and stores the headers of erased transactions.
     pub erasures: bool,
     /// The open registers that the sender holds. `None`: an older version, which holds all of them and knows neither private

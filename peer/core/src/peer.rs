@@ -39,7 +39,6 @@ use crate::erasures::{ErasureSource, Erasures};
 use crate::event::{DialError, Event, EvidenceKind, Input, Output, Privacy, Wake};
 use crate::links::{ClockWatch, Heartbeats, Links, PendingPings};
 use crate::membership::{self, Membership, SignReason};
-use crate::register_table::RegisterTable;
 use crate::registers::{self, DeclarationSource, Registers};
 use crate::restore::Restores;
 use crate::submission::Submissions;
@@ -100,8 +99,7 @@ impl Peer {
             context: Context::new(config, identity, incarnation, seed, store, now),
         };
         let ctx = &mut peer.context;
-        peer.registers.start(&registers, ctx);
-        ctx.registers = RegisterTable::load(registers, &ctx.uri);
+        peer.registers.start(registers, ctx);
         ctx.registers.accept_expired(accepts_expired_before);
         ctx.erasures = ErasureTable::load(erasures);
         peer.erasures.start(ctx);
@@ -258,7 +256,9 @@ impl Peer {
                 self.erasures.verified(op, verdict, ctx);
             }
             Input::Verified { op, verdict } if self.restores.operations.contains(op) => {
-                self.restores.verified(op, verdict, ctx);
+                for id in self.restores.verified(op, verdict, ctx) {
+                    registers.spread_reports(id, links, ctx);
+                }
             }
             Input::Verified { op, verdict } => {
                 dissemination.verified(op, verdict, &mut membership.network(links, ctx));
@@ -285,6 +285,7 @@ impl Peer {
             }
             Input::RangesSummarized { op, views } => sync.inspected(op, views, dissemination, links, ctx),
             Input::Expired { op, result } => durability.retention.expired(op, result, ctx),
+            Input::LastNumbersRead { op, numbers } => registers.report_last_numbers(op, numbers, links, ctx),
             Input::OutboxListed { op, list } => durability.outbox_listed(op, list, ctx),
         }
     }

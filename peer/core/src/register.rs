@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 pub use sorcha_registers::{
-    Basis, Declaration, RegisterId, Role, SignedDeclaration, SignerCheck, TransactionNumber,
+    Basis, Declaration, PendingRemovals, RegisterId, Role, SignedDeclaration, SignerCheck, TransactionNumber,
 };
 
 use crate::types::{PeerId, WallTime};
@@ -102,6 +103,8 @@ pub struct StoredRegister {
     pub declarations: Vec<Arc<SignedDeclaration>>,
     /// Why each of them is kept. Empty if version 0.1.0 saved them.
     pub bases: Vec<Basis>,
+    /// See [`RegisterUpdate::reports`].
+    pub reports: Bytes,
     /// Whether the store holds any of its transactions.
     pub has_transactions: bool,
     /// Whether it holds one that these declarations do not allow: the run ended before the declaration that allowed it was saved.
@@ -117,6 +120,8 @@ pub struct RegisterUpdate {
     pub declarations: Vec<Arc<SignedDeclaration>>,
     /// Why each of them is kept.
     pub bases: Vec<Basis>,
+    /// The encoded [`PendingRemovals`]: what the members have reported of removed writers.
+    pub reports: Bytes,
     /// The last valid transaction of each origin (publishing peer), sorted by origin. The store sets aside later transactions, and all
     /// transactions of origins that are not listed: it then neither serves, compares nor delivers them, and those of this peer return to
     /// the outbox. Transactions that were set aside and are valid again are restored, as new arrivals.
@@ -132,7 +137,15 @@ impl RegisterUpdate {
 
 /// Computes [`RegisterUpdate::last_valid`] from a declaration.
 pub fn last_valid_by(declaration: &Declaration) -> Vec<(PeerId, TransactionNumber)> {
-    let last_of = |peer| Some((PeerId::of_uri(peer), declaration.last_valid(peer)?));
+    numbers_by_origin(declaration, |peer| declaration.last_valid(peer))
+}
+
+/// The number that `number_of` gives for each peer of a declaration, sorted by the peer's id.
+pub(crate) fn numbers_by_origin(
+    declaration: &Declaration,
+    number_of: impl Fn(&str) -> Option<TransactionNumber>,
+) -> Vec<(PeerId, TransactionNumber)> {
+    let last_of = |peer| Some((PeerId::of_uri(peer), number_of(peer)?));
     let mut last_valid: Vec<_> = declaration.peers().filter_map(last_of).collect();
     last_valid.sort_unstable();
     last_valid

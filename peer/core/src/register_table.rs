@@ -14,8 +14,8 @@ use sorcha_registers::{
 
 use crate::envelope::Header;
 use crate::register::{
-    Basis, Declaration, RegisterId, RegisterUpdate, Role, SignedDeclaration, StoredRegister,
-    TransactionNumber, is_valid, last_valid_by,
+    Basis, Declaration, PendingRemovals, RegisterId, RegisterUpdate, Role, SignedDeclaration, StoredRegister,
+    TransactionNumber, is_valid, last_valid_by, numbers_by_origin,
 };
 use crate::types::{PeerId, Time, WallTime};
 use crate::view::Size;
@@ -98,6 +98,8 @@ pub(crate) struct Register {
     pub(crate) members: HolderSet,
     /// See [`RegisterUpdate::last_valid`].
     last_valid: Arc<[(PeerId, TransactionNumber)]>,
+    /// See [`RegisterUpdate::reports`]. Empty if no removal is pending.
+    pub(crate) reports: Bytes,
     /// Whether this peer is a member. A removed member keeps its transactions, and exchanges none.
     pub(crate) is_member: bool,
     /// Since this start this peer was a writer under an earlier declaration.
@@ -130,6 +132,40 @@ impl Register {
     /// Decodes the declarations, and returns what they say together.
     pub(crate) fn declaration(&self) -> Arc<Declaration> {
         self.declarations().merged().clone()
+    }
+
+    /// Decodes the pending removals of writers.
+    pub(crate) fn removals(&self) -> PendingRemovals {
+        if self.reports.is_empty() {
+            return PendingRemovals::default();
+        }
+        PendingRemovals::decode(&self.declaration(), &self.reports)
+    }
+
+    /// Lets `update` change the pending removals. Returns whether it did.
+    pub(crate) fn update_removals(
+        &mut self,
+        update: impl FnOnce(&mut PendingRemovals, &Declaration),
+    ) -> bool {
+        let (declaration, before) = (self.declaration(), self.reports.clone());
+        let mut removals = PendingRemovals::decode(&declaration, &before);
+        update(&mut removals, &declaration);
+        self.set_removals(&removals, &declaration);
+        self.reports != before
+    }
+
+    fn set_removals(&mut self, removals: &PendingRemovals, declaration: &Declaration) {
+        self.reports = removals.encode(declaration);
+        if !self.reports.is_empty() {
+            self.last_valid =
+                numbers_by_origin(declaration, |peer| removals.last_valid(declaration, peer)).into();
+        }
+    }
+
+    /// Whether this peer, whose URI is `me`, still has to report on a removed writer.
+    pub(crate) fn needs_report(&self, me: &str) -> bool {
+        let removals = self.removals();
+        removals.writers().any(|writer| removals.needs_report(writer, me))
     }
 
     /// Whether both this peer and `peer` are members.
@@ -200,9 +236,11 @@ impl RegisterTable {
     /// Loads the registers of earlier runs. `me` is this peer's URI.
     pub(crate) fn load(stored: Vec<StoredRegister>, me: &str) -> Self {
         let mut table = Self::default();
-        for StoredRegister { declarations, bases, has_transactions, .. } in stored {
+        for StoredRegister { declarations, bases, reports, has_transactions, .. } in stored {
             if let Some(declarations) = Declarations::load(declarations, &bases, me) {
-                table.insert(&declarations, me).has_transactions = has_transactions;
+                let (register, merged) = (table.insert(&declarations, me), declarations.merged());
+                register.has_transactions = has_transactions;
+                register.set_removals(&PendingRemovals::decode(merged, &reports), merged);
             }
         }
         table
@@ -302,13 +340,17 @@ impl RegisterTable {
         }
     }
 
-    /// What the store must know of a register now.
-    pub(crate) fn update(&self, id: RegisterId) -> RegisterUpdate {
-        let register = self.get(&id);
-        let (declarations, bases) =
-            register.map(|register| register.declarations().to_stored()).unwrap_or_default();
-        let last_valid = register.map(|register| register.last_valid.to_vec()).unwrap_or_default();
-        RegisterUpdate { id, declarations, bases, last_valid }
+    /// What the store must know of a register now. `me` is this peer's URI.
+    pub(crate) fn update(&self, id: RegisterId, me: &str) -> RegisterUpdate {
+        let Some(register) = self.get(&id) else {
+            let (declarations, bases, reports, last_valid) = Default::default();
+            return RegisterUpdate { id, declarations, bases, reports, last_valid };
+        };
+        let (all, reports) = (register.declarations(), register.reports.clone());
+        let ((declarations, bases), merged) = (all.to_stored(), all.merged());
+        let removals = PendingRemovals::decode(merged, &reports);
+        let last_valid = numbers_by_origin(merged, |peer| removals.last_kept(merged, peer, me));
+        RegisterUpdate { id, declarations, bases, reports, last_valid }
     }
 
     /// Takes a verified declaration. `Ok(None)`: it was known. The error says why it is refused.
@@ -335,6 +377,7 @@ impl RegisterTable {
         }
         let old = self.remove(&id).expect("it was found above");
         let new = self.insert(&declarations, me);
+        new.set_removals(&old.removals().carried_over(declarations.merged()), declarations.merged());
         new.was_writer = old.was_writer || old.declaration().has(me, Role::Writer);
         (new.has_transactions, new.conflict) = (old.has_transactions, old.conflict);
         (new.is_held_back, new.claims) = (old.is_held_back, old.claims);
@@ -461,6 +504,7 @@ impl RegisterTable {
             members,
             last_valid: self.writers.share(last_valid_by(declaration).into()),
             is_member,
+            reports: PendingRemovals::default().carried_over(declaration).encode(declaration),
             was_writer: false,
             has_transactions: false,
             is_caught_up: false,

@@ -3,16 +3,17 @@
 //! A batch is looked up, verified and written, each step for all its transactions before the next, so they are stored in their order.
 //! Other peers get them by reconciliation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::{Context, Operations, Signal};
 use crate::dissemination::Dissemination;
+use crate::envelope::Header;
 use crate::event::{
     Output, RestoreOutcome, RestoreRefusal, RestoredTransaction, StoreFault, Verdict, Verifiable,
 };
-use crate::register::StoredAs;
-use crate::types::OpId;
+use crate::register::{RegisterId, StoredAs};
 use crate::types::bounds::{BODY_BYTES_MAX, PUBLISHED_AHEAD_MS_MAX};
+use crate::types::{OpId, PeerId};
 
 /// Batches under way; a further one fails. The caller bounds their size.
 const BATCHES_MAX: usize = 2;
@@ -71,10 +72,12 @@ impl Restores {
         self.reply_if_done(token, ctx);
     }
 
-    /// Notes a verdict. After the last one, writes the transactions that pass the other checks too.
-    pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, ctx: &mut Context) {
-        let Some((token, index)) = self.operations.end(op) else { return };
-        let Some(batch) = self.batches.get_mut(&token) else { return };
+    /// Notes a verdict. After the last one, writes the transactions that pass the other checks too. Returns the registers in which
+    /// these transactions have changed a pending removal.
+    pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, ctx: &mut Context) -> BTreeSet<RegisterId> {
+        let mut changed = BTreeSet::new();
+        let Some((token, index)) = self.operations.end(op) else { return changed };
+        let Some(batch) = self.batches.get_mut(&token) else { return changed };
         let network = &batch.transactions[index].envelope.header().network;
         let refusal = match verdict {
             _ if *network != ctx.config.network => Some(RestoreRefusal::OtherNetwork(network.clone())),
@@ -85,10 +88,11 @@ impl Restores {
         batch.outcomes[index] = refusal.map(RestoreOutcome::Refused);
         batch.waiting -= 1;
         if batch.waiting > 0 {
-            return;
+            return changed;
         }
         let all = batch.transactions.iter().zip(&mut batch.outcomes).enumerate();
         for (index, (transaction, outcome)) in all.filter(|(_, (_, outcome))| outcome.is_none()) {
+            changed.extend(keep_of_removed_writer(transaction.envelope.header(), ctx));
             if let Err(refusal) = check(transaction, ctx) {
                 *outcome = Some(RestoreOutcome::Refused(refusal));
                 continue;
@@ -101,6 +105,7 @@ impl Restores {
             });
         }
         self.reply_if_done(token, ctx);
+        changed
     }
 
     /// Handles the result of writing a transaction.
@@ -133,6 +138,19 @@ impl Restores {
             ctx.output(Output::RestoreReply { token, outcomes });
         }
     }
+}
+
+/// Makes a transaction valid if the removal of its writer is pending: the member that was backed up had stored it. Returns its register
+/// in that case.
+fn keep_of_removed_writer(header: &Header, ctx: &mut Context) -> Option<RegisterId> {
+    let id = header.private.filter(|_| header.origin != ctx.me && !ctx.registers.is_valid(header))?;
+    let register = ctx.registers.get_mut(&id).filter(|register| register.is_member)?;
+    let has_changed = register.update_removals(|removals, declaration| {
+        if let Some(writer) = declaration.peers().find(|uri| PeerId::of_uri(uri) == header.origin) {
+            removals.keep_restored(writer, header.number());
+        }
+    });
+    has_changed.then_some(id)
 }
 
 /// The checks of a transaction that need no signature.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::envelope::Envelope;
-use crate::register::{Declaration, RegisterId, SignedDeclaration};
+use crate::register::{Declaration, PendingRemovals, RegisterId, SignedDeclaration};
 use crate::types::{Address, LinkId, PeerId, TransportKind, TxId, WallTime};
 
 /// How well the peer is linked.
@@ -171,6 +171,10 @@ pub struct RegisterView {
     pub refusing: Vec<PeerId>,
     /// Linked members whose version is too old, each with the oldest feature that it lacks.
     pub outdated: Vec<(PeerId, Feature)>,
+    /// The removals of writers that wait for reports of the members.
+    pub removals: PendingRemovals,
+    /// Linked members whose version makes no such reports.
+    pub not_reporting: Vec<PeerId>,
     /// The origins of its transactions that are in quarantine.
     pub quarantined: Vec<PeerId>,
     /// Why this peer keeps refusing a declaration that other members offer.

@@ -113,6 +113,7 @@ impl Script {
                 references: false,
                 offers: false,
                 witnesses: false,
+                removal_reports: false,
                 erasures: false,
                 holds: None,
                 quiet: false,

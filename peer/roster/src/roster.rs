@@ -189,11 +189,17 @@ impl Roster {
     /// After which time the signatures of a key are not valid, if there is such a time. `root`: SHA-256 of the root that has certified the
     /// key for this name.
     pub fn signatures_end(&self, name: &str, key: &PublicKey, root: &[u8; 32]) -> Option<Timestamp> {
+        let removal = self.histories.get(name).and_then(|it| it.removal_of_key(key));
+        removal.into_iter().chain(self.certification_end(name, key, root)).min()
+    }
+
+    /// As [`Self::signatures_end`], but only for a key that rests on the word of a removed issuer.
+    pub fn certification_end(&self, name: &str, key: &PublicKey, root: &[u8; 32]) -> Option<Timestamp> {
         let history = self.histories.get(name);
         let is_admitted = history.is_some_and(|it| it.admissions.iter().any(|it| it.terms.key == *key));
         // The thief of an issuer can certify any key for any name.
         let issuer = self.statements.issuers.get(root).filter(|issuer| issuer.is_removed && !is_admitted);
-        history.and_then(|it| it.removal_of_key(key)).into_iter().chain(issuer.map(|it| it.since)).min()
+        issuer.map(|it| it.since)
     }
 
     /// All issuers, with the removed ones.

@@ -82,6 +82,7 @@ pub use self::folder::DiskSpace;
 pub use self::import::{ImportProgress, estimate_import_bytes, has_store};
 pub use self::operation::Reply;
 pub use self::private_names::PrivateNames;
+pub use self::read::removed_writers::RemovedWriterTransaction;
 pub use self::report::{
     CheckReport, CursorStats, Fault, FaultKind, LostTransaction, RepairReport, StatsReport,
 };
@@ -317,6 +318,17 @@ impl Store {
     /// transaction.
     pub fn last_numbers(&self, register: RegisterId) -> Result<Vec<(PeerId, TransactionNumber)>, StoreFault> {
         self.shared.read(|| summaries::read_last_numbers(&self.shared, register))
+    }
+
+    /// The void transactions of a private register, and those that were stored after their origin's removal: the newest `limit` of each.
+    pub fn transactions_of_removed_writers(
+        &self,
+        register: RegisterId,
+        removed_at: &std::collections::BTreeMap<PeerId, WallTime>,
+        limit: usize,
+    ) -> Result<Vec<RemovedWriterTransaction>, StoreFault> {
+        self.shared
+            .read(|| read::removed_writers::read_transactions(&self.shared, register, removed_at, limit))
     }
 
     /// The number of transactions in each of these private registers.

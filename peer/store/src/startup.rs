@@ -128,12 +128,13 @@ fn read_recovered(shared: &Shared) -> RecoveredState {
     let saved = saved.map(|update| (update.id, update)).collect();
     // If the index cannot be read, the first request for those transactions reports it.
     let invalid = contents.view.find_invalid(&saved).unwrap_or_default();
-    for RegisterUpdate { id, declarations, bases, .. } in saved.into_values() {
+    for RegisterUpdate { id, declarations, bases, reports, .. } in saved.into_values() {
         shared.private_names.insert(&declarations);
         // Transactions that are set aside count too, because retention must reach them.
         registers.push(StoredRegister {
             declarations,
             bases,
+            reports,
             has_transactions: !contents.private.get(id).is_empty(),
             has_invalid: invalid.contains(&id),
         });

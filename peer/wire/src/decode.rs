@@ -31,7 +31,9 @@ use crate::address;
 use crate::coding::{read_coding, unpack};
 use crate::erasures::{self, ERASURE_EXCHANGE};
 use crate::error::FrameError;
-use crate::fields::{CHUNK_OFFER, WITNESSED_DECLARATIONS, at_most, exactly, list, value_at_most};
+use crate::fields::{
+    CHUNK_OFFER, REMOVAL_REPORTS, WITNESSED_DECLARATIONS, at_most, exactly, list, value_at_most,
+};
 use crate::registers;
 
 /// Decodes one frame from its wire bytes (at most `FRAME_BYTES_MAX`).
@@ -309,6 +311,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
         Body::RegisterDigest(digest) => registers::read_digest(digest)?,
         Body::RegisterList(list) => registers::read_list(&list)?,
         Body::RegisterDeclarations(proto) => registers::read_declarations(&proto)?,
+        Body::RemovalReports(reports) => registers::read_reports(reports)?,
         Body::ErasureExchange(exchange) => erasures::from_proto(exchange)?,
         Body::WitnessedDeclarations(witnessed) => {
             Message::WitnessedDeclarations { declarations: registers::read_signed(&witnessed.declarations)? }
@@ -350,6 +353,7 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         offers: hello.extensions.contains(&CHUNK_OFFER),
         witnesses: hello.extensions.contains(&WITNESSED_DECLARATIONS),
         erasures: hello.extensions.contains(&ERASURE_EXCHANGE),
+        removal_reports: hello.extensions.contains(&REMOVAL_REPORTS),
         quiet: hello.quiet,
     })
 }

@@ -14,7 +14,7 @@ use sorcha_peer_core::types::{Hash, TxId, WallTime};
 use sorcha_proto::{declaration, v1};
 
 use crate::erasures::{self, ERASURE_EXCHANGE};
-use crate::fields::{CHUNK_OFFER, WITNESSED_DECLARATIONS};
+use crate::fields::{CHUNK_OFFER, REMOVAL_REPORTS, WITNESSED_DECLARATIONS};
 use crate::registers;
 
 /// Encodes a frame to its wire bytes.
@@ -165,6 +165,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 .chain(hello.offers.then_some(CHUNK_OFFER))
                 .chain(hello.witnesses.then_some(WITNESSED_DECLARATIONS))
                 .chain(hello.erasures.then_some(ERASURE_EXCHANGE))
+                .chain(hello.removal_reports.then_some(REMOVAL_REPORTS))
                 .collect(),
             chosen: match &hello.holds {
                 Some(OpenRegisters::Chosen(ids)) => Some(v1::ChosenRegisters {
@@ -254,6 +255,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 refused: registers::id_bytes(refused),
             })
         }
+        Message::RemovalReports(reports) => Body::RemovalReports(registers::reports_to_proto(reports)),
         Message::Erasures(message) => Body::ErasureExchange(erasures::to_proto(message)),
         Message::WitnessedDeclarations { declarations } => {
             Body::WitnessedDeclarations(v1::WitnessedDeclarations {

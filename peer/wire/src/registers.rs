@@ -12,7 +12,7 @@ use sorcha_peer_core::types::bounds::{REGISTER_SUMS_MAX, REGISTERS_PER_FRAME_MAX
 use sorcha_proto::{declaration, v1};
 
 use crate::error::FrameError;
-use crate::fields::{exactly, list};
+use crate::fields::{at_most, exactly, list};
 
 /// The protobuf field numbers in `Frame` of the three messages about registers. A peer lists them in `Hello.extensions` to show support.
 pub(crate) const EXTENSIONS: [u32; 3] = [35, 36, 37];
@@ -91,4 +91,20 @@ pub(crate) fn read_declarations(proto: &v1::RegisterDeclarations) -> Result<Mess
         wanted: read_ids("register_declarations.wanted", &proto.wanted)?,
         refused: read_ids("register_declarations.refused", &proto.refused)?,
     })
+}
+
+pub(crate) fn reports_to_proto(reports: &[(RegisterId, Bytes)]) -> v1::RemovalReports {
+    let entry = |(id, removals): &(RegisterId, Bytes)| v1::RegisterRemovals {
+        register: id_bytes(&[*id]),
+        removals: removals.clone(),
+    };
+    v1::RemovalReports { registers: reports.iter().map(entry).collect() }
+}
+
+pub(crate) fn read_reports(proto: v1::RemovalReports) -> Result<Message, FrameError> {
+    at_most("removal_reports.registers", proto.registers.len(), REGISTERS_PER_FRAME_MAX)?;
+    let entry = |v1::RegisterRemovals { register, removals }| {
+        Ok((RegisterId(exactly("removal_reports.register", &register)?), removals))
+    };
+    proto.registers.into_iter().map(entry).collect::<Result<_, _>>().map(Message::RemovalReports)
 }

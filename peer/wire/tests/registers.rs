@@ -53,6 +53,7 @@ fn hello(holds: Option<OpenRegisters>) -> Hello {
         references: false,
         offers: false,
         witnesses: false,
+        removal_reports: false,
         erasures: false,
         holds,
         quiet: false,

@@ -129,6 +129,7 @@ fn hello(codings: Codings, references: bool) -> Hello {
         references,
         offers: false,
         witnesses: false,
+        removal_reports: false,
         erasures: false,
         holds: None,
         quiet: false,

@@ -166,6 +166,7 @@ impl OperateService {
             caught_up: register.is_caught_up,
             linked: !register.linked.is_empty(),
             last_numbers: last_numbers.collect(),
+            pending_removals: Some(register.removals.encode(merged)),
         })
     }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod erasures;
 pub(crate) mod label_warnings;
+mod removals;
 pub(crate) mod warnings;
 
 use std::time::Duration;
@@ -170,7 +171,8 @@ async fn describe_with_history(
     context: &RequestContext,
     view: &RegisterView,
 ) -> Result<v1::RegisterInfo, ApiError> {
-    let info = describe_all(context, std::slice::from_ref(view)).await?.pop().unwrap_or_default();
+    let mut info = describe_all(context, std::slice::from_ref(view)).await?.pop().unwrap_or_default();
+    removals::list_transactions(context, view, &mut info).await?;
     Ok(v1::RegisterInfo { history: history(&view.declaration), ..info })
 }
 
@@ -211,7 +213,8 @@ fn describe(view: &RegisterView, transactions: u64, own: &str, shut_out: &ShutOu
         caught_up: view.is_caught_up && view.quarantined.is_empty(),
         warnings: warnings::for_register(view, own, shut_out),
         members,
-        history: Vec::new(),
+        pending_removals: removals::describe_pending(view),
+        ..v1::RegisterInfo::default()
     }
 }
 

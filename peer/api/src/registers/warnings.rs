@@ -41,6 +41,7 @@ pub(super) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
             format!("a member is too old: upgrade {peers}, whose version {}", consequence(feature))
         }));
     }
+    warnings.extend(super::removals::warnings(view));
     warnings.extend(absent_owner_warning(view, own, shut_out));
     if view.declaration.has(own, Role::Owner) {
         let members = view.declaration.with_role(Role::Member);
@@ -49,7 +50,7 @@ pub(super) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
         warnings.extend(pending.map(|peers| {
             format!(
                 "a removal is pending: this peer removes {peers}, which the network has shut out, once it has caught up with another member; \
-                 `sorcha-peer register remove --force` does it now"
+                 `sorcha-peer register remove` does it now"
             )
         }));
     }

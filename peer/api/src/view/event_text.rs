@@ -114,6 +114,10 @@ pub(super) fn describe_event(event: &Event) -> EventText {
                 format!("register {register} has declaration {number}; this peer is {member}"),
             )
         }
+        Event::RemovalReported { register } => own_event(
+            "register.reported",
+            format!("a member of register {register} has reported what it holds of a removed writer"),
+        ),
         Event::DeclarationRefused { register, from, reason } => peer_event(
             from,
             "register.refused",

@@ -116,7 +116,9 @@ impl OutboxEntry {
         if let Some(declaration) = &declaration
             && let Some(removal) = declaration.writer_removal(&ctx.uri)
         {
-            let advice = if self.is_returned {
+            let advice = if declaration.pending_removal(&ctx.uri).is_some() {
+                "and it stays valid only if a member had stored it: if `sorcha-peer get` finds it at no member, have the peer added again, or submit it elsewhere and discard it here"
+            } else if self.is_returned {
                 "before the members had accepted it: have the peer added again, or submit it elsewhere and discard it here"
             } else {
                 "before a member had confirmed it: if no member holds it, have the peer added again or submit it elsewhere"

@@ -16,7 +16,7 @@ use crate::erasure::SignedErasure;
 use crate::failure_domain::FailureDomain;
 use crate::message::{Fingerprint, Frame, LinkPeer, SyncBound};
 use crate::payload::Payload;
-use crate::register::{RegisterId, SignedDeclaration, StoredAs};
+use crate::register::{RegisterId, SignedDeclaration, StoredAs, TransactionNumber};
 use crate::shared_key::SharedKey;
 use crate::tree::Body;
 use crate::types::{Address, Hash, LinkId, OpId, PeerId, TransportKind, TxId, WallTime};
@@ -189,6 +189,13 @@ pub enum Input {
         /// The durably completed step; `None` if the store failed.
         result: Option<RetentionStep>,
     },
+    /// Answer to [`Output::ReadLastNumbers`].
+    LastNumbersRead {
+        /// The effect's token.
+        op: OpId,
+        /// By origin. `None`: the store cannot be read.
+        numbers: Option<Vec<(PeerId, TransactionNumber)>>,
+    },
     /// Answer to [`Output::ListOutbox`].
     OutboxListed {
         /// The effect's token.
@@ -279,6 +286,7 @@ impl Input {
             | Self::Verified { op, .. }
             | Self::Persisted { op, .. }
             | Self::OutboxListed { op, .. }
+            | Self::LastNumbersRead { op, .. }
             | Self::Loaded { op, .. }
             | Self::LookedUp { op, .. }
             | Self::RangesSummarized { op, .. }

@@ -190,6 +190,11 @@ pub enum Event {
         /// Whether this peer is a member now.
         is_member: bool,
     },
+    /// A member has reported what it holds of a writer that was removed from a private register.
+    RemovalReported {
+        /// The register's full name.
+        register: String,
+    },
     /// A declaration from another peer was not admitted.
     DeclarationRefused {
         /// The register's full name.

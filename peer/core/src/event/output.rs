@@ -178,6 +178,13 @@ pub enum Output {
         /// What to store.
         update: Arc<RegisterUpdate>,
     },
+    /// Read the number of each origin's last transaction in a private register.
+    ReadLastNumbers {
+        /// Answered by `LastNumbersRead`.
+        op: OpId,
+        /// The register.
+        register: RegisterId,
+    },
     /// Store an erasure, and replace the transactions that it names in its register by their headers, after all earlier writes. It may be
     /// stored already.
     SaveErasure {
@@ -258,6 +265,7 @@ impl Output {
             Self::Dial { op, .. }
             | Self::DialThrough { op, .. }
             | Self::SaveRegister { op, .. }
+            | Self::ReadLastNumbers { op, .. }
             | Self::SaveErasure { op, .. }
             | Self::Purge { op }
             | Self::AcceptExpired { op, .. }

@@ -35,6 +35,7 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
         references: ctx.config.references_after.is_some(),
         offers: ctx.config.swarm_chunks_min.is_some(),
         witnesses: true,
+        removal_reports: true,
         erasures: true,
         holds: Some(ctx.config.holds.clone()),
         quiet: true,

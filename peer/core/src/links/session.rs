@@ -207,6 +207,7 @@ impl Session {
             | Message::RegisterList { .. }
             | Message::RegisterDeclarations { .. }
             | Message::WitnessedDeclarations { .. }
+            | Message::RemovalReports(_)
             | Message::Erasures(_) => 0,
             _ => {
                 self.sent += 1;

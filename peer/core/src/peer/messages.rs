@@ -123,9 +123,11 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         }
         Message::RegisterDigest { sums } => {
             registers::answer_digest(link, &sums, links, ctx);
+            registers::send_reports(link, links, ctx);
             // Members send digests when a link comes up, after a change, and periodically: erasures are compared as often.
             erasures::send_summaries(link, links, ctx);
         }
+        Message::RemovalReports(reports) => registers.receive_reports(link, reports, links, ctx),
         Message::Erasures(message) => local.erasures.receive(link, peer, message, links, ctx),
         Message::RegisterList { ids, entries } => registers::answer_list(link, &ids, entries, links, ctx),
         Message::RegisterDeclarations { declarations, wanted, refused } => {

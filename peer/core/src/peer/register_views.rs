@@ -7,7 +7,7 @@ use crate::erasure::{ErasuresView, MemberErasures, MemberPresence};
 use crate::erasure_table::RegisterErasures;
 use crate::links::{Links, Session};
 use crate::membership::Membership;
-use crate::register::{RegisterId, Role};
+use crate::register::{PendingRemovals, RegisterId, Role};
 use crate::register_table::Register;
 use crate::trust::Trust;
 use crate::types::PeerId;
@@ -115,6 +115,8 @@ impl<'a> RegisterViews<'a> {
             outdated: sessions()
                 .filter_map(|session| Some((session.peer.id, *session.capabilities.lacks().first()?)))
                 .collect(),
+            removals: PendingRemovals::decode(declaration, &register.reports),
+            not_reporting: linked_with(&|session| !session.capabilities.reports_removals),
             quarantined: self.quarantined.get(&id).into_iter().flatten().copied().collect(),
             refusal: ctx.refusals.reason(&register.name, &ctx.registers, ctx.now.time),
             is_owner_present: register.is_of_operator

@@ -71,6 +71,7 @@ fn hello(network: &str) -> Message {
         references: false,
         offers: false,
         witnesses: false,
+        removal_reports: false,
         erasures: false,
         holds: None,
         quiet: false,

@@ -42,6 +42,7 @@ fn with_conflict() -> (RegisterTable, Arc<SignedDeclaration>) {
 #[test]
 fn loaded_registers_of_one_signer_share_its_certificate() {
     let stored = ["orders", "invoices"].map(|name| StoredRegister {
+        reports: Bytes::new(),
         declarations: vec![next(&founded(name, ALICE), &[ME])],
         bases: Vec::new(),
         has_transactions: false,

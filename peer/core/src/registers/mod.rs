@@ -2,22 +2,27 @@
 //! series of transactions that only its members get. A declaration is the signed history of its members, writers and owners; it comes from
 //! another peer, the local API or the operator.
 //!
-//! The `RegisterTable` itself is in `Context`, because every subsystem asks it. `exchange` repairs what a member has missed.
+//! The `RegisterTable` itself is in `Context`, because every subsystem asks it. `exchange` repairs what a member has missed, and
+//! `reports` tells the other members what this peer holds of a removed writer.
 
 mod exchange;
+mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use sorcha_registers::{Provenance, REGISTERS_MAX, Sender, trust_domain_of};
 
 use self::exchange::Outgoing;
 use crate::context::{Context, Operations, Signal};
 use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
 use crate::links::{Links, Session};
-use crate::register::{Declaration, RegisterId, Role, SignedDeclaration, SignerCheck, StoredRegister};
-use crate::register_table::Register;
+use crate::register::{
+    Declaration, RegisterId, Role, SignedDeclaration, SignerCheck, StoredRegister, TransactionNumber,
+};
+use crate::register_table::{Register, RegisterTable};
 use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
@@ -25,6 +30,7 @@ use crate::view::Size;
 pub(crate) use self::exchange::{
     answer_digest, answer_list, answer_requests, link_ready, request_untrusted, send_digest,
 };
+pub(crate) use self::reports::send_reports;
 
 /// Declarations being verified or saved; further ones from other peers are dropped, and the next exchange brings them again.
 const PENDING_MAX: usize = 2048;
@@ -98,6 +104,8 @@ pub(crate) enum DeclarationOperation {
         id: RegisterId,
         token: Option<u64>,
     },
+    /// Reads what the store holds of removed writers.
+    ReadLastNumbers(RegisterId),
 }
 
 /// State of the registers subsystem.
@@ -107,6 +115,8 @@ pub(crate) struct Registers {
     unsaved: BTreeSet<RegisterId>,
     /// The last write of each register that has one under way.
     saving: BTreeMap<RegisterId, OpId>,
+    /// The read of each register that has begun since its last write. The answers to earlier reads are out of date.
+    reading: BTreeMap<RegisterId, OpId>,
     /// Registers with a declaration of this peer that is sent once it is written, each with the members that it has removed.
     held_back: BTreeMap<RegisterId, Vec<PeerId>>,
     /// Linked members that are sent a digest when the timer fires.
@@ -116,18 +126,22 @@ pub(crate) struct Registers {
 
 impl Registers {
     pub(crate) fn sizes(&self) -> [Size; 2] {
-        let pending_max = PENDING_MAX + 2 * REGISTERS_MAX;
+        let pending_max = PENDING_MAX + 3 * REGISTERS_MAX;
         [
             Size { name: "registers to be saved again", len: self.unsaved.len(), max: 2 * REGISTERS_MAX },
             Size { name: "declarations under way", len: self.operations.len(), max: pending_max },
         ]
     }
 
-    /// Saves the registers again that have invalid transactions, so that the store sets these aside.
-    pub(crate) fn start(&mut self, stored: &[StoredRegister], ctx: &mut Context) {
+    /// Loads the stored registers. Saves those again that have invalid transactions, so that the store sets these aside, and those in which
+    /// this peer has yet to report on a removed writer.
+    pub(crate) fn start(&mut self, stored: Vec<StoredRegister>, ctx: &mut Context) {
         let invalid = stored.iter().filter(|register| register.has_invalid);
         self.unsaved
             .extend(invalid.filter_map(|register| Some(register.declarations.first()?.declaration.id())));
+        ctx.registers = RegisterTable::load(stored, &ctx.uri);
+        let unreported = ctx.registers.iter().filter(|(_, register)| register.needs_report(&ctx.uri));
+        self.unsaved.extend(unreported.map(|(id, _)| *id));
         ctx.wake_at(Timer::Registers, (!self.unsaved.is_empty()).then_some(ctx.now.time));
     }
 
@@ -262,17 +276,15 @@ impl Registers {
             }
             self.digests_due.insert(*peer);
         }
-        ctx.wake_in(
-            Timer::Registers,
-            DIGEST_DELAY + DIGEST_DELAY_PER_REGISTER * ctx.registers.size().len as u32,
-        );
+        plan_follow_up(ctx);
     }
 
     fn save(&mut self, id: RegisterId, token: Option<u64>, ctx: &mut Context) {
         self.unsaved.remove(&id);
+        self.reading.remove(&id);
         let op = self.operations.begin(DeclarationOperation::Save { id, token }, ctx);
         self.saving.insert(id, op);
-        ctx.output(Output::SaveRegister { op, update: Arc::new(ctx.registers.update(id)) });
+        ctx.output(Output::SaveRegister { op, update: Arc::new(ctx.registers.update(id, &ctx.uri)) });
     }
 
     /// Handles the store's answer to [`Output::SaveRegister`]. Returns the register if all its changes are durable.
@@ -301,6 +313,11 @@ impl Registers {
             ctx.wake_in(Timer::Registers, SAVE_RETRY_DELAY);
         }
         let saved = (is_last && result.is_ok()).then_some(id);
+        if saved.is_some() && ctx.registers.get(&id).is_some_and(|register| register.needs_report(&ctx.uri)) {
+            let op = self.operations.begin(DeclarationOperation::ReadLastNumbers(id), ctx);
+            self.reading.insert(id, op);
+            ctx.output(Output::ReadLastNumbers { op, register: id });
+        }
         if let Some(token) = token {
             let result = result.map_err(|fault| format!("it applies, but is not stored yet: {fault}"));
             ctx.output(Output::DeclareReply { token, result });
@@ -308,13 +325,63 @@ impl Registers {
         saved
     }
 
-    /// Repeats failed writes, and sends digests to the members of registers that have changed. Returns those members.
+    /// Makes this peer's reports from the store's answer to [`Output::ReadLastNumbers`].
+    pub(crate) fn report_last_numbers(
+        &mut self,
+        op: OpId,
+        numbers: Option<Vec<(PeerId, TransactionNumber)>>,
+        links: &Links,
+        ctx: &mut Context,
+    ) {
+        let Some(DeclarationOperation::ReadLastNumbers(id)) = self.operations.end(op) else { return };
+        if self.reading.get(&id) != Some(&op) {
+            return;
+        }
+        self.reading.remove(&id);
+        let Some(numbers) = numbers.map(BTreeMap::from_iter) else {
+            self.unsaved.insert(id);
+            return ctx.wake_in(Timer::Registers, SAVE_RETRY_DELAY);
+        };
+        let last_stored = |writer: &str| numbers.get(&PeerId::of_uri(writer)).copied();
+        let Some(register) = ctx.registers.get_mut(&id) else { return };
+        if register.update_removals(|removals, _| removals.report(&ctx.uri, last_stored)) {
+            self.spread_reports(id, links, ctx);
+        }
+    }
+
+    /// Handles a frame with reports on removed writers.
+    pub(crate) fn receive_reports(
+        &mut self,
+        link: LinkId,
+        reports: Vec<(RegisterId, Bytes)>,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        for id in reports::merge_reports(link, reports, links, ctx) {
+            self.spread_reports(id, links, ctx);
+        }
+    }
+
+    /// Saves the changed reports of a register. The follow-up sends them to the linked members, and fetches what has become valid.
+    pub(crate) fn spread_reports(&mut self, id: RegisterId, links: &Links, ctx: &mut Context) {
+        let Some(register) = ctx.registers.get(&id) else { return };
+        self.digests_due.extend(register.members.iter().filter(|peer| links.is_linked(peer)));
+        ctx.event(Event::RemovalReported { register: register.name.to_string() });
+        ctx.signal(Signal::RegisterChanged { id, removed: Vec::new() });
+        self.save(id, None, ctx);
+        plan_follow_up(ctx);
+    }
+
+    /// Repeats failed writes, and sends digests and reports to the members of registers that have changed. Returns those members.
     pub(crate) fn follow_up(&mut self, links: &mut Links, ctx: &mut Context) -> BTreeSet<PeerId> {
         for id in std::mem::take(&mut self.unsaved) {
             self.save(id, None, ctx);
         }
         for peer in &self.digests_due {
             send_digest(peer, links, ctx);
+            if let Some(link) = links.active_link_to(peer).map(|session| session.link) {
+                send_reports(link, links, ctx);
+            }
         }
         std::mem::take(&mut self.digests_due)
     }
@@ -337,6 +404,10 @@ impl Registers {
             self.receive_declaration(signed, DeclarationSource::Link { link, peer, is_witness }, links, ctx);
         }
     }
+}
+
+fn plan_follow_up(ctx: &mut Context) {
+    ctx.wake_in(Timer::Registers, DIGEST_DELAY + DIGEST_DELAY_PER_REGISTER * ctx.registers.size().len as u32);
 }
 
 /// Reports a declaration that is not admitted, to the log and to its source.

@@ -573,6 +573,7 @@ impl Network {
             }
             Output::DialThrough { .. }
             | Output::SaveRegister { .. }
+            | Output::ReadLastNumbers { .. }
             | Output::DeclareReply { .. }
             | Output::PersistHeader { .. }
             | Output::SaveErasure { .. }

@@ -81,12 +81,35 @@ impl ChainCache {
         digest: [u8; 32],
         at: Timestamp,
     ) -> Result<Arc<VerifiedChain>, CheckError> {
-        let chain = match self.get(&digest, at) {
-            Some(chain) => chain,
-            None => self.insert(digest, self.history.check_chain(leaf, &[] as &[&[u8]], at)?),
-        };
+        let chain = self.check_by_all_roots(leaf, digest, at)?;
         self.members.as_ref().map_or(Ok(()), |members| members.check_signed_at(&chain, at))?;
         Ok(chain)
+    }
+
+    /// As [`Self::check_signer`], for a transaction of a private register. If its writer was removed, the register decides by what its
+    /// members had stored, and the date that the writer claims decides nothing.
+    pub fn check_private_writer(
+        &self,
+        leaf: &[u8],
+        digest: [u8; 32],
+        at: Timestamp,
+    ) -> Result<Arc<VerifiedChain>, CheckError> {
+        let chain = self.check_by_all_roots(leaf, digest, at)?;
+        let members = self.members.as_ref().filter(|members| members.rests_on_removed_issuer(&chain));
+        members.map_or(Ok(()), |members| members.check_signed_at(&chain, at))?;
+        Ok(chain)
+    }
+
+    fn check_by_all_roots(
+        &self,
+        leaf: &[u8],
+        digest: [u8; 32],
+        at: Timestamp,
+    ) -> Result<Arc<VerifiedChain>, CheckError> {
+        match self.get(&digest, at) {
+            Some(chain) => Ok(chain),
+            None => Ok(self.insert(digest, self.history.check_chain(leaf, &[] as &[&[u8]], at)?)),
+        }
     }
 
     /// Whether its root is not retired.

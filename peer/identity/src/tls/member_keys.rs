@@ -58,6 +58,12 @@ impl MemberKeys {
         }
     }
 
+    /// Whether only a removed issuer says that the certificate's key is that of the member.
+    pub(super) fn rests_on_removed_issuer(&self, chain: &VerifiedChain) -> bool {
+        let name = self.name_of(&chain.uri);
+        name.and_then(|name| self.roster.certification_end(name, &chain.key, &chain.root_sha256)).is_some()
+    }
+
     /// Refuses a signature that is dated after the removal of its key.
     pub(super) fn check_signed_at(&self, chain: &VerifiedChain, at: Timestamp) -> Result<(), CheckError> {
         let uri = &chain.uri;

@@ -190,11 +190,14 @@ impl Verifier {
 
     fn verify_envelope(&self, envelope: &Envelope) -> Result<(), Verdict> {
         let header = envelope.header();
-        let digest = envelope.certificate_digest();
-        let published = envelope.key().published;
+        let digest = *envelope.certificate_digest().as_bytes();
+        let published = to_timestamp(envelope.key().published);
         let (credentials, certificate) = (self.tls.current(), envelope.certificate());
-        let chain = find_signer(&credentials, certificate, digest, header.origin, &header.network, published)
-            .map_err(advise_retired_root)?;
+        let chain = match header.private {
+            Some(_) => credentials.chains.check_private_writer(certificate, digest, published),
+            None => credentials.chains.check_signer(certificate, digest, published),
+        };
+        let chain = check_identity(chain, header.origin, &header.network).map_err(advise_retired_root)?;
         let verified = self.signatures.verify(envelope, |message, der| verify_message(&chain, message, der));
         verified.unwrap_or_else(|| {
             Err(Verdict::Forged(format!("the signature in the name of {} is malformed", chain.uri)))

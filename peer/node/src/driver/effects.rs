@@ -109,6 +109,10 @@ impl Effects {
             Output::AcceptExpired { op, at } => self.store.accept_expired(at, self.complete_write(op)),
             Output::Replace { op, envelope } => self.store.replace(envelope, self.complete_write(op)),
             Output::SaveRegister { op, update } => self.store.save_register(update, self.complete_write(op)),
+            Output::ReadLastNumbers { op, register } => self.read(move |store| {
+                let numbers = store.last_numbers(register).inspect_err(|error| log_failure(op, error)).ok();
+                Input::LastNumbersRead { op, numbers }
+            }),
             Output::RemoveFromOutbox(keys) => self.store.remove_from_outbox(keys),
             Output::ListOutbox { op, limit } => {
                 self.store.list_outbox(

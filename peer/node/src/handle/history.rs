@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use sorcha_peer_core::event::Event;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
-use tokio::sync::broadcast;
+use tokio::sync::{Notify, broadcast};
 
 /// Events in the history, not counting those of single transactions: a day of a quiet peer, minutes of a troubled one (guess).
 const EVENTS_MAX: usize = 512;
@@ -45,12 +45,14 @@ struct Inner {
 pub struct EventHistory {
     inner: Arc<Mutex<Inner>>,
     watchers: broadcast::Sender<Arc<NodeEvent>>,
+    /// Notified of each [`Event::RemovalReported`], so that its one listener need not watch all events.
+    pub(super) removal_reported: Arc<Notify>,
 }
 
 impl EventHistory {
     /// An empty history, which sends new events to `watchers`.
     pub(super) fn new(watchers: broadcast::Sender<Arc<NodeEvent>>) -> Self {
-        Self { inner: Arc::default(), watchers }
+        Self { inner: Arc::default(), watchers, removal_reported: Arc::default() }
     }
 
     /// Adds an event and sends it to all watchers.
@@ -66,6 +68,7 @@ impl EventHistory {
             Event::Received { id, from, hops, .. } => {
                 inner.add_arrival(*id, ArrivalPath::Pushed(*from, *hops));
             }
+            Event::RemovalReported { .. } => self.removal_reported.notify_one(),
             // Not kept: these frequent events change nothing, and would evict the others.
             Event::Duplicate { .. }
             | Event::Unresolved { .. }

@@ -361,6 +361,11 @@ impl NodeHandle {
         self.handle(Input::CompareRegister(id)).await
     }
 
+    /// Waits until a member has reported on a removed writer since the last call.
+    pub(crate) async fn wait_for_removal_report(&self) {
+        self.history.removal_reported.notified().await;
+    }
+
     /// Whether this peer is or was a member of any private register.
     pub(crate) async fn has_private_registers(&self) -> Result<bool, Stopped> {
         let counts = self.status().await?.registers;

@@ -39,7 +39,7 @@ pub enum RegisterChange {
         peers: Vec<String>,
         /// [`Role::Member`] takes all roles.
         role: Role,
-        /// Removes a writer although this peer may lack transactions of it that other members hold.
+        /// Does not wait for absent members. The writer's transactions that only they hold become void.
         force: bool,
     },
     /// Sets how long transactions are kept; `None`: for ever.
@@ -179,8 +179,9 @@ impl Candidates<'_> {
     }
 }
 
-/// The URIs of the members that are named. A former member may be named in full, so that a removal can be repeated.
-fn resolve_members<'a>(
+/// The URIs of the members that are named. A former member may be named in full, so that a removal can be repeated, and by a pattern while
+/// its removal is pending.
+pub(super) fn resolve_members<'a>(
     given: &[String],
     now: &'a Declaration,
     own: &str,
@@ -188,8 +189,12 @@ fn resolve_members<'a>(
     let mut uris = Vec::new();
     for given in given {
         let pattern = parse_pattern(given, own, &now.network)?;
-        let is_named =
-            |uri: &&str| pattern.matches(uri) && (pattern.exact().is_some() || now.has(uri, Role::Member));
+        let is_named = |uri: &&str| {
+            pattern.matches(uri)
+                && (pattern.exact().is_some()
+                    || now.has(uri, Role::Member)
+                    || now.pending_removal(uri).is_some())
+        };
         let before = uris.len();
         uris.extend(now.peers().filter(is_named));
         if uris.len() == before {

@@ -1,8 +1,8 @@
 //! Changes a private register: locks it, signs its next declaration (the history of its members, writers and owners), and hands that to the
 //! core, which stores and spreads it. The local API calls `RegisterEditor::change`; `upkeep` and `recovery` edit a `LockedRegister`.
 //!
-//! Removing a writer makes its transactions after the last one stored here invalid. Unless it is forced or no other member remains, such a
-//! change therefore needs this peer to have caught up with another member, and one that a person asks for must pass `writer_removal`.
+//! A declaration that removes a writer only cuts it off. A second one makes its last valid transaction final, when the members have
+//! reported what they hold. A command signs that one itself if the reports come at once or if it is forced; otherwise `upkeep` does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,15 +19,16 @@ use sorcha_registers::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::change::{Candidates, RegisterChange, RegisterError};
+use super::change::{Candidates, RegisterChange, RegisterError, resolve_members};
 use super::shut_out::ShutOut;
-use super::writer_removal::{find_risk, removed_writers};
+use super::writer_removal::{expects_report, find_risk, needs_comparison, removed_writers};
 use crate::handle::{NameGuard, NodeHandle};
 
-/// How long the removal of a writer waits for this peer to catch up (guess: enough for one reconciliation, and short enough for a person to
-/// wait).
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a change that is not ready is tried again (guess: enough for one reconciliation, and short enough for a person to wait).
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the removal of a writer waits for linked members, before and after it cuts the writer off. Guess: a few round trips.
+const LINKED_MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Changes the private registers of a running peer.
 #[derive(Debug, Clone, Copy)]
@@ -46,20 +47,40 @@ impl<'a> RegisterEditor<'a> {
     pub async fn change(self, name: &str, change: RegisterChange) -> Result<RegisterView, RegisterError> {
         let name = full_name(name, trust_domain_of(&self.node.identity().uri));
         let name = name.map_err(|error| RegisterError::Invalid(error.to_string()))?;
-        let until = Instant::now() + CATCH_UP_TIMEOUT;
-        loop {
+        let began = Instant::now();
+        let removed_writers = loop {
             let attempt = async {
                 if let RegisterChange::Add { peers, .. } = &change {
                     self.lock(&name).await?.remove_predecessors(peers).await?;
                 }
-                self.lock(&name).await?.apply(&change).await
+                self.lock(&name).await?.apply(&change, began).await
             };
             match attempt.await {
-                Err(RegisterError::NotReady(_)) if Instant::now() < until => sleep(CATCH_UP_INTERVAL).await,
-                Err(error) => return Err(error),
-                Ok(()) => return self.node.register(name.clone()).await?.ok_or_else(|| not_found(&name)),
+                Err(RegisterError::NotReady(_)) if began.elapsed() < RETRY_TIMEOUT => {
+                    sleep(POLL_INTERVAL).await;
+                }
+                result => break result?,
             }
+        };
+        if !removed_writers.is_empty() {
+            self.wait_for_reports(&name, &removed_writers).await?;
+            let force = matches!(change, RegisterChange::Remove { force: true, .. });
+            self.lock(&name).await?.finish_removals(&removed_writers, force).await?;
         }
+        self.node.register(name.clone()).await?.ok_or_else(|| not_found(&name))
+    }
+
+    /// Gives the linked members a moment to report on these removed writers.
+    async fn wait_for_reports(self, name: &str, writers: &[String]) -> Result<(), RegisterError> {
+        let (own, began) = (self.node.identity().uri.as_str(), Instant::now());
+        while began.elapsed() < LINKED_MEMBERS_TIMEOUT
+            && let Some(view) = self.node.register(name.to_owned()).await?
+            && view.is_member
+            && writers.iter().any(|writer| expects_report(&view, own, writer))
+        {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Waits for other changes of the register with this full name, and reads it.
@@ -104,16 +125,11 @@ impl LockedRegister<'_> {
         if !edit.changes(&now) {
             return Ok(());
         }
-        let name = self.name;
-        self.declare(&now, edit, false).await.map_err(|error| match error {
-            RegisterError::NotReady(reason) => RegisterError::NotReady(format!(
-                "register {name} still lists the removed machine of that name, which `sorcha-peer register remove` takes out: {reason}"
-            )),
-            other => other,
-        })
+        self.declare(&now, edit).await
     }
 
-    async fn apply(self, change: &RegisterChange) -> Result<(), RegisterError> {
+    /// Signs a change that was asked for at `began`. Returns the writers that it has cut off.
+    async fn apply(self, change: &RegisterChange, began: Instant) -> Result<Vec<String>, RegisterError> {
         let now = match (change, &self.view) {
             (RegisterChange::Create { .. }, _) => Arc::new(self.first_declaration()?),
             (_, Some(view)) => Arc::clone(&view.declaration),
@@ -122,18 +138,48 @@ impl LockedRegister<'_> {
         let own = self.node.identity().uri.as_str();
         let peers = if change.needs_known_peers() { self.node.peers().await? } else { Vec::new() };
         let known = peers.into_iter().map(|known| known.peer.uri).collect();
-        let edit =
+        let mut edit =
             change.to_edit(&now, &Candidates { own, known, excluded: self.credentials.excluded_peers() })?;
-        if !edit.changes(&now) {
+        let mut writers = Vec::new();
+        if let (RegisterChange::Remove { peers, role, force }, Some(view)) = (change, &self.view) {
+            writers = removed_writers(view, &edit).into_iter().map(str::to_owned).collect();
+            if *force {
+                // Linked members may still report on a writer that is cut off now, if this peer can sign the second step.
+                let stays_owner = edit.members.get(own).is_some_and(|roles| roles.is_owner);
+                let mut forced = resolve_members(peers, &now, own)?;
+                forced.retain(|peer| !(stays_owner && writers.iter().any(|writer| writer == peer)));
+                forced.retain(|peer| *role != Role::Owner || now.pending_removal(peer).is_none());
+                edit.cutoffs = forced
+                    .into_iter()
+                    .map(|peer| (peer.to_owned(), view.removals.forced_cutoff(peer)))
+                    .collect();
+            } else {
+                self.check_writer_removals(view, &edit, began).await?;
+            }
+        }
+        if edit.changes(&now) {
+            self.declare(&now, edit).await?;
+        } else {
             // Nothing is signed, but a peer that is not an owner still gets the error.
             now.edited(&edit, own, now.issued_unix_ms)?;
-            return self.save_again().await;
+            self.save_again().await?;
         }
-        let force = matches!(change, RegisterChange::Remove { force: true, .. });
-        if !force {
-            self.check_writer_removals(&edit).await?;
+        Ok(writers)
+    }
+
+    /// Makes the removals of these writers final, unless they wait for a member and are not forced. They need not wait for former members:
+    /// `check_writer_removals` has shown that those hold nothing more.
+    async fn finish_removals(self, writers: &[String], force: bool) -> Result<(), RegisterError> {
+        let Some(view) = &self.view else { return Ok(()) };
+        let now = Arc::clone(&view.declaration);
+        let mut edit = Edit::of(&now);
+        let finished =
+            writers.iter().filter(|writer| force || view.removals.awaited(&now, writer).members.is_empty());
+        edit.cutoffs = finished.map(|writer| (writer.clone(), view.removals.forced_cutoff(writer))).collect();
+        if !edit.changes(&now) || !now.has(&self.node.identity().uri, Role::Owner) {
+            return Ok(());
         }
-        self.declare(&now, edit, force).await
+        self.declare(&now, edit).await
     }
 
     /// Waits until this peer's latest declaration is durable. The caller may be repeating a change that the store refused.
@@ -150,8 +196,12 @@ impl LockedRegister<'_> {
     }
 
     /// Fails if the edit could void confirmed transactions, and then starts the comparisons that may rule that out.
-    async fn check_writer_removals(&self, edit: &Edit) -> Result<(), RegisterError> {
-        let Some(view) = &self.view else { return Ok(()) };
+    async fn check_writer_removals(
+        &self,
+        view: &RegisterView,
+        edit: &Edit,
+        began: Instant,
+    ) -> Result<(), RegisterError> {
         let (own, writers) = (self.node.identity().uri.as_str(), removed_writers(view, edit));
         if writers.is_empty() {
             return Ok(());
@@ -159,7 +209,12 @@ impl LockedRegister<'_> {
         // An invalid change fails at once.
         view.declaration.edited(edit, own, view.declaration.issued_unix_ms)?;
         let peers = self.node.peers().await?;
-        let risk = writers.into_iter().find_map(|writer| find_risk(view, own, writer, &peers, wall_now()));
+        let risk = writers.iter().find_map(|writer| find_risk(view, edit, own, writer, &peers, wall_now()));
+        let compares_first = began.elapsed() < LINKED_MEMBERS_TIMEOUT && needs_comparison(view, &writers);
+        let risk = risk.or_else(|| {
+            compares_first
+                .then(|| "this peer is comparing the register with its members: try again".to_owned())
+        });
         let Some(risk) = risk else { return Ok(()) };
         self.node.compare_register(view.id).await?;
         Err(RegisterError::NotReady(risk))
@@ -196,28 +251,11 @@ impl LockedRegister<'_> {
         }
     }
 
-    /// Signs the declaration that follows `now`, even if the edit changes nothing, and waits until it is durable. `force`: see
-    /// [`RegisterChange::Remove`].
-    pub(super) async fn declare(
-        self,
-        now: &Declaration,
-        mut edit: Edit,
-        force: bool,
-    ) -> Result<(), RegisterError> {
-        let (name, own) = (self.name, self.node.identity().uri.as_str());
+    /// Signs the declaration that follows `now`, even if the edit changes nothing, and waits until it is durable.
+    pub(super) async fn declare(self, now: &Declaration, mut edit: Edit) -> Result<(), RegisterError> {
+        let own = self.node.identity().uri.as_str();
         let stays_writer = |peer: &str| edit.members.get(peer).is_some_and(|roles| roles.is_writer);
-        let removes_writer = !now.with_role(Role::Writer).all(stays_writer);
-        if removes_writer {
-            // Validated first, so that an invalid change fails at once and does not wait for the catch-up.
-            now.edited(&edit, own, now.issued_unix_ms)?;
-            let others_remain = edit.members.keys().any(|peer| peer != own);
-            let is_caught_up = self.view.as_ref().is_some_and(|view| view.is_caught_up);
-            if others_remain && !is_caught_up && !force {
-                return Err(RegisterError::NotReady(format!(
-                    "this peer has not caught up with another member of register {name}, so the removal could void transactions that \
-                     they hold: try again when one is linked, or accept the loss with --force"
-                )));
-            }
+        if !now.with_role(Role::Writer).all(stays_writer) {
             edit.last_numbers = last_numbers(self.node, now).await?;
         }
         // A grant counts only if it is dated after the network's last removal of that name, which another clock has dated.

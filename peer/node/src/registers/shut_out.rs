@@ -32,6 +32,17 @@ impl ShutOut {
         self.excludes(member) || self.removed_at.get(member).is_some_and(|removed| granted <= *removed)
     }
 
+    /// When a peer lost the right to publish, in Unix milliseconds: by its removal from the network, or else from the register.
+    pub fn writer_removed_at(&self, declaration: &Declaration, peer: &str) -> Option<u64> {
+        let granted =
+            declaration.changes(peer, Role::Writer).iter().rfind(|change| change.is_grant)?.at_unix_ms;
+        let from_network = self.removed_at.get(peer).copied().filter(|removed| granted <= *removed);
+        from_network
+            .into_iter()
+            .chain(declaration.writer_removal(peer).map(|removal| removal.at_unix_ms))
+            .min()
+    }
+
     /// Whether a peer is shut out now.
     pub(super) fn excludes(&self, peer: &str) -> bool {
         self.excluded.contains(&PeerId::of_uri(peer))

@@ -1,6 +1,7 @@
 //! A background task for the private registers that this peer owns. It signs a new declaration (a register's members and roles):
 //!
 //! - to remove members that are revoked, banned by the configuration, or were removed from the network since their grant,
+//! - to fix the last valid transaction of a removed writer, as the members report what they hold,
 //! - to repeat the removals of a removed owner,
 //! - when the root certificate behind the existing signature is being replaced.
 
@@ -14,7 +15,7 @@ use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_identity::tls::{Credentials, TlsState};
 use sorcha_peer_identity::verify::find_declaration_signer;
 use sorcha_registers::{Edit, Role, SignedDeclaration};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::change::RegisterError;
 use super::editor::RegisterEditor;
@@ -28,10 +29,13 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(500))
     .with_max_delay(CHECK_INTERVAL)
     .without_max_times();
+/// From a report on a removed writer until the check, so that one declaration answers the reports of all linked members. Guess.
+const REPORTS_DELAY: Duration = Duration::from_millis(500);
 /// Registers that are changed at a time (guess: enough to share commits, and it leaves room for changes that people ask for).
 const CHANGES_MAX: usize = 128;
 
-/// Checks all registers at the start, after each load of certificates, roots, revocations or roster, and at an interval. Never ends.
+/// Checks all registers at the start, after each load of certificates, roots, revocations or roster, after reports on a
+/// removed writer, and at an interval. Never ends.
 pub async fn maintain_declarations(node: NodeHandle, tls: Arc<TlsState>) {
     let mut loads = tls.loads();
     let mut backoff = BACKOFF.build();
@@ -51,8 +55,10 @@ pub async fn maintain_declarations(node: NodeHandle, tls: Arc<TlsState>) {
                 delay
             }
         };
-        if timeout(wait, loads.changed()).await.is_ok() {
-            backoff = BACKOFF.build();
+        tokio::select! {
+            _ = loads.changed() => backoff = BACKOFF.build(),
+            () = node.wait_for_removal_report() => sleep(REPORTS_DELAY).await,
+            () = sleep(wait) => {}
         }
     }
 }
@@ -86,9 +92,18 @@ async fn update(node: NodeHandle, name: String, rules: Arc<DeclarationRules>) ->
     let removed: Vec<&str> =
         now.with_role(Role::Member).filter(|peer| !edit.members.contains_key(*peer)).collect();
     let peers = removed.join(", ");
-    // Not forced: an owner that was away would invalidate transactions that other members hold. The delay is safe, because a peer that is
-    // shut out gets no links meanwhile.
-    locked.declare(&now, edit, false).await?;
+    // While this peer was away, another owner may have removed the peer and added its successor, which a second removal would end. The
+    // delay is safe, because a peer that is shut out gets no links meanwhile.
+    let has_other_owner = rules.shut_out.remaining_owners(&now).any(|owner| owner != node.identity().uri);
+    let has_successor = removed.iter().any(|peer| !rules.shut_out.excludes(peer));
+    let may_be_outdated =
+        has_successor && edit.members.len() > 1 || has_other_owner && view.linked.is_empty();
+    if !removed.is_empty() && !view.is_caught_up && may_be_outdated {
+        return Err(RegisterError::NotReady(format!(
+            "this peer removes {peers} from register {name} when it has caught up with another member"
+        )));
+    }
+    locked.declare(&now, edit).await?;
     if !peers.is_empty() {
         tracing::info!(
             register = name,
@@ -113,9 +128,9 @@ impl DeclarationRules {
             return None;
         }
         let mut edit = Edit::of(&view.declaration);
-        let members = edit.members.len();
+        edit.cutoffs = view.removals.cutoffs_to_sign(&view.declaration);
         edit.members.retain(|peer, _| peer == own || !self.shut_out.ends_roles(&view.declaration, peer));
-        (edit.members.len() < members || view.needs_signature || self.must_sign_again(&view.signed))
+        (edit.changes(&view.declaration) || view.needs_signature || self.must_sign_again(&view.signed))
             .then_some(edit)
     }
 

@@ -1,7 +1,7 @@
-//! Decides whether the removal of a writer could void transactions that were confirmed to their submitter. No I/O.
+//! The checks of `register remove` before and after it cuts a writer off. No I/O.
 //!
-//! The removal names the writer's last transaction in the owner's store, and later ones become invalid. The owner has all confirmed ones if
-//! it has just compared the register with the writer, or with every other peer that could have confirmed one.
+//! What the remaining members hold of the writer stays valid (`sorcha_registers::PendingRemovals`). But a transaction is lost to them if it
+//! was confirmed only by peers that leave too. The command refuses that unless it is forced.
 
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_core::view::{Feature, RegisterView};
@@ -20,9 +20,31 @@ pub(super) fn removed_writers<'a>(view: &'a RegisterView, edit: &Edit) -> Vec<&'
     view.declaration.with_role(Role::Writer).filter(|peer| !stays(peer)).collect()
 }
 
+/// Whether a linked member may hold transactions that this peer lacks, and that it could not report after the removal of `writers`: it is
+/// one of them, or its version is too old.
+pub(super) fn needs_comparison(view: &RegisterView, writers: &[&str]) -> bool {
+    let mut peers = writers.iter().map(|uri| PeerId::of_uri(uri)).chain(view.not_reporting.iter().copied());
+    peers.any(|peer| is_exchanging(view, peer) && !view.compared.contains(&peer))
+}
+
+/// Whether the removal of `writer` waits for a report that will come in a moment, from this peer or a linked one.
+pub(super) fn expects_report(view: &RegisterView, own: &str, writer: &str) -> bool {
+    view.removals.awaited(&view.declaration, writer).members.into_iter().any(|uri| {
+        let peer = PeerId::of_uri(uri);
+        uri == own || is_exchanging(view, peer) && !view.not_reporting.contains(&peer)
+    })
+}
+
+fn is_exchanging(view: &RegisterView, peer: PeerId) -> bool {
+    view.linked.contains(&peer)
+        && !view.refusing.contains(&peer)
+        && !view.outdated.contains(&(peer, Feature::PrivateRegisters))
+}
+
 /// Why the removal of `writer` by the owner `own` could void confirmed transactions, and what to do. `peers`: all known peers.
 pub(super) fn find_risk(
     view: &RegisterView,
+    edit: &Edit,
     own: &str,
     writer: &str,
     peers: &[PeerWithTraffic],
@@ -30,12 +52,6 @@ pub(super) fn find_risk(
 ) -> Option<String> {
     let (declaration, id) = (&view.declaration, PeerId::of_uri(writer));
     let name = &declaration.name;
-    if view.quarantined.contains(&id) {
-        return Some(format!(
-            "removing {writer} from register {name} would void its transactions that are in quarantine here: see `sorcha-peer quarantine`, \
-             or accept the loss with --force"
-        ));
-    }
     if writer == own || view.compared.contains(&id) {
         return None;
     }
@@ -51,11 +67,13 @@ pub(super) fn find_risk(
         let is_away = || known(peer).is_none_or(|peer| peer.link.is_none());
         let was_member =
             last_change.is_some_and(|change| change.is_grant || change.at_unix_ms > since && is_away());
-        *uri != own && *uri != writer && was_member && !holds_none && !view.compared.contains(&peer)
+        let leaves = was_member && !edit.members.contains_key(*uri);
+        *uri != own && *uri != writer && leaves && !holds_none && !view.compared.contains(&peer)
     };
     let holders = summarize_names(declaration.peers().filter(may_hold_more))?;
     Some(format!(
         "removing {writer} from register {name} could void transactions that were confirmed to it, because this peer can compare the \
-         register neither with it nor with {holders}: try again when the writer or all of these are linked, or accept the loss with --force"
+         register neither with it nor with {holders}, which will be no members: try again when the writer or all of these are \
+         linked, or accept the loss with --force"
     ))
 }

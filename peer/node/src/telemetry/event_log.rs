@@ -85,6 +85,9 @@ pub(crate) fn log_event(event: &Event) {
         Event::RegisterChanged { register, number, is_member: false } => {
             tracing::warn!(register, number, "this peer was removed from a private register");
         }
+        Event::RemovalReported { register } => {
+            tracing::debug!(register, "a member has reported what it holds of a removed writer");
+        }
         Event::DeclarationRefused { register, from, reason } => {
             tracing::warn!(register, %from, reason, "refused a declaration of a private register");
         }

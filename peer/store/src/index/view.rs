@@ -295,6 +295,22 @@ impl View {
     }
 }
 
+/// The entries of a private register in a part, the last position first. Empty, without reading them, if the part has nothing set aside
+/// and nothing of a wanted origin.
+pub(crate) fn read_newest_first(
+    part: &Part,
+    register: RegisterId,
+    is_wanted: impl Fn(&PeerId) -> bool,
+) -> Result<Vec<Entry>, StoreError> {
+    let labels = part.labels_of(RegisterKey::private(register))?;
+    if part.set_aside.is_empty() && !labels.iter().any(|label| is_wanted(&label.origin)) {
+        return Ok(Vec::new());
+    }
+    let mut entries = read_register(part, &labels, |position| part.keeps(position))?;
+    entries.sort_by_key(|entry| std::cmp::Reverse(entry.row.position));
+    Ok(entries)
+}
+
 fn highest_number(label: &LabelRow) -> TransactionNumber {
     TransactionNumber { incarnation: label.incarnation, sequence: label.highest_sequence }
 }

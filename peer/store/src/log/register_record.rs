@@ -35,6 +35,9 @@ pub(crate) struct RegisterRecord {
     /// A [`Basis`] for each declaration. Version 0.1.0 ignores it, and writes none.
     #[prost(bytes = "vec", tag = "7")]
     bases: Vec<u8>,
+    /// See [`RegisterUpdate::reports`]. Versions before 0.3.0 ignore it, and write none.
+    #[prost(bytes = "vec", tag = "8")]
+    reports: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -66,6 +69,7 @@ impl RegisterRecord {
             last_valid: last_valid.collect(),
             name: first.map(|first| first.declaration.name.clone()).unwrap_or_default(),
             revision: 0,
+            reports: update.reports.to_vec(),
             bases: update.bases.iter().map(|basis| *basis as u8).collect(),
         }
     }
@@ -89,6 +93,7 @@ impl RegisterRecord {
                 last_valid.collect::<Option<_>>()?
             },
             declarations,
+            reports: self.reports.clone().into(),
             bases: self
                 .bases
                 .iter()

@@ -284,6 +284,7 @@ fn update(name: &str, last_valid: &[(&str, u64)]) -> RegisterUpdate {
         id: id_of(name),
         declarations: vec![Arc::new(signed)],
         bases: vec![Basis::Own],
+        reports: Bytes::new(),
         last_valid,
     }
 }

@@ -16,6 +16,8 @@ pub(crate) struct Capabilities {
     pub(crate) reads_witnessed: bool,
     /// The remote peer reads erasures, and stores the headers of erased transactions.
     pub(crate) reads_erasures: bool,
+    /// The remote peer reports what it holds of a removed writer, and reads such reports.
+    pub(crate) reports_removals: bool,
     /// Both peers read offers of chunks.
     pub(crate) reads_offers: bool,
     /// The open registers that the remote peer holds.
@@ -31,6 +33,7 @@ impl Default for Capabilities {
             knows_registers: false,
             reads_witnessed: false,
             reads_erasures: false,
+            reports_removals: false,
             reads_offers: false,
             holds: OpenRegisters::default(),
             codings: Codings::default(),
@@ -46,6 +49,7 @@ impl Capabilities {
             knows_registers,
             reads_witnessed: knows_registers && theirs.witnesses,
             reads_erasures: knows_registers && theirs.erasures,
+            reports_removals: knows_registers && theirs.removal_reports,
             reads_offers: theirs.offers && ours.offers,
             holds: theirs.holds.clone().unwrap_or_default(),
             codings: theirs.codings.and(ours.codings),

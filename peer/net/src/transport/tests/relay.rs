@@ -46,6 +46,7 @@ fn hello() -> Frame {
         references: false,
         offers: false,
         witnesses: false,
+        removal_reports: false,
         erasures: false,
         holds: None,
         quiet: false,

@@ -1,0 +1,106 @@
+//! Describes the removals of writers from a private register: which members they wait for, and which transactions they have affected here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_core::view::RegisterView;
+use sorcha_peer_node::registers::{ShutOut, summarize_names};
+use sorcha_peer_store::RemovedWriterTransaction;
+use sorcha_proto::v1;
+use sorcha_registers::{Finality, Role};
+
+use crate::context::RequestContext;
+use crate::error::ApiError;
+use crate::store_reads::read_store;
+
+/// Transactions in each of the two lists. Both together take less than 3 MB, so they fit into a gRPC message.
+const LISTED_MAX: usize = 10_000;
+
+/// The removals whose last valid transaction is not final yet.
+pub(super) fn describe_pending(view: &RegisterView) -> Vec<v1::PendingRemovalInfo> {
+    let owned = |uris: Vec<&str>| uris.into_iter().map(str::to_owned).collect();
+    let describe = |writer: &str| {
+        let awaited = view.removals.awaited(&view.declaration, writer);
+        v1::PendingRemovalInfo {
+            writer: writer.to_owned(),
+            awaited_members: owned(awaited.members),
+            awaited_former_members: owned(awaited.former_members),
+        }
+    };
+    // A removed peer gets no reports.
+    view.removals.writers().filter(|_| view.is_member).map(describe).collect()
+}
+
+/// Adds the void transactions, and the valid ones that were stored after their writer's removal, if the caller may read the register.
+pub(super) async fn list_transactions(
+    context: &RequestContext,
+    view: &RegisterView,
+    info: &mut v1::RegisterInfo,
+) -> Result<(), ApiError> {
+    let (id, declaration) = (view.id, &view.declaration);
+    if !context.access.may_read(&declaration.name) {
+        return Ok(());
+    }
+    let shut_out = ShutOut::at(&context.node);
+    let uris: BTreeMap<PeerId, &str> = declaration.peers().map(|uri| (PeerId::of_uri(uri), uri)).collect();
+    let removal_of = |(peer, uri): (&PeerId, &&str)| {
+        Some((*peer, WallTime::from_unix_ms(shut_out.writer_removed_at(declaration, uri)?)))
+    };
+    let removed_at = uris.iter().filter_map(removal_of).collect();
+    let found = read_store(context.node.store(), move |store| {
+        store.transactions_of_removed_writers(id, &removed_at, LISTED_MAX + 1)
+    });
+    for RemovedWriterTransaction { id, origin, received, is_void } in found.await? {
+        let list = if is_void { &mut info.void_transactions } else { &mut info.stored_after_removal };
+        if list.len() == LISTED_MAX {
+            info.lists_truncated = true;
+            continue;
+        }
+        list.push(v1::RemovedWriterTransaction {
+            id: id.to_string(),
+            writer: uris.get(&origin).map_or_else(|| origin.to_string(), |uri| (*uri).to_owned()),
+            stored_unix_ms: received.as_unix_ms(),
+        });
+    }
+    Ok(())
+}
+
+/// The warnings about removals that wait for members, and about members whose version cannot take part.
+pub(super) fn warnings(view: &RegisterView) -> Vec<String> {
+    let (declaration, name) = (&view.declaration, &view.declaration.name);
+    let is_old = |uri: &&str| view.not_reporting.contains(&PeerId::of_uri(uri));
+    let (mut warnings, mut old) = (Vec::new(), BTreeSet::new());
+    for writer in view.removals.writers() {
+        let awaited = view.removals.awaited(declaration, writer).members;
+        old.extend(awaited.iter().copied().filter(is_old));
+        let Some(members) = summarize_names(awaited) else { continue };
+        let way_out = if declaration.is_of_operator() {
+            "take it out of the register's members in the manifest".to_owned()
+        } else {
+            format!("run `sorcha-peer register remove {name} {writer} --writer --force` at an owner")
+        };
+        warnings.push(format!(
+            "a removal waits for members: {writer} can no longer publish, and {members} may hold transactions of it that stay valid; \
+             if such a member never returns, {way_out}, which gives up what only that member holds"
+        ));
+    }
+    warnings.extend(summarize_names(old).map(|peers| {
+        format!(
+            "a member is too old: upgrade {peers}, whose version cannot report what it holds of a removed writer; transactions that only \
+             such a member holds are delivered nowhere until then"
+        )
+    }));
+    let removals = declaration.peers().filter_map(|peer| declaration.writer_removal(peer));
+    let removers: BTreeSet<&str> = removals
+        .filter(|removal| removal.finality == Finality::Unstated)
+        .map(|removal| &*removal.by)
+        .collect();
+    let old_owners = removers.into_iter().filter(is_old).filter(|uri| declaration.has(uri, Role::Owner));
+    warnings.extend(summarize_names(old_owners).map(|peers| {
+        format!(
+            "a member is too old: upgrade the owner {peers}, whose version has removed a writer without waiting for the members; \
+             `sorcha-peer register show {name}` at each member lists what became void there"
+        )
+    }));
+    warnings
+}

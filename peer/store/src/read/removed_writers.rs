@@ -1,0 +1,62 @@
+//! Lists what the removal of a writer from a private register has done to its transactions in this store.
+
+use std::collections::BTreeMap;
+
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+
+use crate::error::StoreError;
+use crate::index::view::read_newest_first;
+use crate::shared::Shared;
+
+/// A transaction of a removed writer that is void, or that was stored after the removal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemovedWriterTransaction {
+    /// Its id.
+    pub id: TxId,
+    /// The writer.
+    pub origin: PeerId,
+    /// When this peer stored it.
+    pub received: WallTime,
+    /// It is set aside, and so neither served nor delivered.
+    pub is_void: bool,
+}
+
+/// See `Store::transactions_of_removed_writers`.
+pub(crate) fn read_transactions(
+    shared: &Shared,
+    register: RegisterId,
+    removed_at: &BTreeMap<PeerId, WallTime>,
+    limit: usize,
+) -> Result<Vec<RemovedWriterTransaction>, StoreError> {
+    let view = shared.view();
+    let (mut void, mut late) = (Vec::new(), Vec::new());
+    // The writers that may have further transactions from after their removal.
+    let mut open_writers = removed_at.clone();
+    let mut parts: Vec<_> = view.parts().iter().collect();
+    parts.sort_by_key(|part| std::cmp::Reverse(part.last));
+    for part in parts {
+        let wants_late = late.len() < limit && !open_writers.is_empty();
+        if !wants_late && (void.len() >= limit || part.set_aside.is_empty()) {
+            continue;
+        }
+        for entry in read_newest_first(part, register, |origin| open_writers.contains_key(origin))? {
+            let (position, origin) = (entry.row.position, entry.label.origin);
+            let is_void = part.set_aside.contains(position);
+            let list = if is_void { &mut void } else { &mut late };
+            if list.len() >= limit || !is_void && !open_writers.contains_key(&origin) {
+                continue;
+            }
+            let Some(received) = view.read(&[position])?.pop().map(|stored| stored.received) else {
+                continue;
+            };
+            if is_void || received > removed_at[&origin] {
+                list.push(RemovedWriterTransaction { id: entry.row.key.id, origin, received, is_void });
+            } else {
+                open_writers.remove(&origin);
+            }
+        }
+    }
+    void.append(&mut late);
+    Ok(void)
+}
