@@ -42,7 +42,8 @@ pub(super) async fn keep_declared(
                     changes: Vec::new(),
                 },
             };
-            wait = if state.is_pending() { RETRY_AFTER } else { REFRESH_AFTER };
+            // The members report on a removed writer just after the declaration has reached them.
+            wait = if state.is_pending() || !changes.is_empty() { RETRY_AFTER } else { REFRESH_AFTER };
             let is_pending = state.problem() == Some(RegisterProblem::Pending);
             pending_since = is_pending.then(|| pending_since.unwrap_or_else(Instant::now));
             let mut news: Vec<Event> =

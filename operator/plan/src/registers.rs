@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sorcha_crds::RegisterStatus;
-use sorcha_registers::{Declaration, Edit, PeerPattern, Role, Roles, SignedDeclaration, trust_domain_of};
+use sorcha_registers::{
+    Declaration, Edit, PeerPattern, PendingRemovals, Role, Roles, SignedDeclaration, trust_domain_of,
+};
 
 use crate::model::backup_state::BackupState;
 use crate::model::members::{Member, Members};
@@ -186,7 +188,8 @@ impl<'a> Planner<'a> {
         seen.dedup_by(|one, other| one.signed.signed == other.signed.signed);
         let founded = Declaration::founded(&network.network_id, name, &operator, [0; 16]);
         let merged = seen.iter().fold(founded, |merged, one| merged.merged(&one.signed.declaration));
-        let edit = self.edit(register, &merged, &holders);
+        let mut edit = self.edit(register, &merged, &holders);
+        edit.cutoffs = self.collect_removals(&merged, &holders).cutoffs_to_sign(&merged);
         self.report_obstacles(name, &edit, &holders);
 
         let revoked_before = denied::revoked_before(network, "operator").unwrap_or(i64::MIN);
@@ -263,6 +266,24 @@ impl<'a> Planner<'a> {
         edit
     }
 
+    /// Merges what the members have reported of removed writers, and warns of the members that a removal waits for.
+    fn collect_removals(&mut self, merged: &Declaration, holders: &Holders<'_>) -> PendingRemovals {
+        let mut removals = PendingRemovals::default().carried_over(merged);
+        for (uri, held) in holders.iter().filter(|(uri, _)| !self.denied.contains(*uri)) {
+            removals.merge(merged, held.removal_reports.as_deref().unwrap_or_default(), uri, &merged.founder);
+        }
+        for writer in removals.writers() {
+            let Some(members) = named(removals.awaited(merged, writer).members.into_iter()) else { continue };
+            let (name, writer) = (&merged.name, short_name(writer));
+            let message = format!(
+                "Register {name}: {writer} can no longer publish, and {members} may hold transactions of it that stay valid; run such a \
+                 member with version 0.3.0 or later, or take it out of members to give these transactions up."
+            );
+            self.report(RegisterProblem::RemovalWaiting, message);
+        }
+        removals
+    }
+
     /// Reports problems that a new declaration cannot fix: members with too old a version, and conflicting registers of the same name.
     fn report_obstacles(&mut self, name: &str, edit: &Edit, holders: &Holders<'_>) {
         let old = self.answers.iter().filter(|(_, answer)| *answer == RegistersAnswer::Unsupported);
@@ -305,8 +326,9 @@ impl<'a> Planner<'a> {
         let removes_writer = merged
             .with_role(Role::Writer)
             .any(|uri| !edit.members.get(uri).is_some_and(|roles| roles.is_writer));
-        // Removing a writer permanently records its last valid transaction, so that number must come from a member that is up to date.
-        let is_informed = members.iter().any(|held| held.is_caught_up || !removes_writer);
+        // Members before 0.3.0 keep a removed writer's transactions only up to the signed number, so that must be up to date.
+        let is_informed =
+            members.iter().any(|held| held.removal_reports.is_some() || held.is_caught_up || !removes_writer);
         let is_removed =
             |uri: &str| merged.has(uri, Role::Member) && holders.iter().any(|(it, _)| *it == uri);
         let recipients = self.reports.iter().map(|(uri, _)| *uri).filter(|uri| stays(uri) || is_removed(uri));
@@ -370,7 +392,7 @@ fn named<'a>(uris: impl Iterator<Item = &'a str>) -> Option<String> {
 
 fn describe_change(before: &Declaration, next: &Declaration) -> String {
     let mut changed: BTreeMap<(Role, bool), Vec<&str>> = BTreeMap::new();
-    for change in next.history.iter().filter(|change| change.number == next.number) {
+    for change in next.history.iter().filter(|change| change.number > before.number) {
         changed.entry((change.role, change.is_grant)).or_default().push(short_name(&change.peer));
     }
     let part = |((role, is_grant), peers): ((Role, bool), Vec<&str>)| {
@@ -382,6 +404,13 @@ fn describe_change(before: &Declaration, next: &Declaration) -> String {
         )
     };
     let mut parts: Vec<String> = changed.into_iter().map(part).collect();
+    let is_settled = |peer: &&str| {
+        before.pending_removal(peer).is_some_and(|it| next.writer_removal(peer).is_some_and(|now| now != it))
+    };
+    parts.extend(
+        named(before.peers().filter(is_settled))
+            .map(|peers| format!("sets the last valid transaction of {peers}")),
+    );
     if before.retention != next.retention {
         parts.push("sets the retention".to_owned());
     }

@@ -7,7 +7,7 @@ use sorcha_operator_plan::registers::{
     VerifiedDeclaration, plan_registers,
 };
 use sorcha_operator_plan::{Invalid, Validated, validate};
-use sorcha_registers::{Declaration, Role, SignedDeclaration};
+use sorcha_registers::{Declaration, PendingRemovals, Role, SignedDeclaration, TransactionNumber};
 
 const ORDERS: &str = "registers: [{name: orders, members: [net-*]}]";
 
@@ -95,6 +95,33 @@ fn a_banned_peer_and_all_members_of_a_dropped_register_are_removed() {
     assert_eq!(members(&banned.to_sign[0].declaration), 2);
     let dropped = plan("replicas: 3", PeerStage::Planned, holding(true));
     assert_eq!((members(&dropped.to_sign[0].declaration), dropped.to_sign[0].recipients.len()), (0, 3));
+}
+
+#[test]
+fn the_last_transaction_of_a_removed_writer_is_final_only_when_all_members_have_reported() {
+    let spec = format!("bans: [net-peers-2], {ORDERS}");
+    let removal = Arc::new(plan(&spec, PeerStage::Planned, holding(true)).to_sign.remove(0).declaration);
+    let reporting = |ordinal: usize, sequence: u64| {
+        let mut removals = PendingRemovals::default().carried_over(&removal);
+        removals.report(&uri(ordinal), |_| Some(TransactionNumber { incarnation: 1, sequence }));
+        let [RegistersAnswer::Report(mut report), ..] = holding(true) else { unreachable!() };
+        let held = report.held.get_mut(&removal.name).expect("it holds the register");
+        Arc::make_mut(&mut held.declarations[0].signed).declaration = removal.clone();
+        held.removal_reports = Some(removals.encode(&removal).into());
+        RegistersAnswer::Report(report)
+    };
+    let outcome = |second: RegistersAnswer| {
+        let planned = plan(&spec, PeerStage::Planned, [reporting(0, 4), second, reporting(2, 99)]);
+        let next = &planned.to_sign[0].declaration;
+        let is_named = planned.state.message().contains("net-peers-1 may hold");
+        (
+            next.last_valid(&uri(2)).map(|last| last.sequence),
+            next.pending_removal(&uri(2)).is_some(),
+            is_named,
+        )
+    };
+    assert_eq!(outcome(RegistersAnswer::Silent), (Some(4), true, true));
+    assert_eq!(outcome(reporting(1, 7)), (Some(7), false, false));
 }
 
 #[test]

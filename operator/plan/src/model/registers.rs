@@ -49,6 +49,8 @@ pub struct HeldRegister {
     pub is_linked: bool,
     /// The last transaction of each writer that it knows of, by URI.
     pub last_numbers: BTreeMap<String, TransactionNumber>,
+    /// Its encoded `sorcha_registers::PendingRemovals`. `None`: its version does not report what it holds of a removed writer.
+    pub removal_reports: Option<Vec<u8>>,
 }
 
 /// A declaration that the operator has signed.
@@ -88,6 +90,8 @@ pub enum RegisterProblem {
     PatternWithoutMatch,
     /// The register has one member. Only a warning.
     SingleHolder,
+    /// A removed writer is cut off, and a member has not reported what it holds of it. Only a warning.
+    RemovalWaiting,
 }
 
 impl RegistersState {
@@ -121,6 +125,7 @@ impl RegistersState {
             Some(RegisterProblem::Pending) => "DeclarationPending",
             Some(RegisterProblem::PatternWithoutMatch) => "PatternWithoutMatch",
             Some(RegisterProblem::SingleHolder) => "SingleHolder",
+            Some(RegisterProblem::RemovalWaiting) => "RemovalWaiting",
         }
     }
 

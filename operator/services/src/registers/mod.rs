@@ -194,6 +194,7 @@ impl Pass<'_> {
             is_caught_up: register.caught_up,
             is_linked: register.linked,
             last_numbers: register.last_numbers.into_iter().map(number).collect(),
+            removal_reports: register.pending_removals.map(Vec::from),
         };
         report.held.insert(name, held);
     }
