@@ -249,13 +249,35 @@ fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_repl
     ensure!(shown.contains("no owner is online: the network has removed"), "{shown}");
 
     shop.cli(&["register", "recover", "wages"])?.ok()?;
-    let added = shop.cli(&["register", "add", "wages", "owner"])?;
-    if added.code != Some(0) {
-        ensure!(added.err.contains("still lists the removed machine"), "{added:?}");
-        shop.cli(&["register", "remove", "wages", "owner", "--force"])?.ok()?;
-        shop.cli(&["register", "add", "wages", "owner"])?.ok()?;
-    }
+    shop.cli(&["register", "add", "wages", "owner"])?.ok()?;
     owner.await_held(&secret)
+}
+
+#[test]
+fn what_a_shop_confirmed_before_it_heard_of_a_removal_stays_valid_whatever_its_date() -> anyhow::Result<()> {
+    let lab = lab!("office_recovery::late_order");
+    let mut office = Office::start("office", lab.public.host()?, &INIT)?;
+    let (mut shop, mut laptop) =
+        (office.admit("shop", lab.public.host()?)?, office.admit("laptop", lab.public.host()?)?);
+    await_mesh(&[&office, &shop, &laptop])?;
+    for machine in [&shop, &laptop] {
+        wait::until("it has an address", SOON, || machine.status()?["addresses"].get(0).map(drop))?;
+    }
+    office.cli(&["register", "create", "orders", "--members", "shop,laptop"])?.ok()?;
+    office.submit(&["--register", "acme/orders", "--ack", "2", "--wait", "100s"])?;
+    shop.stop()?;
+    laptop.stop()?;
+    office.manage(&["remove", "laptop"])?.ok()?;
+    office.stop()?;
+
+    shop.restart()?;
+    laptop.restart()?;
+    let order = laptop.submit(&["--register", "acme/orders", "--ack", "1", "--wait", "100s"])?;
+    office.restart()?;
+    office.await_held(&order)?;
+    wait::until("the shop lists the order", SOON, || {
+        shop.cli(&["register", "show", "orders"]).ok()?.text().contains(&order).then_some(())
+    })
 }
 
 #[test]

@@ -188,3 +188,29 @@ fn a_backup_whose_first_run_has_not_ended_is_not_whole() -> anyhow::Result<()> {
     location.back_up(peer, &[])?;
     location.ensure_whole().map(drop)
 }
+
+#[test]
+fn a_backup_from_the_time_of_a_pending_removal_brings_back_what_its_member_had_confirmed()
+-> anyhow::Result<()> {
+    let location = Location::directory()?;
+    let [owner, depot, shop, laptop] = &network(["owner", "depot", "shop", "laptop"])?;
+    let [owner_runs, depot_runs, shop_runs, laptop_runs] = start_linked([owner, depot, shop, laptop])?;
+    create_orders(owner, &[depot, shop, laptop])?;
+    owner_runs.stop()?;
+    depot_runs.stop()?;
+    submit(laptop, &format!("{ORDERS}&ack=1"), b"confirmed by the shop")?;
+    shop_runs.stop()?;
+    laptop_runs.stop()?;
+    let [owner_runs, depot_runs] = start_linked([owner, depot])?;
+    run_register_command(owner, &["remove", ORDERS, "laptop"])?;
+    await_answer(depot, &format!("/v1/registers/{ORDERS}"), |known| known["pendingRemovals"].is_array())?;
+    // Without the owner, no declaration names the shop's transaction.
+    owner_runs.stop()?;
+    let shop_runs = shop.start()?;
+    await_count(depot, 1)?;
+    location.back_up(depot, &[])?;
+
+    let _running = lose_disks([depot, shop], [depot_runs, shop_runs])?;
+    assert_eq!(location.restore(depot, &[])?["stored"], 1);
+    await_count(shop, 1).map(drop)
+}

@@ -2,6 +2,7 @@
 
 mod administration;
 mod applications;
+mod confirmed;
 mod durability;
 mod harness;
 mod holders;

@@ -9,6 +9,7 @@ mod erasure_spread;
 pub(crate) mod erasures;
 mod liveness;
 pub(crate) mod registers;
+mod removed_writers;
 mod secrecy;
 mod sequence;
 
@@ -27,6 +28,7 @@ use self::delivery::Delivery;
 pub use self::erasures::ErasureChecker;
 pub use self::liveness::EFFECT_MAX;
 use self::registers::Finding;
+pub use self::removed_writers::RemovedWriters;
 pub use self::secrecy::Secrecy;
 use crate::disk::{Disk, Store};
 use crate::ledger::Ledger;
@@ -207,10 +209,13 @@ impl Checker {
     /// A peer hands a transaction to its disk.
     pub fn on_written(&mut self, at: Micros, machine: &Machine, envelope: &Envelope) {
         let header = envelope.header();
+        self.holdings.writers.on_written(machine, envelope);
         let property = match &header.private {
             None if !machine.holds.contains(&header.register) => Property::HoldsChosen,
             Some(id) if !machine.counts_as_member(machine, id) => Property::OnlyMembersLearn,
-            Some(id) if !registers::allows(&machine.registers[id], header) => Property::OnlyWritersPublish,
+            Some(id) if !self.holdings.writers.may_hold(&machine.registers[id], header) => {
+                Property::OnlyWritersPublish
+            }
             _ => return,
         };
         let detail = format!("peer {} stores {} of {}", machine.number, envelope.id(), header.register);
@@ -298,7 +303,7 @@ impl Checker {
             && let Some(header) = store.find(&id).map(|envelope| envelope.header())
             && let Some(saved) = header.private.and_then(|register| store.registers.get(&register))
             && position <= saved.saved_at
-            && !registers::allows(saved.declarations.merged(), header)
+            && !self.holdings.writers.may_hold(saved.declarations.merged(), header)
         {
             let detail = format!("peer {peer} delivered {id}, which its saved declaration makes invalid");
             self.violated(at, Property::OnlyWritersPublish, &[peer], detail);

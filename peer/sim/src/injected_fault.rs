@@ -74,6 +74,8 @@ pub enum InjectedFault {
     RemovedServed,
     /// The store ignores the last valid number of a removed writer
     LastValidIgnored,
+    /// An owner fixes the last valid transaction of a removed writer without waiting for the members
+    RemovalNotAwaited,
     /// Of two concurrent declarations, one that removes a member is dropped, so a grant wins over a removal
     GrantWins,
     /// A peer without the declaration publishes to a private name as to an open register
@@ -146,6 +148,7 @@ impl InjectedFault {
                 &[Property::OnlyMembersLearn]
             }
             Self::LastValidIgnored => &[Property::OnlyWritersPublish],
+            Self::RemovalNotAwaited => &[Property::ConfirmedStaysValid],
             Self::GrantWins => &[Property::MembersAgree],
             Self::NotReturned => &[Property::ReturnedToOutbox],
             Self::SeriesShared => &[Property::OwnSeries],

@@ -60,6 +60,7 @@ impl Kind {
             | Message::RegisterList { .. }
             | Message::RegisterDeclarations { .. }
             | Message::WitnessedDeclarations { .. }
+            | Message::RemovalReports(_)
             | Message::Erasures(_) => Self::Declarations,
         }
     }

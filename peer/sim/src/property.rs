@@ -74,6 +74,8 @@ pub enum Property {
     OwnSeries,
     /// no peer stores or delivers a transaction that its declaration makes invalid
     OnlyWritersPublish,
+    /// a transaction that a remaining member has stored stays valid, unless its writer's removal was forced
+    ConfirmedStaysValid,
     /// the transactions that a removed writer could not hand over are in its outbox, with the reason
     ReturnedToOutbox,
     /// the members of a register agree on its declaration, and no removal is lost

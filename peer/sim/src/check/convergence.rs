@@ -8,7 +8,8 @@ use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::types::{TxId, WallTime};
 
 use super::erasure_spread;
-use super::registers::{Finding, Settlement, allows};
+use super::registers::{Finding, Settlement};
+use super::removed_writers::RemovedWriters;
 use super::secrecy::Secrecy;
 use crate::disk::Store;
 use crate::peers::Machine;
@@ -67,6 +68,8 @@ pub(super) fn find_unconverged(machine: &Machine, machines: &[Machine], secrecy:
 pub struct Holdings {
     /// Transactions that honest peers acknowledged, each with the first peer that did.
     pub acknowledged: BTreeMap<TxId, usize>,
+    /// What the removal of a writer must keep.
+    pub writers: RemovedWriters,
     /// Transactions whose only copy was on a disk that was replaced; losing them is not a violation.
     excused: BTreeSet<TxId>,
     /// By transaction: the first honest peer that held it, and whether another one ever did.
@@ -101,6 +104,7 @@ impl Holdings {
 
     /// Records that a peer's disk was replaced by `store`, and excuses the loss of the transactions that were `nowhere_else`.
     pub(super) fn replace_disk(&mut self, peer: usize, store: &Store, nowhere_else: Vec<TxId>) {
+        self.writers.on_other_disk(peer);
         self.excused.extend(nowhere_else);
         self.private.retain(|id, (origin, _)| *origin != peer || store.find(id).is_some());
     }
@@ -126,13 +130,15 @@ impl Holdings {
                     .registers
                     .iter()
                     .flat_map(|(id, known)| store.of_register(*id).map(move |held| (known, held)));
-                let (known, invalid) = held.find(|(known, held)| !allows(known, held.header()))?;
+                let (known, invalid) =
+                    held.find(|(known, held)| !self.writers.may_hold(known, held.header()))?;
                 let detail = format!("peer {peer} has not set aside {} of {}", invalid.id(), known.name);
                 Some((Property::OnlyWritersPublish, vec![peer], detail))
             })
         };
         (settlement.find_unequal_part(floor(machines)))
             .or_else(find_invalid)
+            .or_else(|| counted(machines).find_map(|machine| self.writers.find_voided(machine)))
             .or_else(|| settlement.find_difference())
             .or_else(|| settlement.find_lost_change())
             .or_else(|| erasure_spread::find_incomplete(&settlement))

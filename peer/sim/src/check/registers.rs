@@ -257,7 +257,10 @@ impl Settlement<'_> {
             let detail = format!("{id} of {}, acknowledged by peer {peer}, is not on its disk", known.name);
             return (!has_expired).then(|| (Property::NothingLost, vec![peer], detail));
         }
-        if allows(known, header) && (is_shared || origin.counts_as_member(origin, &register)) {
+        // While its removal is pending, the origin holds what the members have reported.
+        let is_valid = allows(known, header)
+            || store.holds(&id) && known.pending_removal(&origin.identity.uri).is_some();
+        if is_valid && (is_shared || origin.counts_as_member(origin, &register)) {
             return None;
         }
         let has_reason = |entry: &OutboxView| {

@@ -109,6 +109,7 @@ impl Secrecy {
             | Message::RegisterList { .. }
             | Message::RegisterDeclarations { .. }
             | Message::WitnessedDeclarations { .. }
+            | Message::RemovalReports(_)
             | Message::Sync(Sync { scope: Scope::Private | Scope::Chosen, .. })
                 if to.is_old =>
             {
@@ -220,6 +221,9 @@ impl Secrecy {
             }
             Message::RegisterDeclarations { wanted, refused, .. } => {
                 asked.extend(wanted.iter().chain(refused).copied().map(Secret::Register));
+            }
+            Message::RemovalReports(reports) => {
+                claimed.extend(reports.iter().map(|(id, _)| Secret::Register(*id)));
             }
             Message::Erasures(message) => {
                 claimed.extend(registers_in(message).into_iter().map(Secret::Register));

@@ -289,7 +289,13 @@ impl Store {
             let has_transactions = self.of_register(*id).next().is_some();
             let has_invalid = (self.of_register(*id).map(|held| held.header()))
                 .any(|header| !saved.update.allows(&header.origin, header.number()));
-            StoredRegister { declarations, bases, has_transactions, has_invalid }
+            StoredRegister {
+                declarations,
+                bases,
+                reports: saved.update.reports.clone(),
+                has_transactions,
+                has_invalid,
+            }
         };
         self.registers.iter().map(stored).collect()
     }

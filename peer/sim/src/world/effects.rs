@@ -69,6 +69,12 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         Output::SaveRegister { op, update } => {
             storage::persist(state, peer, op, Write::Register { op, update });
         }
+        Output::ReadLastNumbers { op, register } => {
+            let stored = store.last_numbers.iter().filter(|((id, _), _)| *id == register);
+            let numbers =
+                (!trouble.reads_fail).then(|| stored.map(|((_, origin), last)| (*origin, *last)).collect());
+            state.answer(peer, read, Input::LastNumbersRead { op, numbers });
+        }
         Output::RemoveFromOutbox(keys) => storage::write_record(state, peer, Write::Delivered(keys)),
         Output::ListOutbox { op, limit } => {
             let list = (!trouble.reads_fail).then(|| disk.outbox(limit));

@@ -280,6 +280,9 @@ impl World {
 
     /// Signs a declaration as its signer, and hands it to a peer.
     pub fn declare(&mut self, peer: usize, declaration: Declaration) {
+        if let Some(checker) = &mut self.state.checker {
+            checker.holdings.writers.on_declared(&declaration);
+        }
         let certificate = seal::certificate(self.state.settings.seed, peer, &declaration.signer);
         self.send_input(
             peer,

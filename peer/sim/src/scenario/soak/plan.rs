@@ -160,6 +160,10 @@ impl Plan {
                 plan.act(at, Some("changes of registers"), move |world, _| register.change(world, draw));
             }
         });
+        self.each("soak cutoffs", rates.change_every_seconds / 2.0, |plan, rng, at, _| {
+            let (register, draw) = (*registers::PRIVATE.choose(rng).expect("there are some"), rng.random());
+            plan.act(at, None, move |world, _| register.sign_cutoffs(world, draw));
+        });
         self.each("soak pry", rates.pry_every_seconds, |plan, rng, at, peer| {
             let draw = rng.random();
             plan.act(at, Some("questions of non-members"), move |world, _| world.pry(peer, draw));

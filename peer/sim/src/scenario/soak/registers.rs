@@ -5,10 +5,11 @@ use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::register::{Declaration, OpenRegisters, RegisterId, Role};
-use sorcha_registers::{Edit, Roles, operator_uri, trust_domain_of};
+use sorcha_registers::{Cutoff, Edit, Roles, operator_uri, trust_domain_of};
 
 use super::client::Client;
 use super::mix::RegisterMix;
+use crate::injected_fault::InjectedFault;
 use crate::peers::Machine;
 use crate::random;
 use crate::world::World;
@@ -153,7 +154,29 @@ impl Register {
             (Some(roles), 0..6) => roles.is_writer ^= true,
             (Some(_), _) => drop(edit.members.remove(&peer)),
         }
+        if world.state.settings.injected == Some(InjectedFault::RemovalNotAwaited) {
+            edit.cutoffs.insert(machine.identity.uri.clone(), Cutoff { last_valid: None, is_final: true });
+        }
         self.sign(world, at, &known, edit);
+    }
+
+    /// A random owner signs what the members have reported of removed writers. Now and then its administrator forces a removal.
+    pub(super) fn sign_cutoffs(self, world: &mut World, draw: u64) {
+        let rng = &mut random::child(draw, "cutoffs", 0);
+        let Some((at, _)) = self.editors(world).choose(rng).cloned() else { return };
+        let core = world.state.machines[at].core.as_ref();
+        let Some(view) = core.and_then(|core| core.view().register(self.name)) else { return };
+        let mut edit =
+            Edit { cutoffs: view.removals.cutoffs_to_sign(&view.declaration), ..Edit::of(&view.declaration) };
+        if let Some(writer) = view.removals.writers().choose(rng).filter(|_| rng.random_bool(0.1))
+            && let Some(checker) = &mut world.state.checker
+        {
+            checker.holdings.writers.on_forced(view.id, writer);
+            edit.cutoffs.insert(writer.to_owned(), view.removals.forced_cutoff(writer));
+        }
+        if edit.changes(&view.declaration) {
+            self.sign(world, at, &view.declaration, edit);
+        }
     }
 
     /// An owner removes a member that is no owner. Returns the register's id, that member, and all members before.

@@ -1,0 +1,86 @@
+//! A model of what the removal of a writer from a private register must keep. It knows which member stored which transaction, and what the
+//! administrators did. It uses none of the reports that the peers exchange.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sorcha_peer_core::envelope::{Envelope, Header};
+use sorcha_peer_core::register::{Declaration, RegisterId, Role, TransactionNumber};
+use sorcha_peer_core::types::{PeerId, TxId};
+
+use super::registers::{Finding, allows, describe};
+use crate::peers::Machine;
+use crate::property::Property;
+
+/// What members have stored of each writer, and the acts that release the network from keeping it.
+#[derive(Debug, Default)]
+pub struct RemovedWriters {
+    /// By register and writer: the last transaction that another peer stored while its declaration allowed that.
+    stored_in_time: BTreeMap<(RegisterId, PeerId), TransactionNumber>,
+    /// These transactions, each with the peer that stored it.
+    confirmed: BTreeSet<(usize, TxId)>,
+    /// The writers whose removal an administrator has forced.
+    forced: BTreeSet<(RegisterId, PeerId)>,
+    /// The peers that were removed as members or owners at some time. A removed owner may be alone in having taken a peer for a writer.
+    removed: BTreeSet<(RegisterId, PeerId)>,
+    /// The peers whose disks were replaced. Such a peer may have forgotten a removal that it had reported on.
+    replaced_disks: BTreeSet<usize>,
+}
+
+impl RemovedWriters {
+    /// A peer hands a transaction to its disk.
+    pub(super) fn on_written(&mut self, machine: &Machine, envelope: &Envelope) {
+        let header = envelope.header();
+        let Some(id) = header.private.filter(|_| header.origin != machine.id) else { return };
+        if machine.registers.get(&id).is_some_and(|known| allows(known, header)) {
+            let last = self.stored_in_time.entry((id, header.origin)).or_default();
+            *last = header.number().max(*last);
+            self.confirmed.insert((machine.number, envelope.id()));
+        }
+    }
+
+    /// An owner has signed a declaration.
+    pub fn on_declared(&mut self, declaration: &Declaration) {
+        let removed =
+            declaration.history.iter().filter(|change| !change.is_grant && change.role != Role::Writer);
+        self.removed.extend(removed.map(|change| (declaration.id(), PeerId::of_uri(&change.peer))));
+    }
+
+    /// An administrator has forced the removal of a writer.
+    pub fn on_forced(&mut self, register: RegisterId, writer: &str) {
+        self.forced.insert((register, PeerId::of_uri(writer)));
+    }
+
+    pub(super) fn on_other_disk(&mut self, peer: usize) {
+        self.replaced_disks.insert(peer);
+    }
+
+    /// Whether a peer with this declaration may hold a transaction: the declaration allows it, or its writer's removal is pending and a
+    /// member had stored it, or a later one, in time.
+    pub(super) fn may_hold(&self, declaration: &Declaration, header: &Header) -> bool {
+        let is_pending =
+            |peer| declaration.pending_removal(peer).is_some() && PeerId::of_uri(peer) == header.origin;
+        allows(declaration, header)
+            || declaration.peers().any(is_pending)
+                && self.stored_in_time.get(&(declaration.id(), header.origin)) >= Some(&header.number())
+    }
+
+    /// Finds a transaction that a remaining member had stored in time, and has set aside although no removal was forced.
+    pub(super) fn find_voided(&self, machine: &Machine) -> Option<Finding> {
+        let peer = machine.number;
+        machine.disk.store.set_aside.iter().find_map(|(id, (envelope, _))| {
+            let Header { origin, register: name, private, .. } = envelope.header();
+            let register = (*private)?;
+            let must_stay = self.confirmed.contains(&(peer, *id))
+                && machine.counts_as_member(machine, &register)
+                && !self.removed.contains(&(register, machine.id))
+                && !self.replaced_disks.contains(&peer)
+                && !self.forced.contains(&(register, *origin));
+            must_stay.then(|| {
+                let known = describe(machine, &register);
+                let detail =
+                    format!("peer {peer} has voided {id} of {name}, which it had stored in time: {known}");
+                (Property::ConfirmedStaysValid, vec![peer], detail)
+            })
+        })
+    }
+}
