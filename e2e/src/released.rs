@@ -19,13 +19,15 @@ pub fn released(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(file)
 }
 
-/// A released commit. Both call themselves 0.1.0.
+/// A released commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Release {
     /// Commit 780105f: store format 3, no private registers.
     First,
     /// Commit aae4963: store format 6, roster format 1, the bridge and the client libraries.
     Second,
+    /// Commit 29e9f09: store format 7, roster format 2, backups, erasures and the port for applications.
+    Third,
 }
 
 /// The programs of one release, ready to run.
@@ -45,26 +47,36 @@ pub struct Released {
 
 impl Release {
     /// Every release, oldest first.
-    pub const ALL: [Self; 2] = [Self::First, Self::Second];
+    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
 
     /// The abbreviated commit, which is also the name of its folder.
     pub fn commit(self) -> &'static str {
         match self {
             Self::First => "780105f",
             Self::Second => "aae4963",
+            Self::Third => "29e9f09",
+        }
+    }
+
+    /// The version that its programs report.
+    pub fn version(self) -> &'static str {
+        match self {
+            Self::First | Self::Second => "0.1.0",
+            Self::Third => "0.2.0",
         }
     }
 
     fn program_names(self) -> &'static [&'static str] {
         match self {
             Self::First => &["sorcha-peer", "sorcha-operator"],
-            Self::Second => &["sorcha-peer", "sorcha-operator", "sorcha-bridge"],
+            Self::Second | Self::Third => &["sorcha-peer", "sorcha-operator", "sorcha-bridge"],
         }
     }
 
     /// Its programs; an error says why they do not run on this machine.
     pub fn programs(self) -> Result<&'static Released, &'static str> {
-        static PROGRAMS: [OnceLock<Result<Released, String>>; 2] = [OnceLock::new(), OnceLock::new()];
+        static PROGRAMS: [OnceLock<Result<Released, String>>; Release::ALL.len()] =
+            [const { OnceLock::new() }; Release::ALL.len()];
         let found = PROGRAMS[self as usize].get_or_init(|| self.find().map_err(|error| format!("{error:#}")));
         found.as_ref().map_err(String::as_str)
     }
@@ -189,6 +201,18 @@ macro_rules! released_programs {
 /// Returns the programs of every release, oldest first, or skips the test.
 #[macro_export]
 macro_rules! all_released_programs {
+    ($test:expr) => {
+        [
+            $crate::released_programs!($test, $crate::released::Release::First),
+            $crate::released_programs!($test, $crate::released::Release::Second),
+            $crate::released_programs!($test, $crate::released::Release::Third),
+        ]
+    };
+}
+
+/// Returns the programs of the two releases that call themselves 0.1.0, or skips the test.
+#[macro_export]
+macro_rules! programs_of_0_1_0 {
     ($test:expr) => {
         [
             $crate::released_programs!($test, $crate::released::Release::First),

@@ -1,4 +1,4 @@
-//! Bridges and peers of release aae4963 work beside new bridges, and can be replaced by them while submissions are on their way.
+//! Bridges and peers of the releases work beside new bridges, and can be replaced by them while submissions are on their way.
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
@@ -209,4 +209,22 @@ fn a_private_share_beside_a_released_peer_is_refused_with_the_advice_to_upgrade(
     wait::until("the upgraded peer shares", SOON, || home.bridge.cli(&share).ok())?;
     copy.subscribe(REGISTER)?;
     ensure_working(home, copy)
+}
+
+#[test]
+fn a_site_of_the_third_release_shares_privately_with_a_new_one_and_is_upgraded() -> anyhow::Result<()> {
+    skip_without_redis!();
+    let released = released_programs!("a_site_of_the_third_release_shares_privately", Release::Third);
+    for old in 0..2 {
+        let mut sites = site::prepare(["home", "copy"])?;
+        sites[old].bridge.program = released.bridge.clone().context("the release has a bridge")?;
+        sites[old].peer.program.clone_from(&released.peer);
+        site::launch_sharing(Sharing::Private, &mut sites)?;
+        ensure_working(&sites[0], &sites[1])?;
+        sites[old].bridge.program = programs::directory().join("sorcha-bridge");
+        sites[old].bridge.start()?;
+        sites[1].await_copy_of(&sites[0], REGISTER)?;
+        ensure_working(&sites[0], &sites[1]).context("after the upgrade")?;
+    }
+    Ok(())
 }

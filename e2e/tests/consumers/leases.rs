@@ -4,6 +4,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use sorcha_e2e::all_released_programs;
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::released::Release;
 
 use crate::client::{Client, await_while, printed};
 use crate::mock::{Mock, answer, batch, transaction};
@@ -139,7 +140,10 @@ pub(crate) fn released_peers_serve_slow_and_failing_handlers(client: &Client) ->
         await_while(&mut workers, "the bad event comes again", |workers| {
             printed(workers, "failed").len() > 1
         })?;
-        assert_eq!(printed(&workers, "done"), ["done event-0 0", "done event-1 0"], "{}", released.release);
+        // Peers of 0.1.0 count no attempts.
+        let done = [0, 1]
+            .map(|number| format!("done event-{number} {}", u8::from(released.release > Release::Second)));
+        assert_eq!(printed(&workers, "done"), done, "{}", released.release);
         ensure!(!workers[0].errors().contains(LOST), "{}", workers[0].errors());
     }
     Ok(())

@@ -111,11 +111,12 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     tls::settings_that_cannot_work_are_refused_by_name,
     tls::submissions_share_a_connection_and_follow_the_token_file,
     failover::only_the_port_for_applications_moves_a_client,
+    released::programs_of_0_2_0_work_with_both_libraries,
 }}
 
-// The .NET library has no release yet.
+// Version 0.1.0 had no library for .NET.
 suite! { [released_python: Python, released_typescript: TypeScript, released_go: Go] {
-    released::released_programs_work_with_both_libraries,
+    released::programs_of_0_1_0_work_with_both_libraries,
     released::a_table_of_the_released_library_keeps_working,
 }}
 

@@ -1,4 +1,4 @@
-//! The client libraries of the last release, and the worker that was written for them, with today's peer.
+//! The client libraries of the releases, and the workers that were written for them, with today's peer.
 
 use std::path::Path;
 
@@ -23,9 +23,18 @@ fn released_worker(
     Client::build(client.language, client.test, variant, released, library)?.map_err(anyhow::Error::msg)
 }
 
-pub(crate) fn released_programs_work_with_both_libraries(client: &Client) -> anyhow::Result<()> {
-    let sources = released_sources!(client.test, Release::Second, &SOURCES);
-    for (variant, library) in [("released", sources.path()), ("upgraded", &repository())] {
+pub(crate) fn programs_of_0_1_0_work_with_both_libraries(client: &Client) -> anyhow::Result<()> {
+    run_with_both_libraries(client, Release::Second, "upgraded-from-0.1.0")
+}
+
+pub(crate) fn programs_of_0_2_0_work_with_both_libraries(client: &Client) -> anyhow::Result<()> {
+    run_with_both_libraries(client, Release::Third, "upgraded-from-0.2.0")
+}
+
+/// `upgraded` names the build of the release's worker with today's library.
+fn run_with_both_libraries(client: &Client, release: Release, upgraded: &'static str) -> anyhow::Result<()> {
+    let sources = released_sources!(client.test, release, &SOURCES);
+    for (variant, library) in [(release.commit(), sources.path()), (upgraded, &repository())] {
         let program = released_worker(client, variant, sources.path(), library)?;
         let peer = Solo::prepare("office")?;
         let _running = peer.start()?;
@@ -38,6 +47,9 @@ pub(crate) fn released_programs_work_with_both_libraries(client: &Client) -> any
         for _ in 0..2 {
             assert_eq!(consume(&program, &peer, "billing")?.0, 20, "{variant}");
         }
+        submit_events(&peer, 0..5)?;
+        assert_eq!(consume(client, &peer, "billing")?.0, 25, "today's worker after {variant}");
+        assert_eq!(consume(&program, &peer, "billing")?.0, 25, "{variant} after today's worker");
         reading::private_transactions_are_marked(&program).context(variant)?;
     }
     Ok(())
@@ -45,7 +57,7 @@ pub(crate) fn released_programs_work_with_both_libraries(client: &Client) -> any
 
 pub(crate) fn a_table_of_the_released_library_keeps_working(client: &Client) -> anyhow::Result<()> {
     let sources = released_sources!(client.test, Release::Second, &SOURCES);
-    let released = released_worker(client, "released", sources.path(), sources.path())?;
+    let released = released_worker(client, Release::Second.commit(), sources.path(), sources.path())?;
     let peer = Solo::prepare("office")?;
     let _running = peer.start()?;
     submit_events(&peer, 0..10)?;

@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{all_released_programs, network, plain, programs};
+use sorcha_e2e::{network, plain, programs, programs_of_0_1_0};
 use sorcha_stopwatch::Stopwatch;
 
 use crate::STEP_MAX;
@@ -134,7 +134,7 @@ pub(crate) fn a_private_submission_is_private_or_refused(client: &Client) -> any
 pub(crate) fn released_peers_refuse_a_private_submission_and_store_nothing(
     client: &Client,
 ) -> anyhow::Result<()> {
-    for released in all_released_programs!(client.test) {
+    for released in programs_of_0_1_0!(client.test) {
         let peer = Solo::prepare("old")?.by(&released.peer);
         let (_running, api) = (peer.start()?, peer.api());
         for (register, size) in [("orders", 8), (ORDERS, 8), ("other.test/orders", 4 << 20)] {

@@ -43,7 +43,8 @@ fn a_new_operator_replaces_no_pod_of_a_released_one() -> anyhow::Result<()> {
             }
             old.stop()?;
             let (before, since) = (pods_and_templates(space)?, Timestamp::now());
-            ensure!(before[0].to_string().contains("sorcha-peer:0.1.0"), "{}", before[0]);
+            let image = format!("sorcha-peer:{}", released.release.version());
+            ensure!(before[0].to_string().contains(&image), "{}", before[0]);
 
             let _new = space.operator()?;
             for (name, _) in &specs {

@@ -1,39 +1,47 @@
 //! The Debian package from installation to purge, under dpkg and systemd.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::lab::Lab;
-use sorcha_e2e::released::Release;
+use sorcha_e2e::released::{Release, Released};
 use sorcha_e2e::{programs, skip};
 
 use crate::machine::{Machine, lacks, package};
 
-/// Builds `$0/released.deb` as the release did, from its packaging files below `$0` and its program `$1`.
+/// Builds `$0/released.deb` as the release did, from its packaging files below `$0`, its program `$1` and its version `$2`.
 const BUILD_RELEASED: &str = r#"cd "$0"
 install -D -m 755 "$1" package/usr/bin/sorcha-peer
 install -D -m 644 -t package/usr/lib/systemd/system peer/packaging/sorcha-peer.service
-install -D -m 755 -t package/DEBIAN peer/packaging/postinst peer/packaging/prerm
-printf 'Package: sorcha-peer\nVersion: 0.1.0\nArchitecture: %s\nMaintainer: Sorcha Peer Network\nDescription: a peer\n' \
-    "$(dpkg --print-architecture)" >package/DEBIAN/control
+install -D -m 755 -t package/DEBIAN peer/packaging/post* peer/packaging/pre*
+[ "$2" = 0.1.0 ] || install -D -m 644 peer/packaging/sysusers.conf package/usr/lib/sysusers.d/sorcha-peer.conf
+printf 'Package: sorcha-peer\nVersion: %s\nArchitecture: %s\nMaintainer: Sorcha Peer Network\nDescription: a peer\n' \
+    "$2" "$(dpkg --print-architecture)" >package/DEBIAN/control
 chmod -R go+rX,go-w package
 dpkg-deb -Znone --build package released.deb"#;
 
-/// The package of the last release, with the directory that holds it.
-fn released_package(program: &Path) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
-    let sources = Release::Second.sources(&["peer/packaging"])?;
-    programs::run(Command::new("sh").args(["-ec", BUILD_RELEASED]).arg(sources.path()).arg(program))?.ok()?;
+/// The package of a release, with the directory that holds it.
+fn released_package(programs: &Released) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
+    let sources = programs.release.sources(&["peer/packaging"])?;
+    programs::run(
+        Command::new("sh")
+            .args(["-ec", BUILD_RELEASED])
+            .arg(sources.path())
+            .arg(&programs.peer)
+            .arg(programs.release.version()),
+    )?
+    .ok()?;
     let package = sources.path().join("released.deb");
     Ok((sources, package))
 }
 
-fn released_program() -> Result<&'static Path, String> {
+fn find_programs(release: Release) -> Result<&'static Released, String> {
     lacks().map_or(Ok(()), Err)?;
-    if !Release::Second.is_in_history() {
+    if !release.is_in_history() {
         return Err("this clone lacks the released commit".to_owned());
     }
-    Ok(&Release::Second.programs()?.peer)
+    Ok(release.programs()?)
 }
 
 /// Fails if dpkg or a script has complained.
@@ -51,11 +59,18 @@ fn expect_service(machine: &Machine, wanted: &str) -> anyhow::Result<()> {
 
 #[test]
 fn a_released_peer_is_upgraded_removed_reinstalled_and_purged() -> anyhow::Result<()> {
-    let program = match released_program() {
-        Ok(program) => program,
+    for release in [Release::Second, Release::Third] {
+        upgrade_remove_reinstall_and_purge(release).with_context(|| format!("from {release}"))?;
+    }
+    Ok(())
+}
+
+fn upgrade_remove_reinstall_and_purge(release: Release) -> anyhow::Result<()> {
+    let programs = match find_programs(release) {
+        Ok(programs) => programs,
         Err(reason) => skip!("packages::lifecycle", reason),
     };
-    let ((_sources, released), current) = (released_package(program)?, package("sorcha-peer_")?);
+    let ((_sources, released), current) = (released_package(programs)?, package("sorcha-peer_")?);
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let machine = Machine::with_systemd(&host)?;
@@ -101,11 +116,11 @@ fn a_released_peer_is_upgraded_removed_reinstalled_and_purged() -> anyhow::Resul
 #[test]
 fn an_upgrade_without_room_for_the_import_is_aborted_unless_the_peer_is_stopped() -> anyhow::Result<()> {
     const STATE: &str = "/mnt/disk/100% \"state\"";
-    let program = match released_program() {
-        Ok(program) => program,
+    let programs = match find_programs(Release::Second) {
+        Ok(programs) => programs,
         Err(reason) => skip!("packages::no_room", reason),
     };
-    let ((_sources, released), current) = (released_package(program)?, package("sorcha-peer_")?);
+    let ((_sources, released), current) = (released_package(programs)?, package("sorcha-peer_")?);
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let machine = Machine::with_systemd(&host)?;
@@ -150,11 +165,11 @@ fn an_upgrade_without_room_for_the_import_is_aborted_unless_the_peer_is_stopped(
 
 #[test]
 fn a_peer_that_the_released_package_disabled_on_removal_returns() -> anyhow::Result<()> {
-    let program = match released_program() {
-        Ok(program) => program,
+    let programs = match find_programs(Release::Second) {
+        Ok(programs) => programs,
         Err(reason) => skip!("packages::after_released_removal", reason),
     };
-    let (_sources, released) = released_package(program)?;
+    let (_sources, released) = released_package(programs)?;
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let machine = Machine::with_systemd(&host)?;

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use sorcha_e2e::all_released_programs;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{Answer, Connection};
 use sorcha_e2e::programs::ProgramOutput;
+use sorcha_e2e::programs_of_0_1_0;
 use sorcha_e2e::rest::runtime;
 
 use crate::applications::{SHOP, require_tokens, send, start_with_tokens};
@@ -87,7 +87,7 @@ fn the_answer_to_a_repeated_key_describes_the_first_transaction() -> anyhow::Res
 
 #[test]
 fn released_peers_refuse_a_submission_that_must_be_private() -> anyhow::Result<()> {
-    for released in all_released_programs!("released_peers_refuse_a_submission_that_must_be_private") {
+    for released in programs_of_0_1_0!("released_peers_refuse_a_submission_that_must_be_private") {
         let peer = &Solo::prepare("old")?.by(&released.peer);
         let _running = peer.start()?;
         for label in [ORDERS, "orders"] {

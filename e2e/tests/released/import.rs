@@ -10,7 +10,7 @@ use serde_json::Value;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{self, ProgramOutput, run};
 use sorcha_e2e::released::{Release, Released};
-use sorcha_e2e::{all_released_programs, load, released_programs, skip, store_files, wait};
+use sorcha_e2e::{load, programs_of_0_1_0, released_programs, skip, store_files, wait};
 
 const SOON: Duration = Duration::from_secs(60);
 /// Transactions of which an import writes several groups.
@@ -94,7 +94,7 @@ fn copy_contents(from: &Path, to: &Path) -> anyhow::Result<()> {
 
 #[test]
 fn released_programs_refuse_an_imported_store_and_change_nothing() -> anyhow::Result<()> {
-    let releases = all_released_programs!("released_programs_refuse_an_imported_store_and_change_nothing");
+    let releases = programs_of_0_1_0!("released_programs_refuse_an_imported_store_and_change_nothing");
     for writer in releases {
         let (mut peer, contents) = fill_and_kill(writer, 10)?;
         contents.check_imported(&peer)?;
@@ -166,7 +166,7 @@ fn a_store_is_imported_although_the_peer_is_killed_at_random_moments() -> anyhow
 
 #[test]
 fn an_import_by_way_of_another_folder_leaves_nothing_there() -> anyhow::Result<()> {
-    for released in all_released_programs!("an_import_by_way_of_another_folder_leaves_nothing_there") {
+    for released in programs_of_0_1_0!("an_import_by_way_of_another_folder_leaves_nothing_there") {
         let (peer, contents) = fill_and_kill(released, 100)?;
         let (via, before) = (peer.path().join("spare"), store_files::read_files(&peer.state())?);
         let refused = import_via(&peer, &via)?;

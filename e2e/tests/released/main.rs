@@ -5,6 +5,7 @@
 
 mod difference;
 mod doubtful;
+mod format_7;
 mod grpc;
 mod import;
 mod interfaces;

@@ -7,7 +7,8 @@ use serde_json::Value;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{directory, run};
-use sorcha_e2e::{all_released_programs, wait};
+use sorcha_e2e::released::Release;
+use sorcha_e2e::{programs_of_0_1_0, released_programs, wait};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -61,7 +62,7 @@ fn a_released_store_opens_with_everything_that_was_in_it() -> anyhow::Result<()>
 
 #[test]
 fn going_back_takes_an_empty_disk_or_a_backup() -> anyhow::Result<()> {
-    for released in all_released_programs!("going_back_takes_an_empty_disk_or_a_backup") {
+    for released in programs_of_0_1_0!("going_back_takes_an_empty_disk_or_a_backup") {
         let stays = Solo::prepare("stays")?;
         let peer = stays.beside("returns")?.by(&released.peer);
         peer.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", stays.peer_address()))?;
@@ -88,6 +89,35 @@ fn going_back_takes_an_empty_disk_or_a_backup() -> anyhow::Result<()> {
             })?;
             running.stop()?;
         }
+    }
+    Ok(())
+}
+
+#[test]
+fn going_back_to_the_same_store_format_takes_only_the_program() -> anyhow::Result<()> {
+    let released =
+        released_programs!("going_back_to_the_same_store_format_takes_only_the_program", Release::Third);
+    let mut peer = Solo::prepare("returns")?;
+    let running = peer.start()?;
+    peer.cli(&["register", "create", "orders", "--members", &peer.uri()])?.ok()?;
+    let submit = |peer: &Solo, text: &str| {
+        peer.cli(&["submit", "--text", text, "--register", "solo.test/orders", "--idempotency-key", text])?
+            .ok()
+    };
+    submit(&peer, "a")?;
+    running.stop()?;
+    let today = directory().join("sorcha-peer");
+    for (program, waiting, new) in
+        [(&released.peer, "a", "b"), (&today, "b", "c"), (&released.peer, "c", "d")]
+    {
+        peer = peer.by(program);
+        let running = peer.start()?;
+        // The key is known, so this adds no transaction.
+        submit(&peer, waiting)?;
+        assert_eq!(peer.cli(&["tail", "--cursor", "billing", "--no-follow", "--raw"])?.ok()?.text(), waiting);
+        submit(&peer, new)?;
+        assert_eq!(peer.status()?["damaged"], 0);
+        running.stop()?;
     }
     Ok(())
 }

@@ -67,9 +67,9 @@ fn take_digest(object: &mut Value) -> anyhow::Result<Value> {
     Ok(serde_json::from_str::<Value>(&text)?["inputs"].take())
 }
 
-/// Applies the intended differences to an object of the second release. Those of a pod template reach only pods that a change of the
+/// Applies the intended differences to an object of a release. Those of a pod template reach only pods that a change of the
 /// manifest replaces.
-fn apply_known_differences(object: &mut Value, manifest: &Value) {
+fn apply_known_differences(release: Release, object: &mut Value, manifest: &Value) {
     for list in ["containers", "initContainers"] {
         let containers =
             object.pointer_mut(&format!("/spec/template/spec/{list}")).and_then(Value::as_array_mut);
@@ -77,6 +77,9 @@ fn apply_known_differences(object: &mut Value, manifest: &Value) {
             // A new network runs the image of its operator's version.
             if manifest["spec"]["image"].is_null() {
                 peer["image"] = concat!("sorcha-peer:", env!("CARGO_PKG_VERSION")).into();
+            }
+            if release > Release::Second {
+                continue;
             }
             // A long repair or migration of the store is not killed.
             peer["startupProbe"]["failureThreshold"] = 302_400.into();
@@ -89,7 +92,8 @@ fn apply_known_differences(object: &mut Value, manifest: &Value) {
         }
     }
     // Istio's ambient mode sends probes from an IPv6 address too.
-    if let Some(sources) = object.pointer_mut("/spec/ingress/1/from").and_then(Value::as_array_mut)
+    if release == Release::Second
+        && let Some(sources) = object.pointer_mut("/spec/ingress/1/from").and_then(Value::as_array_mut)
         && sources.contains(&json!({ "ipBlock": { "cidr": "169.254.7.127/32" } }))
     {
         sources.push(json!({ "ipBlock": { "cidr": "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128" } }));
@@ -111,8 +115,8 @@ fn compare(
         let mut now = new.remove(&name).with_context(|| format!("{name} is missing"))?;
         let digests = (take_digest(&mut before)?, take_digest(&mut now)?);
         ensure!(digests.0 == digests.1 || is_read_otherwise, "the pods of {name} would be replaced");
-        if release == Release::Second {
-            apply_known_differences(&mut before, manifest);
+        if release >= Release::Second {
+            apply_known_differences(release, &mut before, manifest);
             ensure!(before == now, "{name} was\n{before}\nand is\n{now}");
         } else if is_latest {
             ensure!(before["data"]["denied"] == now["data"]["denied"], "{name} denies other peers:\n{now}");

@@ -103,3 +103,13 @@
   values:
   - [{name: orders, members: ["net-peers-*"]}]
   - [{name: orders, members: ["net-peers-*", "spiffe://b.example/net/*"], writers: [net-peers-0], retention: {age: "90"}}]
+- fields: [onlyListedRegisters]
+  values: [true]
+- fields: [applications]
+  values:
+  - [{name: shop, serviceAccount: {namespace: shop, name: web}, write: [prices], read: ["news-*"], submissionsPerSecond: 500}]
+  - [{name: till, tokenSecret: till-token, read: [prices]}]
+- fields: [backup]
+  values:
+  - {to: "s3://backups/ledger", credentialsSecret: bucket, every: 5m}
+  - {claimName: backups, retention: 90d, erasureDelay: 3d}

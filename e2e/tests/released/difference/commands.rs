@@ -56,6 +56,11 @@ const COMMANDS: &[(&str, &[Slot], &[Slot])] = &[
     ("events --no-follow --kind absent", &[], &[("--recent", &["0", "5"])]),
     ("register list", &[], &[]),
     ("register show", &[("", &["payroll", "solo.test/payroll"])], &[("--at", TIMES)]),
+    ("cursors show", &[("", CURSORS)], &[]),
+    ("cursors parked", &[("", &["retried", "billing"])], &[]),
+    ("cursors retry retried", &[("", IDS)], &[]),
+    ("cursors drop dropped --all", &[], &[]),
+    ("cursors release", &[("", CURSORS)], &[]),
     ("tail --no-follow", &[("--cursor", CURSORS)], &[]),
     ("cursors delete", &[("", CURSORS)], &[]),
     (
@@ -67,6 +72,8 @@ const COMMANDS: &[(&str, &[Slot], &[Slot])] = &[
             ("--ack", &["local"]),
         ],
     ),
+    ("submit --private --text secret", &[("--register", &["solo.test/payroll", "payroll"])], &[]),
+    ("register erase payroll {private-id}", &[("--reason", &["grüße"])], &[("--force", FLAG)]),
     ("register create one", &[("--members", &["spiffe://solo.test/solo/other"])], &[]),
     ("register set one", &[("--retention-age", DURATIONS)], &[]),
     ("ban", &[("", &["192.0.2.7"])], &[("--for", DURATIONS), ("--reason", &["-dash", "grüße"])]),
@@ -97,6 +104,11 @@ fn commands_of_the_first_release_have_the_same_effect_today() -> anyhow::Result<
 #[test]
 fn commands_of_the_second_release_have_the_same_effect_today() -> anyhow::Result<()> {
     compare(all_released_programs!("commands_of_the_second_release_have_the_same_effect_today")[1])
+}
+
+#[test]
+fn commands_of_the_third_release_have_the_same_effect_today() -> anyhow::Result<()> {
+    compare(all_released_programs!("commands_of_the_third_release_have_the_same_effect_today")[2])
 }
 
 fn compare(programs: &Released) -> anyhow::Result<()> {

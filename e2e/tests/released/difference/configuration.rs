@@ -30,7 +30,7 @@ const SETTINGS: &[(&[&str], &[&str])] = &[
         &["a", "a-b", "a.b", "a_b", "'1'", "'1.2'", "'no'", "no", "A", "\"a\""],
     ),
     (
-        &["site"],
+        &["site", "zone"],
         &[
             "a b",
             "''",
@@ -46,7 +46,7 @@ const SETTINGS: &[(&[&str], &[&str])] = &[
         ],
     ),
     (
-        &["listen.peer", "listen.admin"],
+        &["listen.peer", "listen.admin", "listen.applications"],
         &["0.0.0.0:1", "'[::]:1'", "[::1]:0", "127.0.0.1:01", ":1", "localhost:1", "'[fe80::1%1]:1'"],
     ),
     (
@@ -60,6 +60,7 @@ const SETTINGS: &[(&[&str], &[&str])] = &[
             "tls.enrolment",
             "listen.tokenFile",
             "listen.applicationsFile",
+            "listen.applicationsDirectory",
             "proxy.credentialsDirectory",
         ],
         &[
@@ -99,7 +100,14 @@ const SETTINGS: &[(&[&str], &[&str])] = &[
         &["10s", "1s500ms", "0d0h0m5s", "10", "1,800s"],
     ),
     (
-        &["nat.detect", "nat.answerStun", "nat.portMapping", "state.durable", "listen.ipv6"],
+        &[
+            "nat.detect",
+            "nat.answerStun",
+            "nat.portMapping",
+            "state.durable",
+            "listen.ipv6",
+            "registers.onlyListed",
+        ],
         &["true", "false", "'true'", "yes", "No", "on", "OFF", "y", "N", "TRUE", "1"],
     ),
     (
@@ -125,6 +133,7 @@ const SETTINGS: &[(&[&str], &[&str])] = &[
         ],
     ),
     (&["registers.hold", "registers.open"], &["[orders]", "all", "'*'", "[]", "", "a, b", "[a.test/b]"]),
+    (&["listen.gateways"], &["[192.0.2.0/24]", "192.0.2.7, 10.0.0.0/8", "['2001:db8::/32']", "[]", ""]),
     (&["registers.declaredBy"], &["any", "Operator"]),
     (&["links.compression", "log.format"], &["lz4", "none", "json", "JSON", "text"]),
     (&["links.rungs"], &["[rest]", "[rest, stream]", "[]", "", "stream,rest", "stream rest"]),
@@ -193,6 +202,11 @@ fn configurations_of_the_first_release_have_the_same_effect_today() -> anyhow::R
 #[test]
 fn configurations_of_the_second_release_have_the_same_effect_today() -> anyhow::Result<()> {
     compare(all_released_programs!("configurations_of_the_second_release_have_the_same_effect_today")[1])
+}
+
+#[test]
+fn configurations_of_the_third_release_have_the_same_effect_today() -> anyhow::Result<()> {
+    compare(all_released_programs!("configurations_of_the_third_release_have_the_same_effect_today")[2])
 }
 
 fn compare(programs: &Released) -> anyhow::Result<()> {

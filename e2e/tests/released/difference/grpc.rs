@@ -46,9 +46,19 @@ const CALLS: &[(&str, &[Slot], &[Slot])] = &[
     ("GetReturnedBody", &[("id", IDS)], &[]),
     ("WatchEvents", &[("past_only", TRUE)], &[]),
     ("Ping", &[("who", PEERS)], &[("wait_ms", &["1"])]),
+    ("CheckLabels", &[("registers", REGISTERS)], &[]),
+    ("ListParked", &[("cursor", &["retried", "billing"])], &[]),
+    ("RetryParked", &[("cursor", &["retried"])], &[("ids", IDS)]),
+    ("DropParked", &[("cursor", &["dropped"])], &[("ids", IDS)]),
     ("RetryOutbox", &[], &[("ids", IDS)]),
     ("Subscribe", &[("open.cursor", CURSORS)], &[("open.start", &["2"]), ("open.headers_only", TRUE)]),
     ("Take", &[("open.cursor", &["shared"]), ("lease_ms", &["3600000"])], &[("max", &["0", "1"])]),
+    (
+        "ExtendLease",
+        &[("cursor", &["shared"]), ("batch", &["1-1"])],
+        &[("lease_ms", COUNTS), ("processed", COUNTS)],
+    ),
+    ("ReleaseLeases", &[("cursor", &["shared"])], &[]),
     ("DeleteCursor", &[("name", CURSORS)], &[]),
     (
         "Submit",
@@ -65,6 +75,15 @@ const CALLS: &[(&str, &[Slot], &[Slot])] = &[
         &[("start.wait_ms", &["1"])],
         &[("start.register", REGISTERS), ("start.idempotency_key", &["stored", "streamed"])],
     ),
+    ("SubmitPrivate", &[("register", &["solo.test/payroll"]), ("wait_ms", &["1"])], &[("holders", COUNTS)]),
+    ("SubmitPrivateStream", &[("start.register", &["solo.test/payroll"])], &[]),
+    (
+        "Erase",
+        &[("name", &["payroll"]), ("ids", &["{private-id}"]), ("reason", &["grüße"])],
+        &[("check_only", TRUE), ("force", TRUE)],
+    ),
+    ("ListErasures", &[("name", &["payroll"])], &[("limit", COUNTS)]),
+    ("RecoverRegister", &[("name", &["payroll"])], &[("force", TRUE)]),
     (
         "CreateRegister",
         &[("name", &["one", "solo.test/two"]), ("members", &["spiffe://solo.test/solo/other"])],
@@ -106,6 +125,11 @@ fn calls_of_the_second_release_have_the_same_effect_today() -> anyhow::Result<()
     compare("calls_of_the_second_release_have_the_same_effect_today", Release::Second)
 }
 
+#[test]
+fn calls_of_the_third_release_have_the_same_effect_today() -> anyhow::Result<()> {
+    compare("calls_of_the_third_release_have_the_same_effect_today", Release::Third)
+}
+
 fn compare(test: &str, release: Release) -> anyhow::Result<()> {
     let sources = released_sources!(test, release, &["proto/proto"]);
     let twins = Twins::prepare(released_programs!(test, release))?;
@@ -144,7 +168,7 @@ fn encode(twins: &Twins, method: &MethodDescriptor, input: &Input) -> anyhow::Re
     for (path, value) in input {
         set(&mut messages[0], path, &twins.expand(value))?;
     }
-    if method.name() == "SubmitStream" {
+    if method.input().name() == "SubmitPart" {
         let mut end = DynamicMessage::new(method.input());
         end.get_field_by_name_mut("end").context("the field end")?;
         messages.push(end);

@@ -15,7 +15,7 @@ pub(super) enum Area {
     Operator,
 }
 
-/// A difference that is allowed: the two releases differ already, or the old result was wrong.
+/// A difference that is allowed: the releases differ already, or the old result was wrong.
 pub(super) struct KnownDifference {
     /// The first cell of its row in the documentation.
     pub(super) subject: &'static str,
@@ -27,7 +27,7 @@ pub(super) struct KnownDifference {
     pub(super) patterns: &'static [(Area, &'static str)],
 }
 
-/// Where the releases differ, today's programs accept the input of both, and answer as the later one does.
+/// Where the releases differ, today's programs accept the input of each, and answer as the latest one does.
 const RELEASES_DIFFER: &str = "the releases differ";
 
 pub(super) const KNOWN: &[KnownDifference] = &[

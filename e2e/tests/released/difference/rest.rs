@@ -91,6 +91,8 @@ const ROUTES: &[(&str, &[Slot], &[Slot])] = &[
     ),
     ("GET /v1/cursors", &[], &[("unknown", &["1"])]),
     ("GET /v1/cursors/:name", &[(":name", CURSORS)], &[]),
+    ("GET /v1/cursors/:name/parked", &[(":name", &["retried", "billing"])], &[]),
+    ("GET /v1/registers/solo.test/payroll/erasures", &[], &[("limit", NUMBERS)]),
     ("GET /v1/outbox", &[], &[("limit", NUMBERS)]),
     ("GET /v1/quarantine", &[], &[]),
     ("GET /v1/bans", &[], &[]),
@@ -115,6 +117,10 @@ const ROUTES: &[(&str, &[Slot], &[Slot])] = &[
         &[(":name", &["shared", "Upper"])],
         &[("max", &["0", "1"]), ("lease", &["1h", "3600000"])],
     ),
+    ("POST /v1/cursors/shared/extend?batch=1-1", &[], &[("lease", &["1h"]), ("processed", NUMBERS)]),
+    ("POST /v1/cursors/shared/release", &[], &[]),
+    ("POST /v1/cursors/retried/parked/retry", &[], &[("id", IDS)]),
+    ("POST /v1/cursors/dropped/parked/drop", &[], &[("id", IDS)]),
     ("DELETE /v1/cursors/:name", &[(":name", CURSORS)], &[]),
     (
         "POST /v1/transactions",
@@ -131,6 +137,11 @@ const ROUTES: &[(&str, &[Slot], &[Slot])] = &[
             ("Authorization", &["Bearer unasked", "Basic YTpi"]),
             ("body", &["text", "{long}"]),
         ],
+    ),
+    (
+        "POST /v1/private-transactions",
+        &[("register", &["solo.test/payroll"]), ("wait", WAITS)],
+        &[("ack", &["local", "1"])],
     ),
     (
         "POST /v1/registers",
@@ -184,6 +195,11 @@ fn requests_to_the_first_release_have_the_same_effect_today() -> anyhow::Result<
 #[test]
 fn requests_to_the_second_release_have_the_same_effect_today() -> anyhow::Result<()> {
     compare(all_released_programs!("requests_to_the_second_release_have_the_same_effect_today")[1])
+}
+
+#[test]
+fn requests_to_the_third_release_have_the_same_effect_today() -> anyhow::Result<()> {
+    compare(all_released_programs!("requests_to_the_third_release_have_the_same_effect_today")[2])
 }
 
 fn compare(programs: &Released) -> anyhow::Result<()> {

@@ -76,6 +76,7 @@ impl Twins {
             ("{ID}", id(0).to_uppercase()),
             ("{id-start}", id(0)[..10].to_owned()),
             ("{large-id}", id(1).to_owned()),
+            ("{private-id}", id(self.stored.len() - 2).to_owned()),
             ("{position}", self.stored[3]["position"].to_string()),
             ("{head}", self.last("position").to_string()),
             ("{long}", "x".repeat(300)),
@@ -108,7 +109,7 @@ impl Twins {
 }
 
 /// Lets the release store transactions of two origins, a large body, an outbox, a cursor, an idempotency key, a ban and, if it can, a
-/// private register. Returns the headers.
+/// private register and parked transactions. Returns the headers.
 fn fill(peer: &Solo, programs: &Released) -> anyhow::Result<Vec<Value>> {
     let cli = |at: &Solo, args: &[&str]| {
         run(command_of(&programs.peer).args(["--api", &at.api()]).args(args))?.ok()
@@ -145,6 +146,26 @@ fn fill(peer: &Solo, programs: &Released) -> anyhow::Result<Vec<Value>> {
     // For the first release this is the label of an open register.
     cli(peer, &["submit", "--text", "salaries", "--register", "solo.test/payroll"])?;
     cli(peer, &["submit", "--text", "only here", "--register", "orders"])?;
+    if programs.release >= Release::Third {
+        park_first(peer, "retried")?;
+        park_first(peer, "dropped")?;
+    }
     let lines = cli(peer, &["tail", "--no-follow", "-o", "json"])?.text();
     Ok(lines.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+}
+
+/// Makes a cursor that has parked its first transaction.
+fn park_first(peer: &Solo, cursor: &str) -> anyhow::Result<()> {
+    let take = |query: &str| {
+        let path = format!("/v1/cursors/{cursor}/take?parkAfter=1&{query}");
+        plain::request(&peer.api(), "POST", &path, None, &[], Duration::from_secs(60))
+    };
+    let taken = take("max=1&wait=30s")?.json();
+    take(&format!(
+        "max=0&done={}&processed=0&failed=1&reason=stored",
+        taken["batch"].as_str().context("a batch")?
+    ))?;
+    wait::until("the transaction is parked", Duration::from_secs(60), || {
+        plain::ask(&peer.api(), &format!("/v1/cursors/{cursor}/parked"))?.1.contains("stored").then_some(())
+    })
 }
