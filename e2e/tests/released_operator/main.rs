@@ -73,7 +73,9 @@ fn apply_known_differences(release: Release, object: &mut Value, manifest: &Valu
     for list in ["containers", "initContainers"] {
         let containers =
             object.pointer_mut(&format!("/spec/template/spec/{list}")).and_then(Value::as_array_mut);
-        for peer in containers.into_iter().flatten().filter(|container| container["name"] == "peer") {
+        let runs_peer_image =
+            |container: &&mut Value| container["name"] == "peer" || container["name"] == "backup";
+        for peer in containers.into_iter().flatten().filter(runs_peer_image) {
             // A new network runs the image of its operator's version.
             if manifest["spec"]["image"].is_null() {
                 peer["image"] = concat!("sorcha-peer:", env!("CARGO_PKG_VERSION")).into();

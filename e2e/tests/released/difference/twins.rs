@@ -103,6 +103,10 @@ impl Twins {
         match value {
             Value::Object(fields) => fields.into_iter().map(field).collect(),
             Value::Array(items) => items.into_iter().map(|item| self.normalize(item)).collect(),
+            // This warning names the head of the store.
+            Value::String(text) if text.contains("beyond the end of this store") => {
+                text.replace(char::is_numeric, "").into()
+            }
             other => other,
         }
     }
