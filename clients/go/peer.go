@@ -57,6 +57,8 @@ type Client struct {
 	idle      []*connection
 	fileToken string
 	warned    map[string]time.Time
+
+	withdrawals withdrawals
 }
 
 // New returns a client of the peer that answers at an address. If the address is not valid, every request says so.

@@ -28,11 +28,21 @@ const (
 	addKey = "INSERT INTO sorcha_processed_keys (key_hash, cursor_name, published_ms) VALUES (%s, %s, %s) " +
 		"ON CONFLICT (key_hash, cursor_name) DO UPDATE SET published_ms = excluded.published_ms " +
 		"WHERE abs(excluded.published_ms - sorcha_processed_keys.published_ms) >= %s"
+
+	forgetKey = "DELETE FROM sorcha_processed_keys WHERE key_hash = %s AND cursor_name = %s AND published_ms = %s"
+	forgetID  = "DELETE FROM sorcha_processed WHERE id = %s AND NOT EXISTS " +
+		"(SELECT 1 FROM sorcha_processed_by WHERE id = sorcha_processed.id AND cursor_name <> %s)"
+	forgetCursor = "DELETE FROM sorcha_processed_by WHERE id = %s AND cursor_name = %s"
+
+	// onceSavepoint lies before the records of a batch.
+	onceSavepoint = "SAVEPOINT sorcha_once"
 )
 
 // Once returns the transactions that their cursor has not processed with this database before, without the duplicates that a
 // failover can cause. It records them within tx: store your own results with it, too, and commit. The placeholder is that of the
 // driver, such as "?" or "$1".
+//
+// If you do not process all of the result, call Fail on the first that you leave out before you commit, or roll tx back.
 func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Batch, error) {
 	tables := []string{createIDs, createCursors}
 	if slices.ContainsFunc(batch, func(each *Transaction) bool { return each.idempotencyHash != "" }) {
@@ -44,6 +54,16 @@ func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Ba
 		}
 	}
 	records := recorder{tx: tx, placeholder: placeholder}
+	for _, transaction := range batch {
+		if transaction.delivery != nil && transaction.delivery.client.withdrawals.remove(transaction) {
+			if err := records.forget(ctx, transaction); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if _, err := tx.ExecContext(ctx, onceSavepoint); err != nil {
+		return nil, err
+	}
 	var fresh Batch
 	withoutCursor := 0
 	for _, transaction := range batch {
@@ -72,6 +92,7 @@ func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Ba
 		slog.Warn(fmt.Sprintf("once skips %d transactions that sorcha_processed lists without a cursor: "+
 			"if another application processed them, assign them to its cursor as clients/README.md shows", withoutCursor))
 	}
+	followOnce(ctx, records, fresh)
 	return fresh, nil
 }
 
@@ -95,6 +116,28 @@ type recorder struct {
 	tx          *sql.Tx
 	placeholder string
 	err         error
+}
+
+// restore records a transaction again after forget. It works on a copy, so that an error does not stop later calls.
+func (records recorder) restore(ctx context.Context, transaction *Transaction) error {
+	run := transaction.delivery
+	records.changesRows(ctx, addID, transaction.ID)
+	records.changesRows(ctx, addFirstCursor, transaction.ID, run.cursor)
+	if hash := transaction.idempotencyHash; hash != "" {
+		records.changesRows(ctx, addKey, hash, run.cursor, transaction.Published.UnixMilli(), run.duplicateWindowMs)
+	}
+	return records.err
+}
+
+// forget deletes the record of a transaction. It works on a copy, too.
+func (records recorder) forget(ctx context.Context, transaction *Transaction) error {
+	cursor := transaction.delivery.cursor
+	if hash := transaction.idempotencyHash; hash != "" {
+		records.changesRows(ctx, forgetKey, hash, cursor, transaction.Published.UnixMilli())
+	}
+	records.changesRows(ctx, forgetID, transaction.ID, cursor)
+	records.changesRows(ctx, forgetCursor, transaction.ID, cursor)
+	return records.err
 }
 
 func (records *recorder) changesRows(ctx context.Context, statement string, parameters ...any) bool {

@@ -2,8 +2,10 @@ package peer
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"sync"
 	"sync/atomic"
 )
@@ -23,6 +25,9 @@ type source struct {
 }
 
 func newSource(body io.Reader) (*source, error) {
+	if value := reflect.ValueOf(body); body == nil || value.Kind() == reflect.Pointer && value.IsNil() {
+		return nil, errors.New("the body is nil: submit an io.Reader, such as a strings.Reader, a bytes.Reader or an open file")
+	}
 	source := &source{body: body}
 	seeker, isSeeker := body.(io.Seeker)
 	if !isSeeker {
@@ -38,6 +43,9 @@ func newSource(body io.Reader) (*source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the body cannot be read: %w", err)
 	}
+	if len(head) == 0 && begin > 0 {
+		return nil, errors.New("the body is a reader that is at its end: rewind it with Seek(0, io.SeekStart)")
+	}
 	if len(head) < smallBodyMax {
 		source.small = head
 	} else if end, err := seeker.Seek(0, io.SeekEnd); err == nil {
@@ -47,6 +55,13 @@ func newSource(body io.Reader) (*source, error) {
 }
 
 func (source *source) canRepeat() bool { return source.seeker != nil }
+
+// rewind lets the caller's next attempt send the whole body.
+func (source *source) rewind() {
+	if source.canRepeat() {
+		_, _ = source.seeker.Seek(source.begin, io.SeekStart)
+	}
+}
 
 // open returns the body for the next attempt.
 func (source *source) open() (io.Reader, error) {

@@ -101,6 +101,15 @@ func (client *Client) SubmitWithReceipt(ctx context.Context, body io.Reader, opt
 	if err != nil {
 		return Receipt{}, err
 	}
+	receipt, err := client.submitSource(ctx, source, options)
+	if err != nil {
+		source.rewind()
+	}
+	return receipt, err
+}
+
+// submitSource repeats the submission until enough peers hold it, or the wait is over.
+func (client *Client) submitSource(ctx context.Context, source *source, options SubmitOptions) (Receipt, error) {
 	connection := client.acquire()
 	defer client.release(connection)
 	var last submitted

@@ -39,6 +39,8 @@ type Transaction struct {
 	idempotencyHash string
 	// body is nil if the peer left it out because of its size.
 	body []byte
+	// onces are the calls of Once that have returned it.
+	onces []*once
 }
 
 // delivery is what the transactions share that the caller gets together.
@@ -56,6 +58,19 @@ type delivery struct {
 
 // Fail keeps the transaction from counting as processed, so that it comes again. In a Batch, all of the batch does.
 func (transaction *Transaction) Fail(reason error) {
+	transaction.setFailure(reason)
+	for _, call := range transaction.onces {
+		call.fail(transaction)
+	}
+}
+
+func (transaction *Transaction) noteRead() {
+	for _, call := range transaction.onces {
+		call.noteRead(transaction)
+	}
+}
+
+func (transaction *Transaction) setFailure(reason error) {
 	if text := fmt.Sprint(reason); transaction.delivery != nil {
 		transaction.delivery.failure.Store(&text)
 	}
@@ -64,6 +79,7 @@ func (transaction *Transaction) Fail(reason error) {
 // Open returns the body as a stream, which fails with io.ErrUnexpectedEOF if it ends early. Close it after use.
 // A body that was erased after its delivery returns a RefusedError with the status 410.
 func (transaction *Transaction) Open(ctx context.Context) (io.ReadCloser, error) {
+	transaction.noteRead()
 	if transaction.body != nil {
 		return io.NopCloser(bytes.NewReader(transaction.body)), nil
 	}
@@ -127,6 +143,7 @@ func (reader *countingReader) Close() error {
 
 // Body returns the whole body. Large ones are fetched each time: use Open for them.
 func (transaction *Transaction) Body(ctx context.Context) ([]byte, error) {
+	transaction.noteRead()
 	if transaction.body != nil {
 		return transaction.body, nil
 	}
@@ -178,9 +195,24 @@ func (missed *MissedError) Error() string {
 // Batch has transactions that were delivered together. It counts as processed when the next batch is asked for.
 type Batch []*Transaction
 
-// Fail keeps the batch from counting as processed, so that its transactions come again.
+// Fail keeps the batch from counting as processed, so that its transactions come again. If the database transaction of Once is
+// still open, what was written since Once is rolled back.
 func (batch Batch) Fail(reason error) {
+	failed := map[*once]Batch{}
 	for _, transaction := range batch {
-		transaction.Fail(reason)
+		transaction.setFailure(reason)
+		for _, call := range transaction.onces {
+			failed[call] = append(failed[call], transaction)
+		}
+	}
+	for call, transactions := range failed {
+		if len(transactions) == len(call.fresh) {
+			call.failAll()
+			continue
+		}
+		// This is a part of a batch.
+		for _, transaction := range transactions {
+			call.fail(transaction)
+		}
 	}
 }

@@ -17,15 +17,29 @@ public sealed class Batch : IReadOnlyList<Transaction>
     /// <inheritdoc/>
     public Transaction this[int index] => transactions[index];
 
-    /// <summary>Keeps the batch from counting as processed, so that its transactions come again.</summary>
-    public void Fail(string reason) => delivery.Failure = reason ?? "";
+    /// <summary>
+    /// Keeps the batch from counting as processed, so that its transactions come again. If the database transaction of
+    /// <see cref="OnceAsync"/> is still open, what was written since that call is rolled back.
+    /// </summary>
+    public void Fail(string reason)
+    {
+        delivery.Failure = reason ?? "";
+        delivery.Onces.ForEach(once => once.FailAll());
+    }
 
     /// <summary>
     /// The transactions that their cursor has not processed with this database before, without duplicates. It records them within
     /// <paramref name="databaseTransaction"/>, of SQLite or PostgreSQL: store your own results with it, too, and commit.
     /// </summary>
-    public Task<IReadOnlyList<Transaction>> OnceAsync(DbTransaction databaseTransaction, CancellationToken cancellationToken = default) =>
-        new Processed(databaseTransaction, cancellationToken).RecordNewAsync(transactions, delivery);
+    public async Task<IReadOnlyList<Transaction>> OnceAsync(DbTransaction databaseTransaction, CancellationToken cancellationToken = default)
+    {
+        var records = new Processed(databaseTransaction, delivery, cancellationToken);
+        var once = new Once(records, await records.RecordNewAsync(transactions).ConfigureAwait(false));
+        // This call replaces one that was interrupted: the program retries, as after a deadlock.
+        delivery.Onces.RemoveAll(each => each.IsInterrupted);
+        delivery.Onces.Add(once);
+        return once;
+    }
 
     /// <inheritdoc/>
     public IEnumerator<Transaction> GetEnumerator() => transactions.GetEnumerator();

@@ -115,6 +115,7 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
                 finally
                 {
                     held.Failed = cancellation.IsCancellationRequested && delivery.Failure is null ? 0 : batch.Count;
+                    delivery.Finish();
                     held.Reason = delivery.Failure ?? "the consumer has left its loop";
                     if (IsSkipped())
                     {

@@ -35,13 +35,14 @@ public sealed class PeerClient : IDisposable
     }
 
     /// <summary>Publishes a transaction, once. A stream that cannot seek is sent only once, even if the peer is busy.</summary>
+    /// <exception cref="ArgumentException">The stream is null, cannot be read, or is at its end.</exception>
     /// <exception cref="PendingException">It is stored, but too few other peers hold it.</exception>
     /// <exception cref="RefusedException">It is not stored.</exception>
     /// <exception cref="UnavailableException">It may be stored: submit it again with the same key.</exception>
     /// <exception cref="CertificateException">The server is not the peer.</exception>
     public async Task<Receipt> SubmitAsync(Stream body, SubmitOptions? options = null, CancellationToken cancellationToken = default)
     {
-        var source = new Source(body);
+        var source = Source.Open(body);
         var connection = pool.Acquire();
         try
         {
@@ -52,17 +53,18 @@ public sealed class PeerClient : IDisposable
         catch
         {
             connection.Dispose();
+            source.Rewind();
             throw;
         }
     }
 
     /// <summary>Publishes bytes as a transaction, once.</summary>
     public Task<Receipt> SubmitAsync(byte[] body, SubmitOptions? options = null, CancellationToken cancellationToken = default) =>
-        SubmitAsync(new MemoryStream(body, writable: false), options, cancellationToken);
+        SubmitAsync(new MemoryStream(body ?? throw Source.NullBody(nameof(body)), writable: false), options, cancellationToken);
 
     /// <summary>Publishes a text in UTF-8 as a transaction, once.</summary>
     public Task<Receipt> SubmitAsync(string body, SubmitOptions? options = null, CancellationToken cancellationToken = default) =>
-        SubmitAsync(Encoding.UTF8.GetBytes(body), options, cancellationToken);
+        SubmitAsync(Encoding.UTF8.GetBytes(body ?? throw Source.NullBody(nameof(body))), options, cancellationToken);
 
     /// <summary>
     /// Every transaction, one at a time, until it is cancelled. The peer keeps the place under the name of the cursor. A transaction counts

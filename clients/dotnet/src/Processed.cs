@@ -6,7 +6,7 @@ namespace Sorcha.PeerNetwork;
 /// Records in the application's database which cursor has processed which transaction. The tables are the same in all client libraries;
 /// clients/README.md describes them.
 /// </summary>
-internal sealed class Processed(DbTransaction database, CancellationToken cancellation)
+internal sealed class Processed(DbTransaction database, Delivery delivery, CancellationToken cancellation)
 {
     private const string CreateIds = "CREATE TABLE IF NOT EXISTS sorcha_processed (id CHAR(64) PRIMARY KEY)";
     private const string CreateCursors =
@@ -28,14 +28,23 @@ internal sealed class Processed(DbTransaction database, CancellationToken cancel
         + " ON CONFLICT (key_hash, cursor_name) DO UPDATE SET published_ms = excluded.published_ms"
         + " WHERE abs(excluded.published_ms - sorcha_processed_keys.published_ms) >= @p4";
 
+    private const string ForgetKey = "DELETE FROM sorcha_processed_keys WHERE key_hash = @p1 AND cursor_name = @p2 AND published_ms = @p3";
+    private const string ForgetId = "DELETE FROM sorcha_processed WHERE id = CAST(@p1 AS CHAR(64))"
+        + " AND NOT EXISTS (SELECT 1 FROM sorcha_processed_by WHERE id = sorcha_processed.id AND cursor_name <> @p2)";
+    private const string ForgetCursor = "DELETE FROM sorcha_processed_by WHERE id = CAST(@p1 AS CHAR(64)) AND cursor_name = @p2";
+
+    private readonly DbConnection connection =
+        database.Connection ?? throw new InvalidOperationException("the database transaction has ended: begin a new one");
+
     /// <summary>Records and returns the transactions that their cursor has not processed.</summary>
-    public async Task<IReadOnlyList<Transaction>> RecordNewAsync(IReadOnlyList<Transaction> transactions, Delivery delivery)
+    public async Task<List<Transaction>> RecordNewAsync(IReadOnlyList<Transaction> transactions)
     {
         string[] tables = transactions.Any(each => each.KeyHash is not null) ? [CreateIds, CreateCursors, CreateKeys] : [CreateIds, CreateCursors];
         foreach (var table in tables)
         {
             await CreateTableAsync(table).ConfigureAwait(false);
         }
+        await ExecuteAsync("SAVEPOINT sorcha_once").ConfigureAwait(false);
         var (fresh, withoutCursor, cursor) = (new List<Transaction>(), 0, delivery.Cursor);
         foreach (var transaction in transactions)
         {
@@ -68,6 +77,58 @@ internal sealed class Processed(DbTransaction database, CancellationToken cancel
         return fresh;
     }
 
+    /// <summary>Records a transaction again, unless the database transaction has ended.</summary>
+    public bool TryRestore(Transaction transaction) =>
+        // A driver may keep the connection of a transaction that has ended, but PostgreSQL then refuses a savepoint.
+        TryExecute(database, "SAVEPOINT sorcha") && TryExecute(database, "RELEASE SAVEPOINT sorcha")
+        && TryExecute(database, AddId, transaction.Id)
+        && TryExecute(database, AddFirstCursor, transaction.Id, delivery.Cursor)
+        && (transaction.KeyHash is not { } hash
+            || TryExecute(database, AddKey, hash, delivery.Cursor, transaction.Published.ToUnixTimeMilliseconds(), delivery.DuplicateWindowMs));
+
+    /// <summary>Deletes a record within the database transaction, or without one if that has ended.</summary>
+    public bool TryForget(Transaction transaction)
+    {
+        bool TryWithin(DbTransaction? open) =>
+            (transaction.KeyHash is not { } hash
+                || TryExecute(open, ForgetKey, hash, delivery.Cursor, transaction.Published.ToUnixTimeMilliseconds()))
+            && TryExecute(open, ForgetId, transaction.Id, delivery.Cursor)
+            && TryExecute(open, ForgetCursor, transaction.Id, delivery.Cursor);
+        return TryWithin(database) || TryWithin(null);
+    }
+
+    /// <summary>Takes back the records and all that was written since, unless the database transaction has ended.</summary>
+    public bool TryRollBack()
+    {
+        // In PostgreSQL an unknown savepoint would abort a later transaction of the program.
+        var isGuarded = TryExecute(database, "SAVEPOINT sorcha");
+        var isDone = TryExecute(database, "ROLLBACK TO SAVEPOINT sorcha_once");
+        if (isGuarded && !isDone)
+        {
+            TryExecute(database, "ROLLBACK TO SAVEPOINT sorcha");
+        }
+        return isDone;
+    }
+
+    /// <summary>Blocks, because <c>Fail</c> is synchronous and the statement must precede the program's commit.</summary>
+    private bool TryExecute(DbTransaction? open, string statement, params object[] values)
+    {
+        try
+        {
+            if (open is { Connection: null })
+            {
+                return false;
+            }
+            using var command = CreateCommand(open, statement, values);
+            command.ExecuteNonQuery();
+            return true;
+        }
+        catch (Exception error) when (error is DbException or InvalidOperationException)
+        {
+            return false;
+        }
+    }
+
     /// <summary>Tries twice, because in PostgreSQL the statement fails if another worker creates the table at the same time.</summary>
     private async Task CreateTableAsync(string create)
     {
@@ -91,15 +152,20 @@ internal sealed class Processed(DbTransaction database, CancellationToken cancel
 
     private async Task<int> ExecuteAsync(string statement, params object[] values)
     {
-        var connection = database.Connection ?? throw new InvalidOperationException("the database transaction has ended: begin a new one");
-        using var command = connection.CreateCommand();
-        (command.Transaction, command.CommandText) = (database, statement);
+        using var command = CreateCommand(database, statement, values);
+        return await command.ExecuteNonQueryAsync(cancellation).ConfigureAwait(false);
+    }
+
+    private DbCommand CreateCommand(DbTransaction? open, string statement, object[] values)
+    {
+        var command = connection.CreateCommand();
+        (command.Transaction, command.CommandText) = (open, statement);
         foreach (var (index, value) in values.Index())
         {
             var parameter = command.CreateParameter();
             (parameter.ParameterName, parameter.Value) = ($"@p{index + 1}", value);
             command.Parameters.Add(parameter);
         }
-        return await command.ExecuteNonQueryAsync(cancellation).ConfigureAwait(false);
+        return command;
     }
 }

@@ -17,6 +17,27 @@ internal sealed class Source(Stream body)
     /// <summary>Null if the body can be read only once.</summary>
     public long? Size { get; } = body.CanSeek ? body.Length - body.Position : null;
 
+    /// <summary>Refuses a stream whose content would not be published.</summary>
+    public static Source Open(Stream body) => body switch
+    {
+        null => throw NullBody(nameof(body)),
+        { CanRead: false } => throw new ArgumentException("the body is a stream that cannot be read: submit an open one", nameof(body)),
+        { CanSeek: true } when body.Position > 0 && body.Position >= body.Length =>
+            throw new ArgumentException("the body is a stream that is at its end: set its Position to 0", nameof(body)),
+        _ => new Source(body),
+    };
+
+    public static ArgumentNullException NullBody(string parameter) => new(parameter, "the body is null: submit a string, a byte[] or a Stream");
+
+    /// <summary>Lets the caller's next attempt send the whole body.</summary>
+    public void Rewind()
+    {
+        if (body.CanSeek)
+        {
+            body.Position = begin;
+        }
+    }
+
     public bool CanRepeat() => body.CanSeek || !isBegun;
 
     /// <summary>Throws the error of the caller's stream, which is no outage of the peer.</summary>

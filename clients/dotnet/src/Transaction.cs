@@ -8,6 +8,19 @@ internal sealed record Delivery(Endpoint Endpoint, string Address, string Cursor
 
     /// <summary>The peer has answered that one of the bodies is erased.</summary>
     public bool IsErased { get; set; }
+
+    /// <summary>The calls of <see cref="Batch.OnceAsync"/> with these transactions.</summary>
+    public List<Once> Onces { get; } = [];
+
+    /// <summary>Is called when the caller asks for more, or has left its loop.</summary>
+    public void Finish()
+    {
+        if (Onces.FindAll(once => !once.Finish()).Count > 0)
+        {
+            Failure ??= "the consumer has left its loop over once";
+        }
+        Onces.Clear();
+    }
 }
 
 /// <summary>One transaction.</summary>
@@ -55,11 +68,16 @@ public sealed class Transaction
     internal string? KeyHash => fields.IdempotencyHash is "" ? null : fields.IdempotencyHash;
 
     /// <summary>Keeps it from counting as processed, so that it comes again. In a <see cref="Batch"/>, all of the batch does.</summary>
-    public void Fail(string reason) => delivery.Failure = reason ?? "";
+    public void Fail(string reason)
+    {
+        delivery.Failure = reason ?? "";
+        delivery.Onces.ForEach(once => once.Fail(this));
+    }
 
     /// <summary>The whole body. Large ones are fetched each time: use <see cref="OpenAsync"/> for them.</summary>
     public async ValueTask<byte[]> ReadAsync(CancellationToken cancellationToken = default)
     {
+        delivery.Onces.ForEach(once => once.Begin(this, isRead: true));
         if (fields.Body is { } body)
         {
             return body;
@@ -74,6 +92,7 @@ public sealed class Transaction
     /// <exception cref="RefusedException">With the status 410: the body was erased after its delivery.</exception>
     public async Task<Stream> OpenAsync(CancellationToken cancellationToken = default)
     {
+        delivery.Onces.ForEach(once => once.Begin(this, isRead: true));
         if (fields.Body is { } body)
         {
             return new MemoryStream(body, writable: false);

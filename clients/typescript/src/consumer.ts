@@ -152,7 +152,7 @@ export class Consumer {
     const { events, cursor = this.cursor, duplicateWindowMs = 0 } = answer;
     const { address } = this.#connection;
     for (let next = 0; next < events.length && !signal?.aborted; ) {
-      const delivery: Delivery = { endpoint: this.endpoint, address, cursor, duplicateWindowMs };
+      const delivery: Delivery = { endpoint: this.endpoint, address, cursor, duplicateWindowMs, onces: [] };
       const batch = new Batch(delivery);
       let event = events[next];
       for (; event?.event === "transaction" && batch.length < runMax; event = events[next + batch.length]) {
@@ -164,9 +164,16 @@ export class Consumer {
         // An erased transaction is processed whatever the caller reports: no attempt can succeed.
         const isSkipped = () => delivery.isErased && count === 1;
         lease.failed = count;
+        let hasLeft = true;
         try {
           yield batch;
+          hasLeft = false;
         } finally {
+          for (const once of delivery.onces?.splice(0) ?? []) {
+            if (!(await once.finish(hasLeft)) && !hasLeft) {
+              delivery.failure ??= "the consumer has left its loop over once";
+            }
+          }
           lease.reason = delivery.failure ?? "the consumer has left its loop";
           lease.failed = signal?.aborted && delivery.failure === undefined ? 0 : count;
           if (isSkipped()) {

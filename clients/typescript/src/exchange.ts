@@ -4,6 +4,7 @@ import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
 import type { TLSSocket } from "node:tls";
+import { readParts } from "./content.js";
 import type { Endpoint } from "./endpoint.js";
 
 /** clients/README.md explains these times, which are the same in all client libraries. */
@@ -13,8 +14,6 @@ const CONNECT_TIMEOUT_MS_MAX = 10_000;
 const PART_BYTES = 64 * 1024;
 /** As in the Fetch standard. */
 const REDIRECTS_MAX = 20;
-
-export type Content = Uint8Array | string | ReadableStream<Uint8Array>;
 
 export interface Request {
   method: "GET" | "POST";
@@ -222,15 +221,15 @@ async function upload(
   silenceMs: number,
   signal: AbortSignal,
 ): Promise<void> {
-  const reader = body instanceof Uint8Array ? undefined : body.getReader();
+  const readPart = body instanceof Uint8Array ? undefined : readParts(body);
   const read = async () => {
     watchdog.stop();
-    const part = await reader?.read().catch((cause: unknown) => {
+    const part = await readPart?.().catch((cause: unknown) => {
       throw new Unreadable("the body cannot be read", { cause });
     });
     signal.throwIfAborted();
     watchdog.start(silenceMs);
-    return part?.value;
+    return part;
   };
   for (let part = body instanceof Uint8Array ? body : await read(); part; part = await read()) {
     for (let begin = 0; begin < part.length; begin += PART_BYTES) {

@@ -1,11 +1,12 @@
 /** The peer as an application uses it: submit and subscribe. */
 
 import { Consumer, type SubscribeOptions } from "./consumer.js";
+import type { Content } from "./content.js";
 import { Endpoint, type PeerOptions } from "./endpoint.js";
-import type { Content } from "./exchange.js";
 import { Pool } from "./pool.js";
 import type { Receipt } from "./receipt.js";
 import { type SubmitOptions, submit } from "./submission.js";
+import { restartable } from "./subscription.js";
 import type { Batch, Transaction } from "./transaction.js";
 
 /** The peer at `HOST:PORT`, or the peers at one or more `https://HOST:PORT` with commas between them. */
@@ -52,13 +53,13 @@ export class Peer {
    * Every transaction, one at a time, for ever. The peer keeps the place under the name `cursor`. A transaction counts as
    * processed when the next one is asked for, unless its `fail` was called.
    */
-  async *subscribe(
-    cursor: string,
-    options: SubscribeOptions = {},
-  ): AsyncGenerator<Transaction, void, undefined> {
-    for await (const run of new Consumer(this.#endpoint, cursor, options).run(100, 1)) {
-      yield* run;
-    }
+  subscribe(cursor: string, options: SubscribeOptions = {}): AsyncGenerator<Transaction, void, undefined> {
+    const endpoint = this.#endpoint;
+    return restartable(async function* () {
+      for await (const run of new Consumer(endpoint, cursor, options).run(100, 1)) {
+        yield* run;
+      }
+    });
   }
 
   /**
@@ -70,6 +71,6 @@ export class Peer {
     options: SubscribeOptions & { size?: number } = {},
   ): AsyncGenerator<Batch, void, undefined> {
     const { size = 1000 } = options;
-    return new Consumer(this.#endpoint, cursor, options).run(size, size);
+    return restartable(() => new Consumer(this.#endpoint, cursor, options).run(size, size));
   }
 }

@@ -20,6 +20,16 @@ const ADD_FURTHER_CURSOR =
 const ADD_KEY = `INSERT INTO sorcha_processed_keys (key_hash, cursor_name, published_ms) VALUES (?, ?, CAST(? AS BIGINT))
   ON CONFLICT (key_hash, cursor_name) DO UPDATE SET published_ms = excluded.published_ms
   WHERE abs(excluded.published_ms - sorcha_processed_keys.published_ms) >= CAST(? AS BIGINT)`;
+const FORGET_KEY =
+  "DELETE FROM sorcha_processed_keys WHERE key_hash = ? AND cursor_name = ? AND published_ms = CAST(? AS BIGINT)";
+const FORGET_ID = `DELETE FROM sorcha_processed WHERE id = ?
+  AND NOT EXISTS (SELECT 1 FROM sorcha_processed_by WHERE id = sorcha_processed.id AND cursor_name <> ?)`;
+const FORGET_CURSOR = "DELETE FROM sorcha_processed_by WHERE id = ? AND cursor_name = ?";
+const SAVEPOINT = "SAVEPOINT sorcha_once";
+const GUARD = "SAVEPOINT sorcha_guard";
+
+/** SQL with its parameters. */
+type Statement = [string, ...string[]];
 
 /** A database that runs a statement and says how many rows it changed, as node:sqlite and better-sqlite3 do. */
 export interface SqlDatabase {
@@ -42,26 +52,66 @@ export interface Entry<T> {
   duplicateWindowMs: number;
 }
 
-/** Records and returns the items that their cursor has not processed. */
-export function recordNew<T>(database: SqlDatabase, entries: Entry<T>[]): T[] {
-  for (const table of tablesFor(entries)) {
-    database.prepare(table).run();
-  }
+/** The new transactions of a batch, and their records. Each method sends its statements before it returns, so they precede a commit. */
+export interface Records<T> {
+  fresh: Entry<T>[];
+  /** No database transaction is open, so nothing is recorded yet. */
+  isAutocommit: boolean;
+  /** Does nothing if the database transaction has ended. */
+  record(entry: Entry<T>): void;
+  forget(entry: Entry<T>): Promise<unknown>;
+  /** Takes back the records and all that was written since, unless the database transaction has ended. */
+  rollBack(): void;
+}
+
+/** Finds the entries that their cursor has not processed, and records them if a database transaction is open. */
+export function recordNew<T>(database: SqlDatabase, entries: Entry<T>[]): Records<T> {
   const prepared = new Map<string, ReturnType<SqlDatabase["prepare"]>>();
-  const steps = record(entries);
-  let step = steps.next();
-  while (!step.done) {
-    const [sql, ...parameters] = step.value;
+  const run = ([sql, ...parameters]: Statement) => {
     const statement = prepared.get(sql) ?? database.prepare(sql);
     prepared.set(sql, statement);
-    const needed = "once needs a synchronous database driver that counts changed rows in `changes`";
-    step = steps.next(hasChanged(statement.run(...parameters)?.changes, needed));
+    return statement.run(...parameters);
+  };
+  const succeeds = (sql: string) => {
+    try {
+      database.prepare(sql).run();
+      return true;
+    } catch {
+      return false;
+    }
+  };
+  for (const table of tablesFor(entries)) {
+    run([table]);
   }
-  return step.value;
+  // SQLite refuses to begin a transaction within another.
+  const isAutocommit = succeeds("BEGIN");
+  const steps = record(entries);
+  let step = steps.next();
+  try {
+    run([SAVEPOINT]);
+    while (!step.done) {
+      const needed = "once needs a synchronous database driver that counts changed rows in `changes`";
+      step = steps.next(hasChanged(run(step.value)?.changes, needed));
+    }
+  } finally {
+    if (isAutocommit) {
+      succeeds("ROLLBACK");
+    }
+  }
+  return {
+    fresh: step.value,
+    isAutocommit,
+    record: (entry) => (!isAutocommit && succeeds("BEGIN") ? run(["ROLLBACK"]) : toRecord(entry).map(run)),
+    forget: async (entry) => toForget(entry).map(run),
+    rollBack: () => succeeds(`ROLLBACK TO ${SAVEPOINT}`),
+  };
 }
 
 /** Like `recordNew`, in PostgreSQL. */
-export async function recordNewAsync<T>(database: AsyncSqlDatabase, entries: Entry<T>[]): Promise<T[]> {
+export async function recordNewAsync<T>(
+  database: AsyncSqlDatabase,
+  entries: Entry<T>[],
+): Promise<Records<T>> {
   for (const table of tablesFor(entries)) {
     await database.query("SAVEPOINT sorcha");
     // The statement fails if another worker creates the table at the same time.
@@ -71,16 +121,56 @@ export async function recordNewAsync<T>(database: AsyncSqlDatabase, entries: Ent
     });
     await database.query("RELEASE SAVEPOINT sorcha");
   }
+  const run = async ([sql, ...parameters]: Statement) => {
+    let number = 0;
+    return database.query(
+      sql.replaceAll("?", () => `$${++number}`),
+      parameters,
+    );
+  };
+  await run([GUARD]);
+  await run([SAVEPOINT]);
   const steps = record(entries);
   let step = steps.next();
   while (!step.done) {
-    const [sql, ...parameters] = step.value;
-    let number = 0;
-    const numbered = sql.replaceAll("?", () => `$${++number}`);
     const needed = "onceAsync needs a database driver that counts changed rows in `rowCount`";
-    step = steps.next(hasChanged((await database.query(numbered, parameters)).rowCount, needed));
+    step = steps.next(hasChanged((await run(step.value)).rowCount, needed));
   }
-  return step.value;
+  // A statement outside a transaction has no transaction id before its first write.
+  const withinTransaction = ([sql, ...parameters]: Statement): Statement => [
+    sql.replace(
+      /VALUES \((.*)\)(?=\s+ON CONFLICT)/,
+      "SELECT $1 WHERE txid_current_if_assigned() IS NOT NULL",
+    ),
+    ...parameters,
+  ];
+  // In a later transaction of the program the second statement fails, and the third keeps that from aborting it.
+  const rollBack: Statement[] = [
+    [GUARD],
+    [`ROLLBACK TO ${SAVEPOINT}`],
+    [`ROLLBACK TO ${GUARD}`],
+    [SAVEPOINT],
+  ];
+  // The connection runs statements in the order in which they were sent.
+  return {
+    fresh: step.value,
+    isAutocommit: false,
+    record: (entry) => Promise.allSettled(toRecord(entry).map(withinTransaction).map(run)),
+    forget: (entry) => Promise.all(toForget(entry).map(run)),
+    rollBack: () => Promise.allSettled(rollBack.map(run)),
+  };
+}
+
+function toRecord({ id, cursor, keyHash, publishedMs, duplicateWindowMs }: Entry<unknown>): Statement[] {
+  const key: Statement[] = keyHash
+    ? [[ADD_KEY, keyHash, cursor, `${publishedMs}`, `${duplicateWindowMs}`]]
+    : [];
+  return [[ADD_FIRST_CURSOR, id, cursor], [ADD_ID, id], ...key];
+}
+
+function toForget({ id, cursor, keyHash, publishedMs }: Entry<unknown>): Statement[] {
+  const key: Statement[] = keyHash ? [[FORGET_KEY, keyHash, cursor, `${publishedMs}`]] : [];
+  return [...key, [FORGET_ID, id, cursor], [FORGET_CURSOR, id, cursor]];
 }
 
 function tablesFor(entries: Entry<unknown>[]): string[] {
@@ -95,10 +185,11 @@ function hasChanged(rows: number | bigint | null | undefined, needed: string): b
 }
 
 /** Yields each statement with its parameters, and is told whether it has changed a row. */
-function* record<T>(entries: Entry<T>[]): Generator<[string, ...string[]], T[], boolean> {
-  const fresh: T[] = [];
+function* record<T>(entries: Entry<T>[]): Generator<Statement, Entry<T>[], boolean> {
+  const fresh: Entry<T>[] = [];
   let withoutCursor = 0;
-  for (const { item, id, cursor, keyHash, publishedMs, duplicateWindowMs } of entries) {
+  for (const entry of entries) {
+    const { id, cursor, keyHash, publishedMs, duplicateWindowMs } = entry;
     // The cursor's name without an application, from before the peer named one.
     const shortCursor = cursor.slice(cursor.lastIndexOf(":") + 1);
     if (yield [ADD_ID, id]) {
@@ -110,7 +201,7 @@ function* record<T>(entries: Entry<T>[]): Generator<[string, ...string[]], T[], 
       continue;
     }
     if (!keyHash || (yield [ADD_KEY, keyHash, cursor, `${publishedMs}`, `${duplicateWindowMs}`])) {
-      fresh.push(item);
+      fresh.push(entry);
     }
   }
   if (withoutCursor > 0) {

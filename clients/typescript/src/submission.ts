@@ -2,9 +2,10 @@
 
 import { randomUUID } from "node:crypto";
 import { type Connection, FAILOVER_WAIT_MS } from "./connection.js";
+import { type Content, toBody } from "./content.js";
 import { isHeaderValue } from "./endpoint.js";
 import { Refused, Unavailable } from "./errors.js";
-import type { Content, Request } from "./exchange.js";
+import type { Request } from "./exchange.js";
 import { Pending, type Receipt } from "./receipt.js";
 
 /** The longest wait for holders that a peer accepts. */
@@ -47,8 +48,10 @@ export async function submit(
   if (!isHeaderValue(key)) {
     throw new Refused(400, `the key '${key}' has characters other than visible ASCII: encode or hash it`);
   }
-  const body =
-    content instanceof Uint8Array || content instanceof ReadableStream ? content : await toBytes(content);
+  if (register === null) {
+    throw new TypeError("the register is null: name one, or leave the option out");
+  }
+  const body = await toBody(content);
   const headers = { "Idempotency-Key": key, "Content-Type": "application/octet-stream" };
   // A stream stays locked once an attempt has begun to read it.
   const canRepeat = () => body instanceof Uint8Array || !body.locked;
@@ -86,13 +89,6 @@ export async function submit(
       throw new Pending(earlier, ack ?? 1, key);
     }
   }
-}
-
-/** Programs without types also pass what `fetch` accepts, such as a `Blob`. */
-async function toBytes(content: string): Promise<Uint8Array> {
-  return typeof content === "string"
-    ? Buffer.from(content)
-    : new Uint8Array(await new Response(content).arrayBuffer());
 }
 
 async function postPrivately(connection: Connection, request: Request): Promise<Submitted> {

@@ -3,9 +3,11 @@
 import { checkLength, openBody } from "./body.js";
 import type { Endpoint } from "./endpoint.js";
 import { Refused } from "./errors.js";
+import { Once } from "./once.js";
 import {
   type AsyncSqlDatabase,
   type Entry,
+  type Records,
   recordNew,
   recordNewAsync,
   type SqlDatabase,
@@ -39,6 +41,8 @@ export interface Delivery {
   failure?: string;
   /** The peer has answered that one of the bodies is erased. */
   isErased?: boolean;
+  /** The calls of `once` with these transactions. */
+  onces?: Once<Transaction>[];
 }
 
 /** Lets `Batch` read what `Transaction` keeps private. */
@@ -115,12 +119,22 @@ export class Transaction {
   /** Keeps it from counting as processed, so that it comes again. In a `Batch`, all of the batch does. */
   fail(reason: unknown): void {
     this.#delivery.failure = String(reason);
+    for (const once of this.#delivery.onces ?? []) {
+      once.fail(this);
+    }
+  }
+
+  #noteRead(): void {
+    for (const once of this.#delivery.onces ?? []) {
+      once.noteRead(this);
+    }
   }
 
   /** The whole body. Large ones are fetched each time: use `stream` for them. */
   async body(): Promise<Uint8Array> {
     const text = this.#fields.body;
     if (text !== undefined) {
+      this.#noteRead();
       return Buffer.from(text, "base64");
     }
     return new Uint8Array(await new Response(await this.stream()).arrayBuffer());
@@ -131,6 +145,7 @@ export class Transaction {
    * throws `Refused` with the status 410.
    */
   async stream(): Promise<ReadableStream<Uint8Array>> {
+    this.#noteRead();
     const { endpoint, address } = this.#delivery;
     try {
       return checkLength(await openBody(endpoint, address, this.id), this.size);
@@ -193,9 +208,15 @@ export class Batch extends Array<Transaction> {
     return Array;
   }
 
-  /** Keeps the batch from counting as processed, so that its transactions come again. */
+  /**
+   * Keeps the batch from counting as processed, so that its transactions come again. If the database transaction of `once`
+   * is still open, what was written since `once` is rolled back.
+   */
   fail(reason: unknown): void {
     this.#delivery.failure = String(reason);
+    for (const once of this.#delivery.onces ?? []) {
+      once.failAll();
+    }
   }
 
   /**
@@ -203,11 +224,18 @@ export class Batch extends Array<Transaction> {
    * call this within the database transaction that stores your own results.
    */
   once(database: SqlDatabase): Transaction[] {
-    return recordNew(database, this.map(toEntry));
+    return this.#follow(recordNew(database, this.map(toEntry)));
   }
 
   /** Like `once`, with PostgreSQL. */
-  onceAsync(database: AsyncSqlDatabase): Promise<Transaction[]> {
-    return recordNewAsync(database, this.map(toEntry));
+  async onceAsync(database: AsyncSqlDatabase): Promise<Transaction[]> {
+    return this.#follow(await recordNewAsync(database, this.map(toEntry)));
+  }
+
+  #follow(records: Records<Transaction>): Transaction[] {
+    const once = new Once(records);
+    // This call replaces one that was interrupted: the program retries, as after a deadlock.
+    this.#delivery.onces = [...(this.#delivery.onces ?? []).filter((each) => !each.isInterrupted), once];
+    return once.items();
   }
 }

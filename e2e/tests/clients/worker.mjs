@@ -121,6 +121,65 @@ async function consumeIntoPostgres(cursor, url) {
   }
 }
 
+async function bodies(file) {
+  const text = readFileSync(file, "utf8");
+  const bytes = new TextEncoder().encode(text);
+  const [node, web] = [createReadStream(file), ReadableStream.from([bytes])];
+  for await (const _ of web);
+  const good = [text, bytes.buffer, new DataView(bytes.buffer), new Blob([text]), node, ReadableStream.from(["", text]), ReadableStream.from([bytes.buffer])];
+  const bad = [undefined, null, { item: 7 }, [1], new Map(), Promise.resolve(text), node, web, Readable.from([{}]), ReadableStream.from([bytes, {}])];
+  for (const [kind, values] of Object.entries({ good, bad })) {
+    for (const value of values) console.log(kind, await peer.submit(value).then(() => "published", (error) => error.message));
+  }
+}
+
+async function again(how, last) {
+  const items = how === "batches" ? peer.batches(how, { size: 1 }) : peer.subscribe(how);
+  for (let round = 0; round < 3; round++) {
+    try {
+      for await (const item of items) {
+        const event = how === "batches" ? item[0] : item;
+        const line = `${await event.body()} ${event.attempt}`;
+        if (line === "event-1 1") throw "declined";
+        if (line === "event-2 1") break;
+        console.log(line);
+        if (line.startsWith(last)) return;
+      }
+    } catch (error) {
+      if (error !== "declined") throw error;
+    }
+  }
+}
+
+async function bill(cursor, database) {
+  const way = cursor.replace("autocommit-", "");
+  const run = (sql) => (database.query ? database.query(sql) : database.exec(sql));
+  await run("CREATE TABLE IF NOT EXISTS handled (event TEXT)");
+  for await (const batch of peer.batches(cursor, { backoffMs: 1 })) {
+    const isFirst = batch[0].attempt === 1;
+    if (way === cursor) await run("BEGIN");
+    for (const event of database.query ? await batch.onceAsync(database) : batch.once(database)) {
+      const body = `${await event.body()}`;
+      const fails = body === "2" && isFirst;
+      if (!fails || way === "break") {
+        await run(`INSERT INTO handled VALUES ('${cursor} ${body}')`);
+      } else if (way === "raise") {
+        throw "declined";
+      } else if (way !== "late") {
+        if (way === "savepoint") await run("SAVEPOINT own");
+        (way === "batch" ? batch : event).fail("declined");
+        if (way === "savepoint") await run("ROLLBACK TO SAVEPOINT own");
+      }
+      if (fails && ["stop", "rollback", "batch", "break"].includes(way)) break;
+    }
+    if (way === cursor) await run(isFirst && way === "rollback" ? "ROLLBACK" : "COMMIT");
+    if (!isFirst) return;
+    if (way === "late") batch[2].fail("declined");
+    // As for a log, which must not count as processing.
+    if (way === "rollback" || way === "stop") await batch[3].body();
+  }
+}
+
 const [job, address, first, second] = process.argv.slice(2);
 const peer = address === "env" ? Peer.fromEnv() : new Peer(address, { token: process.env.TOKEN });
 
@@ -162,6 +221,17 @@ if (job === "publish") {
   await gaps(first, second);
 } else if (job === "erasures") {
   await erasures(first, second);
+} else if (job === "bodies") {
+  await bodies(second);
+} else if (job === "again") {
+  await again(first, second);
+} else if (job === "bill") {
+  const database = second.startsWith("postgres:") ? new (await import("pg")).default.Client(second) : await open(second);
+  await database.connect?.();
+  for (const way of first.split(",")) {
+    await bill(way, database).catch((error) => (error === "declined" ? bill(way, database) : Promise.reject(error)));
+  }
+  await database.end?.();
 } else if (job === "uncounted") {
   for await (const batch of peer.batches(first)) {
     console.log(batch.once({ prepare: () => ({ run: async () => ({ changes: 1 }) }) }).length);

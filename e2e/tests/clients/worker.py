@@ -12,12 +12,16 @@ The ADDRESS `env` stands for the library's variables.
     worker.py gaps ADDRESS CURSOR HANDLER      # prints gaps and bodies; the handler `prints`, `fails` or is `absent`
     worker.py erasures ADDRESS CURSOR HANDLER  # the same with erasures; prints the status of a refused body, and fails it
     worker.py uncounted ADDRESS CURSOR -       # uses `once` with a driver that does not count changed rows
+    worker.py bodies ADDRESS - FILE            # submits the text of FILE in good and bad forms, and prints each result
+    worker.py again ADDRESS HOW LAST           # leaves its loop at two events, and enters it again; `single` or in `batches` of one
+    worker.py bill ADDRESS WAYS DATABASE       # writes two batches with `once` for each way to fail; see `bill`
     worker.py report - - DATABASE              # how many were written, and how many different ones
     worker.py execute - STATEMENT DATABASE
 """
 
 import contextlib
 import dataclasses
+import io
 import itertools
 import json
 import os
@@ -168,6 +172,77 @@ def erasures(peer: Peer, cursor: str, handler: str) -> None:
             event.fail(refused)
 
 
+def bodies(peer: Peer, path: str) -> None:
+    text = pathlib.Path(path).read_text("utf-8")
+    written, retried = io.BytesIO(), io.BytesIO(text.encode())
+    written.write(text.encode())
+    with contextlib.suppress(Refused):
+        peer.submit(retried, "news", private=True)
+    with open(path, encoding="utf-8") as file, open(path, encoding="latin-1") as other:
+        good = [text, memoryview(text.encode()), file, other, io.StringIO(text), retried]
+        for kind, values in (("good", good), ("bad", [None, {"item": 7}, [1], 7, pathlib.Path(path), written, file])):
+            for value in values:
+                try:
+                    peer.submit(value)
+                    print(kind, "published")
+                except (TypeError, ValueError) as error:
+                    print(kind, error)
+
+
+def again(peer: Peer, how: str, last: str) -> None:
+    items = iter(peer.batches(how, size=1)) if how == "batches" else peer.subscribe(how)
+    while True:
+        with contextlib.suppress(TimeoutError):
+            for item in items:
+                event = item[0] if how == "batches" else item
+                if (event.body, event.attempt) == (b"event-1", 1):
+                    raise TimeoutError
+                if (event.body, event.attempt) == (b"event-2", 1):
+                    break
+                print(event.body.decode(), event.attempt)
+                if event.body.decode() == last:
+                    return
+
+
+def bill(peer: Peer, cursor: str, path: str) -> None:
+    """The event 2 fails at its first attempt, in the way that names the cursor. The program commits unless the way is `rollback`.
+
+    It calls `fail` and goes on (`continue`), or ends the loop (`stop`, `rollback`), or rolls back to its own `savepoint`. It calls
+    `fail` of the `batch`, or after the commit (`late`). It leaves the loop by `break` after the work, or by an exception (`raise`).
+    """
+    is_autocommit, way = cursor.startswith("autocommit-"), cursor.removeprefix("autocommit-")
+    if path.startswith("postgres:"):
+        import psycopg
+
+        database, placeholder = psycopg.connect(path, autocommit=is_autocommit), "%s"
+    else:
+        database, placeholder = sqlite3.connect(path, isolation_level=None if is_autocommit else ""), "?"
+        database.execute("CREATE TABLE IF NOT EXISTS handled (event TEXT)")
+    while True:
+        with contextlib.suppress(TimeoutError):
+            for batch in peer.batches(cursor, backoff=0.001):
+                is_first, events = batch[0].attempt == 1, batch.once(database, placeholder)
+                for event in list(events) if way in ("stop", "savepoint") else events:
+                    fails = event.body == b"2" and is_first
+                    if not fails or way == "break":
+                        database.execute(f"INSERT INTO handled VALUES ('{cursor} {event.body.decode()}')")
+                    elif way == "raise":
+                        raise TimeoutError
+                    elif way == "savepoint":
+                        database.execute("SAVEPOINT own")
+                        event.fail("declined")
+                        database.execute("ROLLBACK TO SAVEPOINT own")
+                    elif way != "late":
+                        (batch if way == "batch" else event).fail("declined")
+                    if fails and way in ("stop", "rollback", "batch", "break"):
+                        break
+                (database.rollback if is_first and way == "rollback" else database.commit)()
+                if not is_first:
+                    return
+                if way == "late":
+                    batch[2].fail("declined")
+
+
 class UncountedDriver:
     rowcount = -1
 
@@ -214,6 +289,13 @@ if __name__ == "__main__":
         gaps(peer, first, second)
     elif job == "erasures":
         erasures(peer, first, second)
+    elif job == "bodies":
+        bodies(peer, second)
+    elif job == "again":
+        again(peer, first, second)
+    elif job == "bill":
+        for way in first.split(","):
+            bill(peer, way, second)
     elif job == "uncounted":
         print(len(list(next(peer.batches(first)).once(UncountedDriver()))))
     elif job == "execute":

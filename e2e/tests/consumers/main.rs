@@ -9,6 +9,7 @@ mod failover;
 mod installing;
 mod kills;
 mod leases;
+mod mistakes;
 mod mock;
 mod once;
 mod parking;
@@ -95,6 +96,9 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     once::cursors_that_share_a_database_each_get_every_event_once,
     once::applications_with_equal_cursor_names_each_get_every_event,
     once::a_driver_that_counts_no_rows_is_an_error,
+    mistakes::a_body_is_published_as_it_is_or_refused,
+    mistakes::a_loop_that_is_entered_again_gets_what_it_had_not_finished,
+    mistakes::once_gives_a_failed_transaction_again_and_no_other,
     reading::a_gap_is_acknowledged_only_after_it_is_handled,
     reading::private_transactions_are_marked,
     erasures::an_erasure_is_acknowledged_only_after_it_is_handled,
@@ -135,7 +139,7 @@ side_by_side! {
     bodies::a_slow_body_is_read_as_long_as_it_progresses,
     reading::a_subscription_ends_when_it_is_cancelled_in_an_outage,
     once::a_duplicate_is_dropped_and_a_reused_key_is_not,
-    postgres::once_survives_a_race_for_its_tables_and_drops_duplicates,
+    postgres::once_survives_a_race_for_its_tables_and_failures_and_drops_duplicates,
     leases::a_handler_that_takes_longer_than_the_lease_keeps_its_batch,
     leases::progress_within_a_batch_survives_a_kill,
     leases::a_lost_lease_is_reported_and_its_rest_is_left,

@@ -8,6 +8,7 @@ use sorcha_e2e::{ports, programs, skip, wait};
 
 use crate::STEP_MAX;
 use crate::client::{Client, await_while};
+use crate::mistakes::bill_with_failures;
 use crate::once::consume_duplicates;
 
 /// The user `nobody`, because PostgreSQL does not run as root.
@@ -97,7 +98,7 @@ fn unprivileged(program: &Path, directory: &Path) -> Command {
     command
 }
 
-pub(crate) fn once_survives_a_race_for_its_tables_and_drops_duplicates(
+pub(crate) fn once_survives_a_race_for_its_tables_and_failures_and_drops_duplicates(
     client: &Client,
 ) -> anyhow::Result<()> {
     let Some(programs) = Postgres::find() else {
@@ -112,5 +113,11 @@ pub(crate) fn once_survives_a_race_for_its_tables_and_drops_duplicates(
         let handled = postgres.query("SELECT event, count(*) FROM handled GROUP BY event ORDER BY event")?;
         assert_eq!(handled, format!("first|{count}\nkeyless|{count}\nother|{count}\nreused|{count}\n"));
     }
+    postgres.query("DELETE FROM handled")?;
+    let rows = bill_with_failures(client, &postgres.url)?;
+    assert_eq!(
+        postgres.query("SELECT count(*), count(DISTINCT event) FROM handled")?,
+        format!("{rows}|{rows}\n")
+    );
     Ok(())
 }

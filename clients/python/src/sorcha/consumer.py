@@ -8,7 +8,7 @@ import itertools
 import logging
 import math
 import time
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
@@ -34,7 +34,7 @@ class Options:
     """The arguments of `Peer.batches`."""
 
     cursor: str
-    register: str | Iterable[str]
+    registers: list[str]
     start: str
     on_missed: Callable[[Gap], object] | None
     lease: float
@@ -50,8 +50,11 @@ class Consumer:
 
     def __init__(self, endpoint: Endpoint, options: Options) -> None:
         self._connection, self._options = Connection(endpoint), options
-        registers = [options.register] if isinstance(options.register, str) else list(options.register)
-        query: dict[str, Any] = {"register": registers, "from": options.start, "lease": round(options.lease * 1000)}
+        query: dict[str, Any] = {
+            "register": options.registers,
+            "from": options.start,
+            "lease": round(options.lease * 1000),
+        }
         if options.park_after:
             query |= {"parkAfter": options.park_after, "backoff": round(options.backoff * 1000)}
         if options.on_erasure is not None:
@@ -109,10 +112,12 @@ class Consumer:
             )
             if run:
                 delivery = Delivery(open_body, answer.get("cursor", options.cursor), answer.get("duplicateWindowMs", 0))
-                lease.failed = len(run)
+                lease.failed, has_left = len(run), True
                 try:
                     yield Batch([Transaction(event, delivery) for event in run])
+                    has_left = False
                 finally:
+                    delivery.finish(has_left)
                     lease.reason = "the consumer has left its loop" if delivery.failure is None else delivery.failure
                     # An erased transaction is processed whatever the caller reports: no attempt can succeed.
                     if is_skipped := delivery.is_erased and len(run) == 1:

@@ -7,7 +7,7 @@ import dataclasses
 import os
 import uuid
 import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import Any
 
 from sorcha.consumer import Consumer, Options
@@ -15,6 +15,7 @@ from sorcha.endpoint import Endpoint, Settings
 from sorcha.pool import Pool
 from sorcha.receipt import Receipt
 from sorcha.submission import Content, Submission
+from sorcha.subscription import Subscription
 from sorcha.transaction import Batch, Erasure, Gap, Transaction
 
 DEFAULT_ADDRESS = "127.0.0.1:7451"
@@ -112,7 +113,7 @@ class Peer:
     ) -> Receipt:
         """Like `submit`, and also says whether the transaction is private, a duplicate, and held by other peers."""
         submission = Submission(body, register, key or uuid.uuid4().hex, ack, private)
-        with self._pool.acquire() as connection:
+        with self._pool.acquire() as connection, submission.rewinding():
             return submission.send(connection, patience, wait)
 
     def subscribe(
@@ -131,12 +132,18 @@ class Peer:
         """Every transaction, one at a time, for ever.
 
         The peer keeps the place under the name `cursor`. A transaction counts as processed when the next one is
-        asked for, unless its `fail` was called. For the other parameters see `batches`.
+        asked for, unless its `fail` was called. If a loop over the result is left, its last transaction comes again,
+        also in a later loop over the same result. For the other parameters see `batches`.
         """
-        options = Options(cursor, register, start, on_missed, lease, 100, work_max, park_after, backoff, on_erasure)
-        with contextlib.closing(Consumer(self._endpoint, options).run(1)) as runs:
-            for run in runs:
-                yield run[0]
+        registers = [register] if isinstance(register, str) else list(register)
+        options = Options(cursor, registers, start, on_missed, lease, 100, work_max, park_after, backoff, on_erasure)
+
+        def consume() -> Generator[Transaction, None, None]:
+            with contextlib.closing(Consumer(self._endpoint, options).run(1)) as runs:
+                for run in runs:
+                    yield run[0]
+
+        return Subscription(consume)
 
     def batches(
         self,
@@ -163,5 +170,11 @@ class Peer:
 
         `on_erasure` gets each `Erasure`. If it raises, the iteration ends with that error, and the erasure comes again.
         """
-        options = Options(cursor, register, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
-        return Consumer(self._endpoint, options).run(size)
+        registers = [register] if isinstance(register, str) else list(register)
+        options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
+        endpoint = self._endpoint
+
+        def consume() -> Generator[Batch, None, None]:
+            yield from Consumer(endpoint, options).run(size)
+
+        return Subscription(consume)

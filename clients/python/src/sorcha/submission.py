@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 import io
 import logging
-from typing import Any, BinaryIO
+from collections.abc import Iterator
+from typing import Any, BinaryIO, TextIO
 from urllib.parse import urlencode
 
 from sorcha.connection import FAILOVER_WAIT, Connection, Refused, Unavailable
@@ -18,7 +19,7 @@ _log = logging.getLogger("sorcha")
 PRIVATE_ROUTE = "/v1/private-transactions"
 _TOO_OLD = "this peer is older than 0.2.0 and cannot promise that a submission stays private: upgrade it"
 
-Content = bytes | bytearray | memoryview | str | BinaryIO
+Content = bytes | bytearray | memoryview | str | BinaryIO | TextIO
 
 
 class Submission:
@@ -28,21 +29,50 @@ class Submission:
         if not is_header_value(str(key)):
             raise Refused(400, f"the key {key!r} has characters other than visible ASCII: encode or hash it")
         self._register, self._key, self._ack, self._private = register, key, ack, private
+        if register is None:
+            raise TypeError("the register is None: name one, or leave the argument out")
+        #: The caller's file if it can seek, and its position.
+        self._file: Any = None
         self._begin, self._size = 0, 0
-        if not isinstance(body, bytes | bytearray | memoryview | str):
-            try:
-                self._begin = body.tell()
-                body.seek(self._begin)
-            except (OSError, AttributeError):
-                # A pipe.
-                body = body.read()
-            else:
-                if isinstance(body, io.BufferedReader | io.BufferedRandom | io.BytesIO | io.FileIO):
-                    self._size = body.seek(0, io.SEEK_END) - self._begin
-        if isinstance(body, bytes | bytearray | memoryview | str):
-            body = body.encode() if isinstance(body, str) else bytes(body)
-            self._size = len(body)
-        self._body: bytes | BinaryIO = body
+        content: Any = self._open(body) if hasattr(body, "read") else body
+        if isinstance(content, bytes | bytearray | memoryview | str):
+            content = content.encode() if isinstance(content, str) else bytes(content)
+            self._size = len(content)
+        elif content is None or content is not self._file:
+            accepted = "bytes, a bytearray, a memoryview, a str or an open file; for JSON, use json.dumps"
+            raise TypeError(f"the body is of the type {type(content).__name__}: submit {accepted}")
+        self._body: bytes | BinaryIO = content
+
+    def _open(self, file: Any) -> object:  # noqa: ANN401
+        """Returns a binary file that can be sent again, and the content of any other."""
+        try:
+            self._begin = file.tell()
+            file.seek(self._begin)
+        except (OSError, AttributeError):
+            # A pipe.
+            return file.read()
+        self._file, first = file, file.read(1)
+        file.seek(self._begin)
+        if self._begin and not first:
+            raise ValueError("the body is a file that is at its end: rewind it with seek(0)")
+        if isinstance(first, str):
+            # `http.client` would encode it as Latin-1.
+            encoding, errors = getattr(file, "encoding", None), getattr(file, "errors", None)
+            return file.read().encode((encoding or "utf-8").removesuffix("-sig"), errors or "strict")
+        if isinstance(file, io.BufferedReader | io.BufferedRandom | io.BytesIO | io.FileIO):
+            self._size = file.seek(0, io.SEEK_END) - self._begin
+        return file if isinstance(first, bytes | bytearray | memoryview) else first
+
+    @contextlib.contextmanager
+    def rewinding(self) -> Iterator[None]:
+        """Rewinds the file after an error, so that the caller's next attempt sends all of it."""
+        try:
+            yield
+        except BaseException:
+            if self._file is not None:
+                with contextlib.suppress(OSError, ValueError):
+                    self._file.seek(self._begin)
+            raise
 
     def send(self, connection: Connection, patience: float, wait: float) -> Receipt:
         # A long wait would hide a silent peer. Each repetition sends the body again, so a MiB adds a second.

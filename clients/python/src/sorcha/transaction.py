@@ -5,12 +5,13 @@ from __future__ import annotations
 import base64
 import http.client
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, overload
 
 from sorcha.body import Body
 from sorcha.connection import Refused
-from sorcha.processed import Database, Identity, record_new
+from sorcha.once import Once
+from sorcha.processed import Database, Identity, Tables
 
 
 @dataclass
@@ -25,6 +26,23 @@ class Delivery:
     failure: str | None = None
     #: The peer has answered that one of the bodies is erased.
     is_erased: bool = False
+    #: The calls of `once` with these transactions.
+    onces: list[Once] = field(default_factory=list)
+
+    def __getstate__(self) -> dict[str, Any]:
+        """A copy for another process has no connection to the database."""
+        return {**vars(self), "onces": []}
+
+    def set_failure(self, reason: object) -> None:
+        self.failure = repr(reason) if isinstance(reason, BaseException) else str(reason)
+
+    def finish(self, has_left: bool) -> None:
+        """Is called when the caller asks for more, or has left its loop."""
+        while self.onces:
+            once = self.onces.pop()
+            if once.is_interrupted() and self.failure is None:
+                self.failure = "the consumer has left its loop over once"
+            once.finish(has_left)
 
 
 class Transaction:
@@ -93,6 +111,7 @@ class Transaction:
         """The whole body. Large ones are fetched each time: use `open` for them."""
         text = self._fields.get("body")
         if text is not None:
+            self._note_read()
             return base64.b64decode(text)
         with self.open() as stream:
             return stream.read()
@@ -102,6 +121,7 @@ class Transaction:
 
         A body that was erased after its delivery raises `Refused` with the status 410.
         """
+        self._note_read()
         try:
             return Body(self._delivery.open_body(self.id), self.size)
         except Refused as refused:
@@ -111,7 +131,13 @@ class Transaction:
 
     def fail(self, reason: object) -> None:
         """Keeps it from counting as processed, so that it comes again. In a `Batch`, all of the batch does."""
-        self._delivery.failure = repr(reason) if isinstance(reason, BaseException) else str(reason)
+        self._delivery.set_failure(reason)
+        for once in self._delivery.onces:
+            once.fail(self.id)
+
+    def _note_read(self) -> None:
+        for once in self._delivery.onces:
+            once.note_read(self.id)
 
     def _identify(self) -> Identity:
         key_hash, published_ms = self._fields.get("idempotencyHash"), self._fields.get("publishedUnixMs", 0)
@@ -186,13 +212,26 @@ class Batch(Sequence[Transaction]):
         return iter(self._transactions)
 
     def fail(self, reason: object) -> None:
-        """Keeps the batch from counting as processed, so that its transactions come again."""
-        for transaction in self._transactions:
-            transaction.fail(reason)
+        """Keeps the batch from counting as processed, so that its transactions come again.
+
+        If the database transaction of `once` is still open, what was written since `once` is rolled back.
+        """
+        for delivery in self._deliveries():
+            delivery.set_failure(reason)
+            for once in reversed(delivery.onces):
+                once.fail_all()
 
     def once(self, database: Database, placeholder: str = "?") -> Iterator[Transaction]:
         """The transactions that their cursor has not processed with this database before, without duplicates.
 
         They are recorded in the database transaction that is open: commit it together with your own results.
         """
-        return record_new(database, placeholder, [(each, each._identify()) for each in self._transactions])
+        once, by_id = Once(Tables(database, placeholder)), {each.id: each for each in self._transactions}
+        for delivery in self._deliveries():
+            # This call replaces one that was interrupted: the program retries, as after a deadlock.
+            delivery.onces = [each for each in delivery.onces if not each.is_interrupted()] + [once]
+        for identity in once.select([each._identify() for each in self._transactions]):
+            yield by_id[identity.id]
+
+    def _deliveries(self) -> list[Delivery]:
+        return list({id(each._delivery): each._delivery for each in self._transactions}.values())

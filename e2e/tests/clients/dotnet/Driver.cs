@@ -14,6 +14,7 @@ sealed class Driver(Func<string, object[], int> execute) : DbConnection
     public override string DataSource => "";
     public override string ServerVersion => "";
     public override ConnectionState State => ConnectionState.Open;
+    public DbTransaction OpenTransaction { get; set; }
     public int Execute(string sql, object[] values) => execute(sql, values);
     public override void ChangeDatabase(string name) => throw new NotSupportedException();
     public override void Open() { }
@@ -23,16 +24,22 @@ sealed class Driver(Func<string, object[], int> execute) : DbConnection
     protected override DbTransaction BeginDbTransaction(IsolationLevel level)
     {
         Execute("BEGIN", []);
-        return new DatabaseTransaction(this);
+        return OpenTransaction = new DatabaseTransaction(this);
     }
 }
 
 sealed class DatabaseTransaction(Driver database) : DbTransaction
 {
     public override IsolationLevel IsolationLevel => IsolationLevel.Unspecified;
-    protected override DbConnection DbConnection => database;
-    public override void Commit() => database.Execute("COMMIT", []);
-    public override void Rollback() => database.Execute("ROLLBACK", []);
+    protected override DbConnection DbConnection => database.OpenTransaction == this ? database : null;
+    public override void Commit() => End("COMMIT");
+    public override void Rollback() => End("ROLLBACK");
+
+    private void End(string statement)
+    {
+        database.Execute(statement, []);
+        database.OpenTransaction = null;
+    }
 }
 
 sealed class Command(Driver database) : DbCommand
@@ -52,7 +59,7 @@ sealed class Command(Driver database) : DbCommand
     protected override DbParameter CreateDbParameter() => new Parameter();
 
     // Microsoft.Data.Sqlite demands the transaction, too.
-    public override int ExecuteNonQuery() => Transaction is null
+    public override int ExecuteNonQuery() => Transaction != database.OpenTransaction
         ? throw new InvalidOperationException("the command is not in the open transaction")
         : database.Execute(CommandText, [.. Parameters.Cast<DbParameter>().OrderBy(each => each.ParameterName).Select(each => each.Value)]);
 }

@@ -22,6 +22,9 @@ try
         "submit" => Submit(peer, Parse<SubmitJob>(first), second),
         "copy" => Copy(peer, first, second),
         "erasures" => Erasures(peer, first, second),
+        "bodies" => Bodies(peer, second),
+        "again" => Again(peer, first, second),
+        "bill" => Bill(peer, first.Split(','), second.StartsWith("postgres:") ? Postgres.Open(second) : Sqlite.Open(second)),
         _ => Gaps(peer, first, second),
     });
     return 0;
@@ -231,6 +234,97 @@ static async Task Erasures(PeerClient peer, string cursor, string handler)
         {
             Console.WriteLine(refused.Status);
             each.Fail(refused.Message);
+        }
+    }
+}
+
+static async Task Bodies(PeerClient peer, string path)
+{
+    static async Task Try(string kind, Func<Task> submit)
+    {
+        try
+        {
+            await submit();
+            Console.WriteLine($"{kind} published");
+        }
+        catch (ArgumentException error)
+        {
+            Console.WriteLine($"{kind} {error.Message}");
+        }
+    }
+    var file = File.OpenRead(path);
+    await Task.WhenAny(peer.SubmitAsync(file, new() { Register = "news", Private = true }));
+    await Try("good", () => peer.SubmitAsync(file));
+    await Try("bad", () => peer.SubmitAsync(file));
+    file.Close();
+    await Try("bad", () => peer.SubmitAsync(file));
+    await Try("bad", () => peer.SubmitAsync((Stream)null!));
+    await Try("bad", () => peer.SubmitAsync((string)null!));
+}
+
+static async Task Again(PeerClient peer, string how, string last)
+{
+    var events = how == "batches" ? peer.BatchesAsync(how, new() { Size = 1 }).Select(batch => batch[0]) : peer.SubscribeAsync(how);
+    for (var round = 0; round < 3; round++)
+    {
+        try
+        {
+            await foreach (var each in events)
+            {
+                var line = $"{await Text(each)} {each.Attempt}";
+                if (line == "event-2 1")
+                {
+                    break;
+                }
+                Console.WriteLine(line == "event-1 1" ? throw new TimeoutException() : line);
+                if (line.StartsWith(last))
+                {
+                    return;
+                }
+            }
+        }
+        catch (TimeoutException)
+        {
+        }
+    }
+}
+
+static async Task Bill(PeerClient peer, string[] ways, Driver database)
+{
+    database.Execute("CREATE TABLE IF NOT EXISTS handled (event TEXT)", []);
+    foreach (var way in ways)
+    {
+        await foreach (var batch in peer.BatchesAsync(way, new() { Backoff = Seconds(0.001) }).Take(2))
+        {
+            var isFirst = batch[0].Attempt == 1;
+            await using var transaction = await database.BeginTransactionAsync();
+            foreach (var each in await batch.OnceAsync(transaction))
+            {
+                var fails = await Text(each) == "2" && isFirst;
+                if (!fails || way == "break")
+                {
+                    database.Execute("INSERT INTO handled VALUES (@p1)", [$"{way} {await Text(each)}"]);
+                }
+                else if (way == "batch")
+                {
+                    batch.Fail("declined");
+                }
+                else if (way != "late")
+                {
+                    database.Execute("SAVEPOINT own", []);
+                    each.Fail("declined");
+                    database.Execute(way == "savepoint" ? "ROLLBACK TO SAVEPOINT own" : "RELEASE SAVEPOINT own", []);
+                }
+                if (fails && way is "stop" or "rollback" or "batch" or "break")
+                {
+                    break;
+                }
+            }
+            await (isFirst && way == "rollback" ? transaction.RollbackAsync() : transaction.CommitAsync());
+            if (isFirst && way == "late")
+            {
+                batch[2].Fail("declined");
+            }
         }
     }
 }

@@ -35,6 +35,7 @@ func main() {
 	job := map[string]func(context.Context, *peer.Client, string, string) error{
 		"publish": publish, "stream": stream, "consume": consume, "work": work, "read": read, "list": list,
 		"submit": submit, "copy": copyBodies, "gaps": gaps, "erasures": erasures, "uncounted": uncounted,
+		"bodies": bodies, "again": again, "bill": bill,
 	}[os.Args[1]]
 	if err := job(ctx, client, os.Args[3], os.Args[4]); err != nil {
 		log.Fatal(err)
@@ -335,16 +336,22 @@ func uncounted(ctx context.Context, client *peer.Client, cursor, _ string) error
 	return nil
 }
 
-func consume(ctx context.Context, client *peer.Client, cursor, path string) error {
+// openDatabase also returns the placeholder of its driver.
+func openDatabase(path string) (*sql.DB, string, error) {
 	name, source, placeholder := "sqlite", "file:"+path+"?_txlock=immediate&_pragma=busy_timeout(60000)", "?"
 	if strings.HasPrefix(path, "postgres:") {
 		name, source, placeholder = "postgres", path, "$1"
 	}
 	database, err := sql.Open(name, source)
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = database.Exec("CREATE TABLE IF NOT EXISTS handled (event TEXT)")
 	}
-	if _, err := database.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS handled (event TEXT)"); err != nil {
+	return database, placeholder, err
+}
+
+func consume(ctx context.Context, client *peer.Client, cursor, path string) error {
+	database, placeholder, err := openDatabase(path)
+	if err != nil {
 		return err
 	}
 	options := peer.SubscribeOptions{Registers: []string{"events"}, Lease: 3 * time.Second, Size: 200}
@@ -380,4 +387,91 @@ func count(ctx context.Context, database *sql.DB, placeholder string, batch peer
 		}
 	}
 	return tx.Commit()
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func bodies(ctx context.Context, client *peer.Client, _, path string) error {
+	file := must(os.Open(path))
+	_, _ = client.Submit(ctx, file, peer.SubmitOptions{Register: "news", Private: true})
+	for index, body := range []io.Reader{file, file, nil, (*strings.Reader)(nil)} {
+		_, err := client.Submit(ctx, body, peer.SubmitOptions{})
+		fmt.Println([]string{"good", "bad"}[min(index, 1)], cmp.Or(err, errors.New("published")))
+	}
+	return nil
+}
+
+func again(ctx context.Context, client *peer.Client, how, last string) error {
+	events := client.Subscribe(ctx, how, peer.SubscribeOptions{})
+	if batches := client.Batches(ctx, how, peer.SubscribeOptions{Size: 1}); how == "batches" {
+		events = func(yield func(*peer.Transaction, error) bool) {
+			batches(func(batch peer.Batch, err error) bool { return yield(must(batch, err)[0], nil) })
+		}
+	}
+	loop := func() {
+		defer func() { _ = recover() }()
+		for event, err := range events {
+			check(err)
+			line := fmt.Sprintf("%s %d", must(event.Body(ctx)), event.Attempt)
+			if line == "event-1 1" {
+				panic("declined")
+			} else if line == "event-2 1" {
+				break
+			}
+			if fmt.Println(line); strings.HasPrefix(line, last) {
+				return
+			}
+		}
+	}
+	for range 3 {
+		loop()
+	}
+	return nil
+}
+
+func bill(ctx context.Context, client *peer.Client, ways, path string) error {
+	database, placeholder, err := openDatabase(path)
+	check(err)
+	declined := errors.New("declined")
+	for way := range strings.SplitSeq(ways, ",") {
+		for batch, err := range client.Batches(ctx, way, peer.SubscribeOptions{Backoff: time.Millisecond}) {
+			check(err)
+			isFirst, tx := batch[0].Attempt == 1, must(database.Begin())
+			for _, event := range must(batch.Once(ctx, tx, placeholder)) {
+				if body := string(must(event.Body(ctx))); body != "2" || !isFirst {
+					must(tx.Exec("INSERT INTO handled VALUES ("+placeholder+")", way+" "+body))
+				} else if way == "savepoint" {
+					must(tx.Exec("SAVEPOINT own"))
+					event.Fail(declined)
+					must(tx.Exec("ROLLBACK TO SAVEPOINT own"))
+				} else if way == "batch" {
+					batch.Fail(declined)
+					break
+				} else if way != "late" {
+					if event.Fail(declined); way != "continue" {
+						break
+					}
+				}
+			}
+			if isFirst && way == "rollback" {
+				check(tx.Rollback())
+				continue
+			}
+			if check(tx.Commit()); !isFirst {
+				break
+			} else if way == "late" {
+				batch[2].Fail(declined)
+			}
+		}
+	}
+	return nil
 }
