@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::auth::access::Access;
 use crate::error::{ApiError, ErrorKind};
 use crate::failover::keeper::Keeper;
+use crate::shares::Shares;
 
 /// What the functions behind REST and gRPC need for a request. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -20,6 +21,8 @@ pub(crate) struct RequestContext {
     pub(crate) access: Access,
     pub(crate) readiness: Readiness,
     pub(crate) keeper: Arc<Keeper>,
+    /// The submissions that are not durable yet.
+    pub(crate) submissions: Shares,
     pub(crate) metrics: Metrics,
     /// Cancelled when the peer stops, which ends all streams.
     pub(crate) shutdown: CancellationToken,

@@ -30,6 +30,7 @@ mod publish;
 mod registers;
 mod rest;
 mod server;
+mod shares;
 mod state;
 mod store_reads;
 mod subscribe;

@@ -6,17 +6,21 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::extract::connect_info::{ConnectInfo, Connected};
 use axum::serve::IncomingStream;
 use http::Extensions;
+use parking_lot::Mutex;
 use sorcha_config::ApiAddress;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::either::Either;
+
+use crate::shares::{HeldShare, Shares};
 
 /// Connections to one API at a time; more wait in the kernel's backlog. Guess: far more than the applications of one
 /// machine need.
@@ -93,6 +97,12 @@ impl Listener {
         Ok(Self { socket, slots: Arc::new(Semaphore::new(CONNECTIONS_MAX)) })
     }
 
+    /// Accepts as many connections again, as the reserve of the returned shares.
+    pub(crate) fn add_reserve(&self) -> Shares {
+        self.slots.add_permits(CONNECTIONS_MAX);
+        Shares::new(CONNECTIONS_MAX)
+    }
+
     /// The address, with the real port if port 0 was requested.
     pub fn bound_address(&self) -> io::Result<BoundAddress> {
         match &self.socket {
@@ -144,9 +154,24 @@ impl Caller {
     }
 }
 
-impl Connected<IncomingStream<'_, Listener>> for Caller {
+/// What the requests of one connection share.
+#[derive(Debug, Clone)]
+pub(crate) struct ConnectionInfo {
+    pub(crate) caller: Caller,
+    pub(crate) state: Arc<ConnectionState>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionState {
+    /// Counts the connection against the caller of its first request.
+    pub(crate) share: Mutex<Option<HeldShare>>,
+    /// Makes the next read end the connection.
+    pub(crate) is_closing: AtomicBool,
+}
+
+impl Connected<IncomingStream<'_, Listener>> for ConnectionInfo {
     fn connect_info(stream: IncomingStream<'_, Listener>) -> Self {
-        *stream.remote_addr()
+        Self { caller: *stream.remote_addr(), state: Arc::clone(&stream.io().state) }
     }
 }
 
@@ -169,7 +194,9 @@ impl axum::serve::Listener for Listener {
                 }
             };
             match accepted {
-                Ok((stream, caller)) => return (Connection { stream, _slot: slot }, caller),
+                Ok((stream, caller)) => {
+                    return (Connection { stream, state: Arc::default(), _slot: slot }, caller);
+                }
                 Err(error) => {
                     tracing::warn!(%error, "a connection to an API could not be accepted");
                     tokio::time::sleep(ACCEPT_RETRY).await;
@@ -188,6 +215,7 @@ impl axum::serve::Listener for Listener {
 #[derive(Debug)]
 pub struct Connection {
     stream: Either<TcpStream, UnixStream>,
+    state: Arc<ConnectionState>,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -197,6 +225,9 @@ impl AsyncRead for Connection {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.state.is_closing.load(Ordering::Relaxed) {
+            return Poll::Ready(Ok(()));
+        }
         Pin::new(&mut self.stream).poll_read(cx, into)
     }
 }

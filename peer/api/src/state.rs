@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::Extensions;
+use sorcha_peer_core::config::ProtocolConfig;
 use sorcha_peer_net::transport::Transport;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::presence::reports::Reports;
@@ -16,6 +17,7 @@ use crate::failover::keeper::Keeper;
 use crate::failover::task::KeeperTask;
 use crate::publish::ack_level::HolderWaits;
 use crate::publish::body_budget::BodyBudget;
+use crate::shares::Shares;
 use crate::subscribe::registry::SubscriptionRegistry;
 use crate::subscribe::shared_cursors::SharedCursors;
 
@@ -27,6 +29,7 @@ pub struct LocalApi {
     /// Asks other peers for their state. `None` without a transport, as in tests.
     pub(crate) reports: Option<Arc<Reports>>,
     pub(crate) body_budget: BodyBudget,
+    submissions: Shares,
     pub(crate) holder_waits: HolderWaits,
     pub(crate) subscriptions: Arc<SubscriptionRegistry>,
     pub(crate) shared_cursors: Arc<SharedCursors>,
@@ -49,6 +52,7 @@ impl LocalApi {
             readiness,
             reports: None,
             body_budget,
+            submissions: Shares::new(ProtocolConfig::default().submissions_max),
             holder_waits: HolderWaits::default(),
             subscriptions,
             shared_cursors,
@@ -60,6 +64,12 @@ impl LocalApi {
     #[must_use]
     pub fn with_reports(self, reports: Arc<Reports>) -> Self {
         Self { reports: Some(reports), ..self }
+    }
+
+    /// Sets `limits.submissionsMax`, of which each application gets a share.
+    #[must_use]
+    pub fn with_submissions_max(self, submissions_max: usize) -> Self {
+        Self { submissions: Shares::new(submissions_max), ..self }
     }
 
     /// Counts in these metrics.
@@ -81,6 +91,7 @@ impl LocalApi {
             access: Access::of(extensions),
             readiness: self.readiness.clone(),
             keeper: Arc::clone(&self.keeper),
+            submissions: self.submissions.clone(),
             metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),
         }

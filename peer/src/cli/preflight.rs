@@ -205,7 +205,8 @@ fn descriptors(config: &Config, checks: &mut Checks) {
     // The peer raises its soft limit to the hard one at the start.
     let limit = getrlimit(Resource::Nofile).maximum;
     let of_applications = config.listen_applications.map_or(0, |_| application_port::CONNECTIONS_MAX);
-    let wanted = config.links_max as u64 + OTHER_DESCRIPTORS + of_applications;
+    let reserve = config.applications_file.as_ref().map_or(0, |_| 2 * listen::CONNECTIONS_MAX as u64);
+    let wanted = config.links_max as u64 + OTHER_DESCRIPTORS + of_applications + reserve;
     match limit {
         Some(limit) if limit < wanted => checks.warn(
             "descriptors",

@@ -64,6 +64,7 @@ impl ApiListeners {
             ApiAuth::new(config.token_file.clone()).with_applications(config.applications_file.clone());
         let api = LocalApi::new(node.clone(), readiness.clone(), stopping.clone())
             .with_reports(reports)
+            .with_submissions_max(config.submissions_max)
             .with_metrics(metrics.clone());
         let local = tokio::spawn(serve_local(self.local, auth.clone(), api.clone()));
         if self.applications.is_none() {

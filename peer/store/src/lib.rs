@@ -87,6 +87,7 @@ pub use self::report::{
     CheckReport, CursorStats, Fault, FaultKind, LostTransaction, RepairReport, StatsReport,
 };
 pub use self::shared::Gathering;
+pub use self::state::cursors::CURSORS_MAX;
 pub use self::types::{
     CursorChange, CursorLag, FilteredLog, LogItem, RecoveredState, ReplicatedCursor, Source, StoreOptions,
     StoreStats, StoredChunk, StoredErasure, StoredTransaction,

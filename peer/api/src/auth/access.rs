@@ -17,6 +17,7 @@ use crate::auth::applications::Application;
 use crate::auth::grant::Grant;
 use crate::auth::quota::{Reservation, Resource};
 use crate::error::{ApiError, ErrorKind};
+use crate::shares::ShareOwner;
 
 /// Which callers may use a REST route or a gRPC method. Without `listen.applicationsFile` every caller of the local API has all permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -192,6 +193,19 @@ impl Access {
             return Some(stored);
         }
         stored.strip_prefix(self.application()?.name.as_str())?.strip_prefix(self.cursor_separator())
+    }
+
+    pub(crate) fn share_owner(&self) -> ShareOwner {
+        match self.application() {
+            None => ShareOwner::Administrator,
+            Some(it) if self.is_on_application_port() => ShareOwner::PortApplication(it.name.clone()),
+            Some(it) => ShareOwner::LocalApplication(it.name.clone()),
+        }
+    }
+
+    /// Whether a stored cursor counts against the caller's share. The administrator's cursors are those of no application.
+    pub(crate) fn owns_cursor(&self, stored: &str) -> bool {
+        if self.is_full() { !stored.contains([':', '/']) } else { self.visible_cursor(stored).is_some() }
     }
 
     /// The idempotency key to submit. An application's key is hashed with its name, so that keys of different applications do not collide. A

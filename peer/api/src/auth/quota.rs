@@ -68,7 +68,7 @@ impl ResourcePool {
 #[derive(Debug)]
 pub(crate) struct Quota {
     application: String,
-    /// `None` on the local API, whose applications have only a rate.
+    /// `None` on the local API, whose applications are limited by `shares`.
     pool: Option<Arc<ResourcePool>>,
     held: Amounts,
     rate: Mutex<Option<SubmissionRate>>,

@@ -42,6 +42,10 @@ impl ApiAuth {
         Self { applications, ..self }
     }
 
+    pub(crate) fn has_applications(&self) -> bool {
+        self.applications.is_some()
+    }
+
     /// The rights that the request's token gives. Applications are checked first, so that a token that is in both files does not get all
     /// rights.
     async fn find_access(&self, file: &ApplicationSource, headers: &HeaderMap) -> Access {

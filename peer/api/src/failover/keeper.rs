@@ -20,7 +20,7 @@ use tokio::sync::{Notify, RwLock, watch};
 use crate::error::{ApiError, ErrorKind};
 use crate::store_reads::read_store;
 
-/// Cursors of one application, so that it cannot use up the 4,096 of the store.
+/// Cursors of one application, so that it cannot use up those of the store.
 const CURSORS_PER_APPLICATION_MAX: usize = 256;
 /// When a client should ask again during a hand-over.
 const RETRY_AFTER: Duration = Duration::from_millis(50);

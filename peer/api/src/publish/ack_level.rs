@@ -3,22 +3,22 @@
 //! The level `local` is reached when the transaction is durable at this peer. A number is reached when that many holders (other peers that
 //! have the transaction on disk) are known. `site` and `zone` are reached with one holder outside this peer's.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_settings::HOLDERS_MAX;
 use sorcha_text::excerpt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 
+use crate::auth::access::Access;
 use crate::error::ApiError;
+use crate::shares::{HeldShare, Shares};
 
 /// The longest wait for holders.
 pub(crate) const WAIT_MS_MAX: u64 = 3_600_000;
 /// Default wait for holders. Guess: longer than a working link takes.
 pub(crate) const WAIT_MS_DEFAULT: u64 = 30_000;
-/// Requests that wait for holders at a time; more are refused as busy before they are accepted.
+/// Requests of one caller that wait for holders at a time; more are refused as busy before they are accepted.
 pub(crate) const WAITING_MAX: usize = 4_096;
 
 /// When to answer a submission.
@@ -122,17 +122,17 @@ pub(crate) fn parse_wait(wait_ms: u64) -> Result<Duration, ApiError> {
 
 /// Limits the requests that wait for holders to `WAITING_MAX`.
 #[derive(Debug, Clone)]
-pub(crate) struct HolderWaits(Arc<Semaphore>);
+pub(crate) struct HolderWaits(Shares);
 
 impl Default for HolderWaits {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(WAITING_MAX)))
+        Self(Shares::new(WAITING_MAX))
     }
 }
 
 impl HolderWaits {
-    /// The permit for one request; fails at the limit.
-    pub(crate) fn try_acquire(&self) -> Result<OwnedSemaphorePermit, TryAcquireError> {
-        Arc::clone(&self.0).try_acquire_owned()
+    /// The permit for one request. The error is the number of the caller's requests that wait.
+    pub(crate) fn try_acquire(&self, access: &Access) -> Result<HeldShare, usize> {
+        self.0.take(access.share_owner())
     }
 }

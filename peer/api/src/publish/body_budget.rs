@@ -13,6 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::auth::access::Access;
 use crate::auth::quota::{Reservation, Resource};
 use crate::error::{ApiError, ErrorKind};
+use crate::shares::{HeldShare, Shares};
 
 /// Bytes of one permit.
 const UNIT_BYTES: u64 = 1024;
@@ -23,6 +24,8 @@ pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub(crate) struct BodyBudget {
     units: Arc<Semaphore>,
+    /// The permits of each caller.
+    shares: Shares,
     body_bytes_max: u64,
     bytes_max: u64,
 }
@@ -31,33 +34,42 @@ impl BodyBudget {
     /// `body_bytes_max` limits one body, `bytes_max` all bodies together.
     pub(crate) fn new(body_bytes_max: u64, bytes_max: u64) -> Self {
         let units = bytes_max.max(body_bytes_max).div_ceil(UNIT_BYTES) as usize;
-        Self { units: Arc::new(Semaphore::new(units)), body_bytes_max, bytes_max }
+        Self { units: Arc::new(Semaphore::new(units)), shares: Shares::new(units), body_bytes_max, bytes_max }
     }
 
     /// Starts a body. Refuses it at once if its `declared` length is too large.
     pub(crate) fn start(&self, access: &Access, declared: Option<u64>) -> Result<IncomingBody, ApiError> {
         let declared = declared.unwrap_or(0);
-        let held = self.hold(declared, 0)?;
+        let mut counted = self.shares.start(access.share_owner());
+        let held = self.hold(&mut counted, declared, 0)?;
         let share = access.reserve(Resource::BodyBytes, declared)?;
         let bytes = BytesMut::with_capacity(declared as usize);
-        Ok(IncomingBody { body_budget: self.clone(), bytes, held, share })
+        Ok(IncomingBody { body_budget: self.clone(), bytes, held, counted, share })
     }
 
     /// Adds a body that is already complete.
     pub(crate) fn reserve(&self, access: &Access, bytes: Bytes) -> Result<BufferedBody, ApiError> {
-        let held = self.hold(bytes.len() as u64, 0)?;
+        let mut counted = self.shares.start(access.share_owner());
+        let held = self.hold(&mut counted, bytes.len() as u64, 0)?;
         let share = access.reserve(Resource::BodyBytes, bytes.len() as u64)?;
-        Ok(BufferedBody { bytes, _held: held, _share: share })
+        Ok(BufferedBody { bytes, _held: held, _counted: counted, _share: share })
     }
 
     /// Takes the permits for a body of `total` bytes that has `held` permits already.
-    fn hold(&self, total: u64, held: usize) -> Result<OwnedSemaphorePermit, ApiError> {
+    fn hold(
+        &self,
+        counted: &mut HeldShare,
+        total: u64,
+        held: usize,
+    ) -> Result<OwnedSemaphorePermit, ApiError> {
         let max = self.body_bytes_max;
         if total > max {
             return Err(SubmitRefused::BodyTooLarge { bytes: total, max }.into());
         }
+        counted.grow_to(total.div_ceil(UNIT_BYTES) as usize)?;
         let more = total.div_ceil(UNIT_BYTES).saturating_sub(held as u64);
         Arc::clone(&self.units).try_acquire_many_owned(more as u32).map_err(|_| {
+counted.note_refusal();
             let message = format!(
                 "bodies of {} MiB are being submitted, as much as this peer allows at once: try again in a moment, or raise limits.submitBytesMax",
                 self.bytes_max >> 20
@@ -73,6 +85,7 @@ pub(crate) struct IncomingBody {
     body_budget: BodyBudget,
     bytes: BytesMut,
     held: OwnedSemaphorePermit,
+    counted: HeldShare,
     share: Option<Reservation>,
 }
 
@@ -82,6 +95,7 @@ pub(crate) struct BufferedBody {
     /// The content.
     pub(crate) bytes: Bytes,
     _held: OwnedSemaphorePermit,
+    _counted: HeldShare,
     _share: Option<Reservation>,
 }
 
@@ -89,7 +103,7 @@ impl IncomingBody {
     /// Adds a part.
     pub(crate) fn push(&mut self, part: &[u8]) -> Result<(), ApiError> {
         let total = self.received() + part.len() as u64;
-        self.held.merge(self.body_budget.hold(total, self.held.num_permits())?);
+        self.held.merge(self.body_budget.hold(&mut self.counted, total, self.held.num_permits())?);
         if let Some(share) = &mut self.share {
             share.grow_to(total)?;
         }
@@ -104,7 +118,12 @@ impl IncomingBody {
 
     /// Ends the body.
     pub(crate) fn finish(self) -> BufferedBody {
-        BufferedBody { bytes: self.bytes.freeze(), _held: self.held, _share: self.share }
+        BufferedBody {
+            bytes: self.bytes.freeze(),
+            _held: self.held,
+            _counted: self.counted,
+            _share: self.share,
+        }
     }
 }
 

@@ -11,14 +11,14 @@ use sorcha_peer_core::register::StoredAs;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_proto::v1;
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::auth::quota::{Reservation, Resource};
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
-use crate::publish::ack_level::{AckLevel, HolderWaits, WAITING_MAX};
+use crate::publish::ack_level::{AckLevel, HolderWaits};
 use crate::publish::body_budget::BufferedBody;
 use crate::registers::{label_warnings, warnings};
+use crate::shares::HeldShare;
 use crate::store_reads::read_store;
 
 /// A transaction that is durable at this peer, and whose submission is not answered yet.
@@ -30,7 +30,7 @@ pub(crate) struct DurableSubmission {
     other_register: Option<String>,
     level: AckLevel,
     /// One of the `WAITING_MAX` permits to wait for holders; `None` for the level `local`.
-    _wait_slot: Option<OwnedSemaphorePermit>,
+    _wait_slot: Option<HeldShare>,
     _wait_share: Option<Reservation>,
 }
 
@@ -90,15 +90,22 @@ pub(crate) async fn accept(
     access.check_write(&register)?;
     let privacy = if access.may_write_only_privately(&register) { Privacy::Required } else { privacy };
     let _in_progress = access.reserve(Resource::Submissions, 1)?;
+    let mut share = context.submissions.start(access.share_owner());
+    share.grow_to(1)?;
     let wait_share = access.reserve(Resource::HolderWaits, u64::from(level.holders > 0))?;
-    let wait_slot = (level.holders > 0).then(|| holder_waits.try_acquire()).transpose();
-    let wait_slot = wait_slot.map_err(|_| {
-        let message = format!("{WAITING_MAX} requests wait for holders, as many as this peer allows: try again, or use ack=local");
+    let wait_slot = (level.holders > 0).then(|| holder_waits.try_acquire(access)).transpose();
+    let wait_slot = wait_slot.map_err(|waiting| {
+        let message = format!(
+            "{waiting} requests wait for holders, as many as this peer allows: try again, or use ack=local"
+        );
         ApiError::new(ErrorKind::Busy, message)
     })?;
     // The keys of different applications must not collide.
     let key = access.submission_key(idempotency_key);
     let submitted = node.submit_for(register.clone(), body.bytes.clone(), key, level.holders, privacy).await;
+    if matches!(submitted, Err(SubmitRefused::Busy { .. })) {
+        share.note_refusal();
+    }
     let mut accepted = submitted.map_err(|refused| match refused {
         // This refusal names a private register, of which a caller without rights to it must not learn.
         SubmitRefused::NearPrivate { register, private } if !access.may_know(&private) => {

@@ -12,7 +12,7 @@ use self::request_checks::{Port, RequestChecks};
 use crate::admin::{self, AdminState};
 use crate::auth::ApiAuth;
 use crate::auth::browser_guard::BrowserGuard;
-use crate::listen::{BindError, Caller, Listener};
+use crate::listen::{BindError, ConnectionInfo, Listener};
 use crate::state::LocalApi;
 use crate::{grpc, rest};
 
@@ -33,7 +33,12 @@ pub async fn serve_local(listener: Listener, auth: ApiAuth, api: LocalApi) -> Re
         readiness.set_serving(false);
         grpc::report_stop(health).await;
     };
-    let served = serve(listener, RequestChecks { guard, auth, port: Port::LocalApi }.protect(app), &shutdown);
+    let connections = auth.has_applications().then(|| listener.add_reserve());
+    let served = serve(
+        listener,
+        RequestChecks { guard, auth, connections, port: Port::LocalApi }.protect(app),
+        &shutdown,
+    );
     let (served, ()) = tokio::join!(served, stopping);
     served
 }
@@ -48,7 +53,9 @@ pub async fn serve_admin(
 ) -> Result<(), BindError> {
     let guard = BrowserGuard::admin(listener.bound_address().map_err(socket_error)?);
     let app = admin::routes(state).merge(dashboard);
-    serve(listener, RequestChecks { guard, auth, port: Port::Admin }.protect(app), &shutdown).await
+    let connections = auth.has_applications().then(|| listener.add_reserve());
+    serve(listener, RequestChecks { guard, auth, connections, port: Port::Admin }.protect(app), &shutdown)
+        .await
 }
 
 fn socket_error(source: std::io::Error) -> BindError {
@@ -56,7 +63,7 @@ fn socket_error(source: std::io::Error) -> BindError {
 }
 
 async fn serve(listener: Listener, app: Router, shutdown: &CancellationToken) -> Result<(), BindError> {
-    let app = app.into_make_service_with_connect_info::<Caller>();
+    let app = app.into_make_service_with_connect_info::<ConnectionInfo>();
     let serving = axum::serve(listener, app).with_graceful_shutdown(shutdown.clone().cancelled_owned());
     let timeout = async {
         shutdown.cancelled().await;

@@ -4,17 +4,22 @@
 //! They share one middleware, because axum clones all inner layers for each layer and request.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
+use http::{HeaderValue, Version, header};
 use sorcha_peer_net::unread_body::discard_after;
 
+use crate::auth::access::Access;
 use crate::auth::browser_guard::BrowserGuard;
 use crate::auth::token::{self, ApiAuth};
+use crate::error::{ApiError, ErrorKind};
 use crate::grpc::permissions;
-use crate::listen::Caller;
+use crate::listen::{Caller, ConnectionInfo, ConnectionState};
+use crate::shares::Shares;
 
 /// Bytes of a refused body that are read and discarded. Guess: 16 times the largest default body.
 const DISCARDED_BYTES_MAX: u64 = 1024 * 1024 * 1024;
@@ -32,6 +37,8 @@ pub(super) enum Port {
 pub(super) struct RequestChecks {
     pub(super) guard: BrowserGuard,
     pub(super) auth: ApiAuth,
+    /// `None` without applications, where all callers are one.
+    pub(super) connections: Option<Shares>,
     pub(super) port: Port,
 }
 
@@ -39,6 +46,26 @@ impl RequestChecks {
     /// Puts the checks before all routes.
     pub(super) fn protect(self, routes: Router) -> Router {
         routes.layer(from_fn_with_state(Arc::new(self), check_request))
+    }
+
+    /// Counts the connection against its caller. Beyond the caller's share, returns a refusal and closes the connection.
+    fn admit_connection(&self, connection: &ConnectionState, request: &Request) -> Option<Response> {
+        let (connections, mut share) = (self.connections.as_ref()?, connection.share.lock());
+        if share.is_some() {
+            return None;
+        }
+        let taken = connections.take(Access::of(request.extensions()).share_owner());
+        let own = taken.map(|taken| *share = Some(taken)).err()?;
+        let message = format!(
+            "the caller has {own} connections, which is its share of this peer: close some, and try again"
+        );
+        let mut refusal = ApiError::new(ErrorKind::Busy, message).into_response_for(request.headers());
+        if request.version() == Version::HTTP_2 {
+            connection.is_closing.store(true, Ordering::Relaxed);
+        } else {
+            refusal.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        Some(refusal)
     }
 
     /// The response for a request that fails a check.
@@ -57,10 +84,16 @@ impl RequestChecks {
     }
 }
 
-async fn check_request(State(checks): State<Arc<RequestChecks>>, request: Request, next: Next) -> Response {
+async fn check_request(
+    State(checks): State<Arc<RequestChecks>>,
+    ConnectInfo(connection): ConnectInfo<ConnectionInfo>,
+    request: Request,
+    next: Next,
+) -> Response {
     let answer = |mut request: Request| async move {
+        request.extensions_mut().insert(ConnectInfo(connection.caller));
         token::authenticate(&checks.auth, &mut request).await;
-        match checks.refuse(&request) {
+        match checks.admit_connection(&connection.state, &request).or_else(|| checks.refuse(&request)) {
             Some(refusal) => refusal,
             None => next.run(request).await,
         }

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
-use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedState};
+use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedSet, ParkedState};
 use sorcha_peer_core::register::StoredAs;
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_store::Store;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
 
@@ -16,13 +17,41 @@ use crate::subscribe::cursors::check_exists;
 use crate::subscribe::stored_cursor::StoredCursor;
 use crate::transactions::lookup::IdPrefix;
 
+/// The cursor with the parked transactions that the caller may read. It can neither list nor change the others.
 async fn find(
     context: &RequestContext,
     cursor: &str,
 ) -> Result<(StoredCursor, Arc<CursorReplica>), ApiError> {
     let name = check_exists(context, cursor).await?;
-    let replica = context.node.store().replica(&name).unwrap_or_default();
+    let mut replica = context.node.store().replica(&name).unwrap_or_default();
+    if context.access.readable().is_some() {
+        let parked = select_readable(context, &name, &replica.parked).await?;
+        Arc::make_mut(&mut replica).parked = parked;
+    }
     Ok((StoredCursor { name, tenure: None }, replica))
+}
+
+async fn select_readable(
+    context: &RequestContext,
+    name: &str,
+    parked: &ParkedSet,
+) -> Result<ParkedSet, ApiError> {
+    let (store, access) = (context.node.store(), &context.access);
+    let ids: Vec<TxId> = parked.present().map(|(id, _)| *id).collect();
+    let held = read_store(store, move |store| store.transactions(&ids, 0)).await?;
+    let filters = read_store(store, Store::cursor_filters).await?;
+    let may_read_cursor = filters.iter().any(|(other, filter)| other == name && access.may_read_all(filter));
+    let names = store.private_names().list();
+    let private: Vec<_> = names.iter().filter_map(|name| Some((store.private_id(name)?, name))).collect();
+    let readable = parked.present().zip(held).filter(|((_, entry), held)| {
+        let register = match held {
+            Some(held) => Some(&held.envelope.header().register),
+            None => private.iter().find(|(id, _)| Some(*id) == entry.private).map(|(_, name)| *name),
+        };
+        // The label of an open transaction is gone with it, so the cursor's filter stands in.
+        register.map_or(may_read_cursor, |register| access.may_read(register))
+    });
+    Ok(readable.map(|((id, entry), _)| (*id, entry.clone())).collect())
 }
 
 /// The parked transactions of a cursor, the earliest first.

@@ -13,14 +13,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{ApiError, ErrorKind};
 use crate::failover::keeper::Tenure;
+use crate::shares::{ShareOwner, has_room};
 use crate::subscribe::client_kind::ClientKind;
 
-/// Streams at a time, and as many shared cursors; more are refused as busy. Guess: far more than the applications of one peer need.
+/// Streams of one caller at a time, and as many shared cursors; more are refused as busy. Guess: far more than an application needs.
 pub(super) const SUBSCRIPTIONS_MAX: usize = 256;
 /// The share of one application on the port for applications.
 pub(super) const SUBSCRIPTIONS_PER_APPLICATION_MAX: usize = SUBSCRIPTIONS_MAX / 4;
-/// Ended subscriptions that are remembered, so that they can still be acknowledged.
-const ENDED_MAX: usize = 1_024;
+/// Readers that are remembered, so that ended ones can still be acknowledged: twice as many as can be open.
+const ENDED_MAX: usize = 8 * SUBSCRIPTIONS_MAX;
 /// Generations reserved for each incarnation (the start time of the peer in ms), because the next incarnation may be only 1 higher.
 const GENERATIONS_PER_INCARNATION: u64 = 1 << 10;
 
@@ -35,8 +36,8 @@ pub(crate) struct SubscriptionRegistry {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Open streams, by the application whose share they use.
-    open: BTreeMap<Option<String>, usize>,
+    /// Open streams, by the caller whose share they use.
+    open: BTreeMap<ShareOwner, usize>,
     generation: u64,
     cursors: BTreeMap<String, Reader>,
 }
@@ -75,8 +76,8 @@ pub(super) struct SubscriptionSlot<'a> {
 /// The limit against which a subscription counts.
 #[derive(Debug, Clone)]
 pub(super) enum Share {
-    /// That of all streams and, on the port for applications, that of this application.
-    Stream(Option<String>),
+    /// The share of the streams that this caller may have.
+    Stream(ShareOwner),
     /// That of `SharedCursors`.
     SharedCursor,
 }
@@ -96,24 +97,23 @@ impl SubscriptionRegistry {
 
     /// Refuses if too many subscriptions are open.
     pub(super) fn open(&self, share: Share) -> Result<SubscriptionSlot<'_>, ApiError> {
-        if let Share::Stream(application) = &share {
+        if let Share::Stream(owner) = &share {
             let open = &mut self.lock().open;
-            let (max, whose) = match application {
-                _ if open.values().sum::<usize>() >= SUBSCRIPTIONS_MAX => {
-                    (SUBSCRIPTIONS_MAX, "this peer serves")
-                }
-                Some(_) if open.get(application) >= Some(&SUBSCRIPTIONS_PER_APPLICATION_MAX) => {
-                    (SUBSCRIPTIONS_PER_APPLICATION_MAX, "an application may have")
-                }
-                _ => {
-                    *open.entry(application.clone()).or_default() += 1;
-                    return Ok(SubscriptionSlot { registry: self, cursor: None, share });
-                }
-            };
-            let message = format!(
-                "{max} subscriptions are open, as many as {whose}: close one, or read pages with GET /v1/transactions"
-            );
-            return Err(ApiError::new(ErrorKind::Busy, message));
+            let own = open.get(owner).copied().unwrap_or(0);
+            let is_capped =
+                matches!(owner, ShareOwner::PortApplication(_)) && own >= SUBSCRIPTIONS_PER_APPLICATION_MAX;
+            if is_capped || !has_room(own, open.values().sum(), SUBSCRIPTIONS_MAX) {
+                let whose = if *owner == ShareOwner::Administrator {
+                    "this peer serves"
+                } else {
+                    "an application may have"
+                };
+                let message = format!(
+                    "{own} subscriptions are open, as many as {whose}: close one, or read pages with GET /v1/transactions"
+                );
+                return Err(ApiError::new(ErrorKind::Busy, message));
+            }
+            open.insert(owner.clone(), own + 1);
         }
         Ok(SubscriptionSlot { registry: self, cursor: None, share })
     }
@@ -243,8 +243,8 @@ impl SubscriptionSlot<'_> {
 impl Drop for SubscriptionSlot<'_> {
     fn drop(&mut self) {
         let mut inner = self.registry.lock();
-        if let Share::Stream(application) = &self.share {
-            inner.open.entry(application.clone()).and_modify(|open| *open -= 1);
+        if let Share::Stream(owner) = &self.share {
+            inner.open.entry(owner.clone()).and_modify(|open| *open -= 1);
             inner.open.retain(|_, open| *open > 0);
         }
         if let Some(reader) = self.reader(&mut inner) {
@@ -271,25 +271,30 @@ mod tests {
     #[test]
     fn a_cursor_has_one_reader_and_a_dropped_slot_is_free_again() {
         let subscriptions = SubscriptionRegistry::new(1);
-        let mut first = subscriptions.open(Share::Stream(None)).expect("free");
+        let mut first = subscriptions.open(Share::Stream(ShareOwner::Administrator)).expect("free");
         let (token, _) = take_over(&mut first, "a");
-        let mut second = subscriptions.open(Share::Stream(None)).expect("free");
+        let mut second = subscriptions.open(Share::Stream(ShareOwner::Administrator)).expect("free");
         let (newer, generation) = take_over(&mut second, "a");
         assert!(token.is_cancelled() && !newer.is_cancelled());
         drop(first);
         assert_eq!(subscriptions.reader("a"), (true, generation), "the newer reader keeps its cursor");
         drop(second);
         assert_eq!(subscriptions.reader("a"), (false, generation));
-        let slots: Vec<_> =
-            (0..SUBSCRIPTIONS_MAX).map(|_| subscriptions.open(Share::Stream(None)).expect("free")).collect();
-        assert_eq!(subscriptions.open(Share::Stream(None)).expect_err("full").kind, ErrorKind::Busy);
+        let slots: Vec<_> = (0..SUBSCRIPTIONS_MAX)
+            .map(|_| subscriptions.open(Share::Stream(ShareOwner::Administrator)).expect("free"))
+            .collect();
+        assert_eq!(
+            subscriptions.open(Share::Stream(ShareOwner::Administrator)).expect_err("full").kind,
+            ErrorKind::Busy
+        );
         drop(slots);
     }
 
     #[test]
     fn one_application_leaves_streams_for_the_others() {
         let subscriptions = SubscriptionRegistry::new(1);
-        let open = |name: &str| subscriptions.open(Share::Stream(Some(name.to_owned())));
+        let open =
+            |name: &str| subscriptions.open(Share::Stream(ShareOwner::PortApplication(name.to_owned())));
         let slots: Vec<_> = std::iter::from_fn(|| open("greedy").ok()).collect();
         assert_eq!(slots.len(), SUBSCRIPTIONS_PER_APPLICATION_MAX);
         assert!(open("modest").is_ok());
@@ -299,7 +304,9 @@ mod tests {
     fn generations_grow_with_each_start_and_fit_a_json_number() {
         let of = |incarnation| {
             take_over(
-                &mut SubscriptionRegistry::new(incarnation).open(Share::Stream(None)).expect("free"),
+                &mut SubscriptionRegistry::new(incarnation)
+                    .open(Share::Stream(ShareOwner::Administrator))
+                    .expect("free"),
                 "a",
             )
             .1
@@ -311,7 +318,7 @@ mod tests {
     #[test]
     fn only_the_last_reader_acknowledges_also_after_its_end() {
         let subscriptions = SubscriptionRegistry::new(1);
-        let mut first = subscriptions.open(Share::Stream(None)).expect("free");
+        let mut first = subscriptions.open(Share::Stream(ShareOwner::Administrator)).expect("free");
         let (_, old) = take_over(&mut first, "a");
         let shared = progress(0);
         first.set_progress(&shared, None);
@@ -322,7 +329,7 @@ mod tests {
             subscriptions.acknowledge("a", old, 2).expect_err("not delivered").kind,
             ErrorKind::InvalidInput
         );
-        let mut second = subscriptions.open(Share::Stream(None)).expect("free");
+        let mut second = subscriptions.open(Share::Stream(ShareOwner::Administrator)).expect("free");
         let (_, new) = take_over(&mut second, "a");
         assert!(new > old);
         second.set_progress(&progress(1), None);
@@ -336,7 +343,10 @@ mod tests {
     fn the_oldest_ended_readers_are_evicted_at_the_limit() {
         let subscriptions = SubscriptionRegistry::new(1);
         for number in 0..2 * ENDED_MAX {
-            take_over(&mut subscriptions.open(Share::Stream(None)).expect("free"), &format!("{number}"));
+            take_over(
+                &mut subscriptions.open(Share::Stream(ShareOwner::Administrator)).expect("free"),
+                &format!("{number}"),
+            );
         }
         assert!(subscriptions.lock().cursors.len() <= ENDED_MAX);
         let is_known = |number: usize| subscriptions.reader(&number.to_string()).1 > 0;

@@ -171,6 +171,12 @@ impl SharedCursor {
             && self.stored.tenure.is_none_or(|tenure| context.keeper.is_current(&self.stored.name, tenure))
     }
 
+    /// `false`: the caller has lost the right to read a register of this subscription.
+    pub(super) fn is_readable_by(&self, context: &RequestContext) -> bool {
+        self.context.access.readable() == context.access.readable()
+            || context.access.may_read_all(&self.filter.cursor_filter)
+    }
+
     pub(super) fn check_filter(&self, open: &v1::SubscribeOpen) -> Result<(), ApiError> {
         let is_same = self.open.registers == open.registers
             && self.open.origins == open.origins

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::failover::keeper::fails_over;
+use crate::shares::has_room;
 use crate::subscribe::registry::{
     SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_PER_APPLICATION_MAX, SubscriptionRegistry,
 };
@@ -106,8 +107,10 @@ impl SharedCursors {
         lease: Duration,
     ) -> Result<v1::LeaseExtension, ApiError> {
         let extended = match self.find_batch(&context.access.stored_cursor(cursor), batch, "batch")? {
-            Some((shared, number)) => shared.extend(number, processed, lease).await?,
-            None => false,
+            Some((shared, number)) if shared.is_readable_by(context) => {
+                shared.extend(number, processed, lease).await?
+            }
+            _ => false,
         };
         Ok(v1::LeaseExtension { extended })
     }
@@ -170,32 +173,32 @@ impl SharedCursors {
         Ok(shared)
     }
 
-    /// At a limit, ends the subscription that has been idle for longest.
+    /// While the caller has its share, ends the subscription that has been idle for longest. The caller's own go first.
     fn make_room(&self, context: &RequestContext, name: &str) -> Result<(), ApiError> {
         let mut cursors = self.cursors.lock();
-        let is_own = |other: &str| fails_over(name) && context.access.visible_cursor(other).is_some();
-        for (max, only_own) in [(SUBSCRIPTIONS_PER_APPLICATION_MAX, true), (SUBSCRIPTIONS_MAX, false)] {
-            let others =
-                || cursors.iter().filter(|(other, _)| *other != name && (!only_own || is_own(other)));
-            if others().count() < max {
-                continue;
+        let own_max = if fails_over(name) { SUBSCRIPTIONS_PER_APPLICATION_MAX } else { SUBSCRIPTIONS_MAX };
+        let is_own = |other: &str| context.access.owns_cursor(other);
+        loop {
+            let others = || cursors.iter().filter(|(other, _)| *other != name);
+            let own = others().filter(|(other, _)| is_own(other)).count();
+            if own < own_max && has_room(own, others().count(), SUBSCRIPTIONS_MAX) {
+                return Ok(());
             }
             // A consumer that waits for a batch holds a reference.
             let unused = others()
-                .filter(|(_, shared)| Arc::strong_count(shared) == 1)
+                .filter(|(other, shared)| Arc::strong_count(shared) == 1 && (own < own_max || is_own(other)))
                 .map(|(other, it)| (it.usage(), other));
             let idle = unused
                 .filter(|(usage, _)| !usage.has_leases)
-                .min_by_key(|(usage, _)| (usage.has_failures, usage.last_used));
+                .min_by_key(|(usage, other)| (!is_own(other), usage.has_failures, usage.last_used));
             let Some(idle) = idle.map(|(_, other)| other.clone()) else {
                 let message = format!(
-                    "consumers are using {max} cursors, as many as this peer serves them at a time: try again, or share a cursor"
+                    "consumers are using {own} cursors, as many as this peer serves them at a time: try again, or share a cursor"
                 );
                 return Err(ApiError::new(ErrorKind::Busy, message));
             };
             cursors.remove(&idle);
         }
-        Ok(())
     }
 
     async fn remove_when_idle(

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
 use sorcha_peer_core::delivery::{AckMode, Feed, Progress};
-use sorcha_peer_store::{CursorFilter, CursorState, Run, Store};
+use sorcha_peer_store::{CURSORS_MAX, CursorFilter, CursorState, Run, Store};
 use sorcha_peer_system::clock::Clock;
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_open::Start;
@@ -24,6 +24,7 @@ use tonic::{Status, Streaming};
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::failover::keeper::{NewCursor, Tenure, fails_over};
+use crate::shares::has_room;
 use crate::store_reads::read_store;
 use crate::subscribe::client_kind::ClientKind;
 use crate::subscribe::deliveries::{Deliveries, EVENTS_QUEUED_MAX, OutgoingEvent};
@@ -132,8 +133,7 @@ async fn run(
 ) -> Option<ApiError> {
     let serving = async {
         let SubscriptionRequest { mut open, resume, mut requests, client, is_shared } = opening.await?;
-        let application = context.access.application().filter(|_| context.access.is_on_application_port());
-        let stream = Share::Stream(application.map(|application| application.name.clone()));
+        let stream = Share::Stream(context.access.share_owner());
         let mut slot = registry.open(if is_shared { Share::SharedCursor } else { stream })?;
         check_open(&open)?;
         open.cursor = context.access.stored_cursor(&open.cursor);
@@ -286,9 +286,24 @@ async fn find_start(
     }
     let (state, unknown) = find_requested_start(context, open).await?;
     if has_cursor {
+        check_room_for_cursor(context, &open.cursor).await?;
         store.start_cursor(&open.cursor, state.position, filter.clone()).await?;
     }
     Ok((state, unknown))
+}
+
+/// Fails if the caller has its share of the store's cursors. Half of them are the reserve for other callers.
+async fn check_room_for_cursor(context: &RequestContext, name: &str) -> Result<(), ApiError> {
+    let cursors = read_store(context.node.store(), Store::cursor_states).await?;
+    let own = cursors.iter().filter(|(stored, _)| context.access.owns_cursor(stored)).count();
+    if has_room(own, cursors.len(), CURSORS_MAX / 2) {
+        return Ok(());
+    }
+    let message = format!(
+        "cursor '{name}' would be one more than the {own} that a peer keeps for this caller: delete one that is not needed \
+         (sorcha-peer cursors delete NAME, or DELETE /v1/cursors/NAME), or subscribe with one that exists"
+    );
+    Err(ApiError::new(ErrorKind::Conflict, message))
 }
 
 /// Claims a cursor that fails over, and creates it at the requested start where it does not exist.

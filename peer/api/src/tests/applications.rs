@@ -1,9 +1,14 @@
 //! What applications may do with `listen.applicationsFile`.
 
+use std::fmt::Write as _;
+
 use http::{Method, header};
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_store::CursorState;
 use sorcha_proto::v1;
 use sorcha_proto::v1::node_client::NodeClient;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request};
 
@@ -11,7 +16,7 @@ use crate::auth::access::Permission;
 use crate::auth::token::ApiAuth;
 use crate::rest::openapi::document;
 use crate::rest::routes;
-use crate::testing::{HttpResponse, TestPeer, get, http};
+use crate::testing::{BODY_BYTES_MAX, HttpResponse, TEST_TIMEOUT, TestPeer, get, http};
 
 const APPLICATIONS: &str = "applications:
 - {name: shop, token: shop, write: [orders], read: [orders, 'news-*']}
@@ -39,6 +44,37 @@ impl PeerWithApplications {
     async fn call(&self, token: &str, method: Method, path: &str) -> HttpResponse {
         let bearer = format!("Bearer {token}");
         http(method, &self.api, path, &[("Authorization", &bearer), ("Idempotency-Key", "key")], "").await
+    }
+
+    /// Sends the head of a request, and returns the first status with the open connection.
+    async fn open(&self, token: &str, request: &str, headers: &str) -> (u16, TcpStream) {
+        let mut stream = TcpStream::connect(&self.api).await.expect("the peer listens");
+        let head = format!(
+            "{request} HTTP/1.1\r\nhost: {}\r\nauthorization: Bearer {token}\r\n{headers}\r\n",
+            self.api
+        );
+        stream.write_all(head.as_bytes()).await.expect("sent");
+        let mut start = [0; "HTTP/1.1 200".len()];
+        stream.read_exact(&mut start).await.expect("an answer");
+        (String::from_utf8_lossy(&start[9..]).parse().expect("a status"), stream)
+    }
+
+    /// Lets `shop` repeat a request on new connections until it gets 429. `{}` stands for a number.
+    async fn leak(&self, request: &str, headers: &str) -> Vec<TcpStream> {
+        let mut leaked = Vec::new();
+        loop {
+            let (status, stream) =
+                self.open("shop", &request.replace("{}", &leaked.len().to_string()), headers).await;
+            if status == 429 {
+                return leaked;
+            }
+            assert!(status < 300, "{request}: {status}");
+            leaked.push(stream);
+        }
+    }
+
+    fn set_applications(&self, text: &str) {
+        std::fs::write(self.peer.state().join("applications.yaml"), text).expect("written");
     }
 }
 
@@ -206,4 +242,112 @@ async fn an_open_transaction_is_read_under_a_label_that_no_private_register_has(
     let page = get(&peer.api, "/v1/transactions?latest=5&register=test.local/orders").await.json();
     assert_eq!(page["transactions"].as_array().map(Vec::len), Some(1), "{page}");
     assert_eq!(page["transactions"][0]["private"], false);
+}
+
+#[tokio::test]
+async fn an_application_that_leaks_streams_leases_or_connections_leaves_room_for_the_others() {
+    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile);
+    let raised = rustix::process::Rlimit { current: files.maximum.or(Some(10_000)), ..files };
+    rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).expect("within the hard limit");
+    for (request, limit) in [
+        ("GET /v1/subscribe", 256),
+        ("POST /v1/cursors/c{}/take?wait=30s&lease=1h", 256),
+        ("GET /v1/cursors", 1_024),
+    ] {
+        let fixture = PeerWithApplications::start().await;
+        fixture.peer.submit("orders", "a").await;
+        fixture.peer.submit("salaries", "b").await;
+        let leaked = fixture.leak(request, "").await;
+        assert_eq!(leaked.len(), limit, "alone it has the whole limit: {request}");
+        for token in ["payroll", "admin"] {
+            assert_eq!(
+                fixture.open(token, &request.replace("{}", ""), "").await.0,
+                200,
+                "{token}: {request}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_application_that_leaks_cursors_leaves_room_for_the_others() {
+    let fixture = PeerWithApplications::start().await;
+    let store = &fixture.peer.store;
+    let made = (0..4_095).map(|number| async move {
+        store.advance_cursor(&format!("shop:{number}"), CursorState::default()).await
+    });
+    futures::future::try_join_all(made).await.expect("there is room");
+    for (token, cursor, status) in [
+        ("shop", "last", 200),
+        ("shop", "new", 409),
+        ("payroll", "new", 200),
+        ("admin", "new", 200),
+        ("shop", "7", 200),
+    ] {
+        let request = format!("GET /v1/subscribe?cursor={cursor}");
+        assert_eq!(fixture.open(token, &request, "").await.0, status, "{token}: {cursor}");
+    }
+}
+
+#[tokio::test]
+async fn slow_uploads_give_way_once_another_application_was_refused() {
+    let fixture = PeerWithApplications::start().await;
+    let headers = format!("expect: 100-continue\r\ncontent-length: {}\r\n", BODY_BYTES_MAX / 2);
+    let submit = async |token: &str, register: &str| {
+        fixture.open(token, &format!("POST /v1/transactions?register={register}"), &headers).await.0
+    };
+    let mut uploads = fixture.leak("POST /v1/transactions?register=orders", &headers).await;
+    assert_eq!(submit("payroll", "salaries").await, 429);
+    uploads[0].write_all(b"x").await.expect("sent");
+    let mut answer = Vec::new();
+    while !answer.ends_with(b"fill its share") {
+        let next = tokio::time::timeout(TEST_TIMEOUT, uploads[0].read_u8()).await;
+        answer.push(next.expect("the upload is refused").expect("an answer"));
+    }
+    assert_eq!(submit("shop", "orders").await, 429);
+    assert_eq!(submit("payroll", "salaries").await, 100);
+}
+
+#[tokio::test]
+async fn thousands_of_applications_are_served() {
+    let (fixture, mut text) = (PeerWithApplications::start().await, APPLICATIONS.to_owned());
+    for number in 0..3_000 {
+        writeln!(text, "- {{name: till-{number}, token: till-{number}, read: [orders]}}").expect("a string");
+    }
+    fixture.set_applications(&text);
+    assert_eq!(fixture.call("till-2999", Method::GET, "/v1/cursors").await.code, 200);
+}
+
+#[tokio::test]
+async fn a_withdrawn_right_ends_leases_and_hides_parked_transactions() {
+    let fixture = PeerWithApplications::start().await;
+    let post =
+        async |path: &str| fixture.call("shop", Method::POST, &format!("/v1/cursors/app/{path}")).await;
+    let take = async || {
+        let taken = post("take?wait=30s&max=1&parkAfter=1").await.json();
+        taken["batch"].as_str().expect("a batch").to_owned()
+    };
+    let order = fixture.peer.submit("orders", "a").await;
+    fixture.peer.submit("orders", "b").await;
+    post(&format!("take?max=0&done={}&processed=0&failed=1&reason=secret", take().await)).await;
+    let extend = format!("extend?batch={}", take().await);
+    let parked = async || fixture.call("shop", Method::GET, "/v1/cursors/app/parked").await.text();
+
+    fixture.set_applications(&APPLICATIONS.replace("write: [orders]", "write: []"));
+    assert_eq!(post(&extend).await.json()["extended"], true, "it may still read");
+    assert!(parked().await.contains("secret"));
+
+    fixture.set_applications(&APPLICATIONS.replace("read: [orders, ", "read: ["));
+    assert_eq!(post(&extend).await.json()["extended"], false);
+    assert!(!parked().await.contains(&order.to_string()));
+    for verb in ["retry", "drop"] {
+        assert_eq!(post(&format!("parked/{verb}?id={order}")).await.code, 404);
+        assert!(!post(&format!("parked/{verb}")).await.text().contains("secret"));
+    }
+    assert!(
+        fixture.call("admin", Method::GET, "/v1/cursors/shop:app/parked").await.text().contains("secret")
+    );
+
+    fixture.set_applications(APPLICATIONS);
+    assert!(parked().await.contains("secret"), "nothing was dropped");
 }

@@ -27,7 +27,7 @@ pub(crate) async fn holders(
     }
     let wanted = if wanted == 0 { HOLDERS_MAX } else { wanted as u32 };
     let wait = if wait_ms == 0 { Duration::ZERO } else { parse_wait(wait_ms)? };
-    let _wait_slot = holder_waits.try_acquire().map_err(|_| {
+    let _wait_slot = holder_waits.try_acquire(&context.access).map_err(|_| {
         ApiError::new(ErrorKind::Busy, "too many requests wait for holders: try again in a moment")
     })?;
     let holders = context.node.holders(id, wanted, wait).await?;

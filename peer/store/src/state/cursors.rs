@@ -15,7 +15,7 @@ use crate::filter::CursorFilter;
 use crate::log::change::{Change, CursorRecord, ReplicaRecord};
 
 /// Most cursors in a store; a further one is refused (guess: an application has a handful).
-pub(crate) const CURSORS_MAX: usize = 4096;
+pub const CURSORS_MAX: usize = 8192;
 /// Beyond this, replicas of deleted cursors are forgotten. A peer that was away may then bring such a cursor back.
 const REPLICAS_MAX: usize = 2 * CURSORS_MAX;
 

@@ -6,6 +6,7 @@ mod entry;
 mod fields;
 mod sections;
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use sorcha_text::{YamlNode, YamlValue, read_text_file, read_yaml};
@@ -15,8 +16,6 @@ pub use self::entry::{TOKEN_BYTES_MAX, check_name};
 use self::fields::{Fields, resolve_path};
 pub(crate) use self::sections::{AccountSettings, FailoverSettings};
 
-/// Applications in the file. Guess: far more than one network has.
-const APPLICATIONS_MAX: usize = 1_024;
 /// The keys of the file.
 const SECTIONS: [&str; 3] = ["applications", "serviceAccounts", "failover"];
 /// The keys whose values are paths.
@@ -72,27 +71,28 @@ impl ApplicationList {
             Some((_, YamlNode { value: YamlValue::List(entries), .. })) => entries,
             Some((key, _)) => return Err(no_list(key.line)),
         };
-        if entries.len() > APPLICATIONS_MAX {
-            return Err(format!(
-                "{} applications are listed: list at most {APPLICATIONS_MAX}",
-                entries.len()
-            ));
-        }
+        let (mut names, mut credentials) = (HashSet::new(), HashSet::new());
         for node in entries {
             let new = entry::parse_entry(node, directory)?;
-            list.check_addition(&new.application).map_err(|error| format!("line {}: {error}", node.line))?;
+            let Application { name, credential, .. } = new.application.as_ref();
+            let is_unique = names.insert(name.clone()) && credentials.insert(credential.clone());
+            list.check_addition(&new.application, is_unique)
+                .map_err(|error| format!("line {}: {error}", node.line))?;
             list.entries.push(new);
         }
         Ok(list)
     }
 
-    fn check_addition(&self, new: &Application) -> Result<(), String> {
+    fn check_addition(&self, new: &Application, is_unique: bool) -> Result<(), String> {
         let has_account = matches!(new.credential, Credential::ServiceAccount(_));
         if has_account && self.accounts.is_none() {
             return Err(format!(
                 "application '{}' has a serviceAccount: add the section serviceAccounts, with audience and keysFile",
                 new.name
             ));
+        }
+        if is_unique {
+            return Ok(());
         }
         let mut listed = self.entries.iter().map(|entry| &entry.application);
         let Some(other) = listed.find(|it| it.name == new.name || it.credential == new.credential) else {
