@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
-use sorcha_peer_core::delivery::{AckMode, Feed, Progress};
+use sorcha_peer_core::delivery::{AckMode, Feed, Progress, is_ahead_of_clock};
 use sorcha_peer_store::{CURSORS_MAX, CursorFilter, CursorState, Run, Store};
-use sorcha_peer_system::clock::Clock;
+use sorcha_peer_system::clock::{Clock, wall_now};
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{self, SubscribeEvent, SubscribeOpen, SubscribeRequest, subscribe_request};
@@ -260,7 +260,12 @@ type StartPosition = (CursorState, Option<Run>);
 async fn resume_at(context: &RequestContext, state: CursorState) -> Result<StartPosition, ApiError> {
     let store = context.node.store();
     let head = *store.head().borrow();
-    match state.resume(head) {
+    // After a wrong clock, a restored store may have later transactions below a position of its original.
+    let is_comparable = |position| !is_ahead_of_clock(head, wall_now()) || store.has_assigned(position);
+    let check = |state: CursorState| {
+        if is_comparable(state.position) { Ok(state) } else { Err((state.position, state.position)) }
+    };
+    match state.resume(head).and_then(check) {
         Ok(state) => Ok((state, None)),
         Err(unknown) => Ok((after(read_store(store, Store::position_before_oldest).await?), Some(unknown))),
     }

@@ -15,7 +15,7 @@ mod work_queue;
 pub use cursor::{CursorState, Run};
 pub use feed::{Arrival, Feed, FeedStep, START_WINDOW_BEFORE, StartWindow, is_reconciled};
 pub use order::{FeedItem, PREDECESSOR_WAIT, Series};
-pub use positions::position_before_start;
+pub use positions::{is_ahead_of_clock, position_before_start};
 pub use progress::{AckMode, Progress, TooManyUnacknowledged, parse_resume_token};
 pub use skipped::{SequenceRun, SequenceSet, SkippedNumbers};
 pub use work_queue::{Job, LEASE_MAX, Lease, RetryPolicy, WorkQueue};

@@ -4,27 +4,42 @@
 //! Subscribers keep positions as plain numbers. When one resumes, the peer may have the same store, a new one after a disk was replaced, or
 //! a restored older copy. So no position is ever assigned twice: each time a store is opened (a start), its positions continue from the
 //! clock, above all earlier ones. A subscriber's position between two starts belonged to a store that is gone, and is reported as a gap.
+//!
+//! Once a wrong clock has put the positions ahead of the time, the clock no longer tells a copy from its original. Each start then skips a
+//! random distance, so that the two continue far apart, in either order.
 
 use crate::types::WallTime;
 
 /// The first position of a start is its Unix time in microseconds: no disk takes a million transactions a second, and every JSON reader
 /// takes numbers up to 2^53 exactly, which is the year 2255.
 const POSITIONS_PER_MS: u64 = 1_000;
-/// Positions skipped at a start if the clock is not ahead of the last position: more than a store assigns in one run (guess: a day at
+/// Positions skipped at least if the clock is not ahead of the last position: more than a store assigns in one run (guess: a day at
 /// 10,000 transactions a second).
 const START_DISTANCE: u64 = 1 << 30;
+/// Positions stay below this, so that JSON readers take them exactly.
+const POSITIONS_END: u64 = 1 << 53;
+/// The random distance is at most this part of the positions that are left: about 2^38, and enough for 100,000 such starts.
+const RANDOM_DISTANCE_DIVISOR: u64 = 1 << 14;
 /// Stores that are created without a clock begin at random in the upper half of 2^52.
 const RANDOM_START_MIN: u64 = 1 << 51;
 
 /// The position before the first one of a store that is opened now. `last`: the last position that it holds, 0 if it is new. `random` is
-/// for machines that always boot without a clock.
+/// for a clock that is unset, or behind the positions.
 pub fn position_before_start(last: u64, wall: WallTime, random: u64) -> u64 {
     let by_clock = wall.as_unix_ms().saturating_mul(POSITIONS_PER_MS);
     match last {
         0 if wall < WallTime::CLOCK_SET_MIN => RANDOM_START_MIN + random % RANDOM_START_MIN,
         _ if by_clock > last => by_clock,
-        _ => last.saturating_add(START_DISTANCE),
+        _ => {
+            let spread = (POSITIONS_END.saturating_sub(last) / RANDOM_DISTANCE_DIVISOR).max(START_DISTANCE);
+            last.saturating_add(START_DISTANCE + random % spread)
+        }
     }
+}
+
+/// Whether a store with this last position may have continued below the positions of its original, although it was opened later.
+pub fn is_ahead_of_clock(head: u64, wall: WallTime) -> bool {
+    head.saturating_sub(START_DISTANCE / 2) > wall.as_unix_ms().saturating_mul(POSITIONS_PER_MS)
 }
 
 #[cfg(test)]
@@ -52,6 +67,15 @@ mod tests {
     }
 
     #[test]
+    fn a_machine_without_a_clock_can_start_100_000_times() {
+        use rand::{Rng as _, SeedableRng as _};
+        let (unset, mut rng) = (WallTime::from_unix_ms(60_000), rand_chacha::ChaCha8Rng::seed_from_u64(1));
+        let last = (0..100_000)
+            .fold(2 * RANDOM_START_MIN, |last, _| position_before_start(last, unset, rng.random()));
+        assert!(last < POSITIONS_END, "{last}");
+    }
+
+    #[test]
     fn without_a_clock_two_new_stores_begin_far_apart() {
         let unset = WallTime::from_unix_ms(60_000);
         let begins = [3, u64::MAX / 3, u64::MAX].map(|lot| position_before_start(0, unset, lot));
@@ -64,7 +88,7 @@ mod tests {
         );
         assert_eq!(
             position_before_start(begins[0], at(0), 7),
-            begins[0] + START_DISTANCE,
+            begins[0] + START_DISTANCE + 7,
             "once the clock is set"
         );
     }

@@ -97,3 +97,22 @@ fn a_store_whose_positions_began_with_1_continues_them() {
     store.close();
     assert_eq!(check(directory.path()).expect("checked").faults, []);
 }
+
+#[test]
+fn copies_of_a_store_that_once_had_a_wrong_clock_share_no_position() {
+    let now = sorcha_peer_system::clock::wall_now().as_unix_ms();
+    let (year, unset) = (365 * 86_400_000, 60_000);
+    for (first, later) in [(now + year, now), (unset, now), (unset, unset), (now, unset), (now, now - 5000)] {
+        let run = |directory: &Path, clock, numbers| {
+            let (store, _) = Store::open_at(&options(directory), Some(at(clock))).expect("the store opens");
+            let positions = add(&store, numbers);
+            store.close();
+            (store, positions)
+        };
+        let disk = tempfile::tempdir().expect("a directory");
+        run(disk.path(), first, 1..=2);
+        let copy = copy_state(disk.path());
+        let ((_, given), (restored, _)) = (run(disk.path(), later, 3..=4), run(copy.path(), later, 5..=8));
+        assert!(!given.iter().any(|position| restored.has_assigned(*position)), "{first}, then {later}");
+    }
+}
