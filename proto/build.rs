@@ -1,7 +1,8 @@
 //! Compiles the .proto files in Rust (protox), so that no protoc is needed.
 
 /// Messages that REST and command lines write as JSON, each with the name of its schema in the OpenAPI document.
-const JSON_MESSAGES: [(&str, &str); 42] = [
+const JSON_MESSAGES: [(&str, &str); 43] = [
+    ("AcceptedLoss", "AcceptedLoss"),
     ("BackupReport", "Backup"),
     ("BanEntry", "Ban"),
     ("Bans", "Bans"),

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 
 use sorcha_cli::{Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
-use sorcha_proto::v1::{BackupReport, BootstrapAddress, ListMembersRequest, MemberInfo, Status};
+use sorcha_proto::v1::{
+    AcceptLossRequest, BackupReport, BootstrapAddress, ListMembersRequest, MemberInfo, Status,
+};
 
 use crate::client::{Ask, Client};
 
@@ -79,6 +81,7 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         ("banned", warning_if(status.bans.into(), &banned)),
         ("store", store),
         ("disk", disk(console, &status)),
+        ("files", toned(console, Tone::Warning, &status.disk_warning)),
         ("backup", status.backup.as_ref().map(|report| backup(console, report)).unwrap_or_default()),
         ("certificate", certificate(console, status.certificate_not_after_unix_ms)),
         ("renewal", toned(console, Tone::Warning, &status.certificate_fault)),
@@ -223,8 +226,10 @@ fn bootstrap(console: &Console<'_>, status: &Status) -> String {
 
 /// Transactions that were damaged on disk, and whether other peers have replaced them.
 fn disk(console: &Console<'_>, status: &Status) -> String {
-    let found = transactions(status.damaged);
-    let (tone, state) = match (status.damaged, status.damaged_missing) {
+    // What is missing may have been damaged before this start.
+    let damaged = status.damaged.max(status.damaged_missing).max(status.damage_uncounted.into());
+    let found = transactions(damaged);
+    let (tone, state) = match (damaged, status.damaged_missing) {
         (0, _) => return String::new(),
         _ if status.damage_uncounted => (
             Tone::Bad,
@@ -233,7 +238,25 @@ fn disk(console: &Console<'_>, status: &Status) -> String {
         (_, 0) => (Tone::Warning, ", none is known to be missing: check the disk".to_owned()),
         (_, missing) => (Tone::Bad, format!(", {missing} not yet restored from other peers")),
     };
-    toned(console, tone, &format!("{found} damaged{state}"))
+    let is_open = status.damage_uncounted || status.damaged_missing > 0;
+    let advice = if is_open { "; `sorcha-peer store accept-loss` gives up what does not return" } else { "" };
+    toned(console, tone, &format!("{found} damaged{state}{advice}"))
+}
+
+/// `store accept-loss`.
+pub async fn accept_loss(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
+    let client = ask.connect().await?;
+    let accepted = client.answer(client.node().accept_loss(AcceptLossRequest {})).await?;
+    if ask.output() != Format::Table {
+        return console.value(ask.output(), &accepted);
+    }
+    let lost = match (accepted.transactions, accepted.uncounted) {
+        (0, false) => return Ok(writeln!(console.out, "no transaction is missing")?),
+        (0, true) => "an unknown number of transactions".to_owned(),
+        (count, true) => format!("at least {}", transactions(count)),
+        (count, false) => transactions(count),
+    };
+    Ok(writeln!(console.out, "accepted the loss of {lost}")?)
 }
 
 fn transactions(count: u64) -> String {

@@ -128,7 +128,10 @@ impl TestPeer {
         Self::start_on(Store::open).await
     }
 
-    async fn start_on(open: fn(&StoreOptions) -> Result<(Store, RecoveredState), OpenError>) -> Self {
+    /// With a store that is opened in this way.
+    pub(crate) async fn start_on(
+        open: fn(&StoreOptions) -> Result<(Store, RecoveredState), OpenError>,
+    ) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let (store, _) = open(&store_options(directory.path())).expect("the store opens");
         let (commands, queue) = mpsc::channel(64);

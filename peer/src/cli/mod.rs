@@ -154,7 +154,7 @@ enum Command {
     Config(ConfigCommand),
     /// List the metrics that a peer serves at /metrics: names, types and meanings
     Metrics,
-    /// Check, measure or repair the store of a stopped peer
+    /// Check, measure or repair the store of a stopped peer, or accept a loss at a running one
     #[command(subcommand)]
     Store(StoreCommand),
     /// Create and check certificates for peers without an operator
@@ -208,6 +208,8 @@ enum StoreCommand {
     Stats(StoreArgs),
     /// Keep every intact record, list what is lost, rebuild the indices, and free unused space; exits with 1 if transactions are lost
     Repair(StoreArgs),
+    /// Tell the running peer to stop counting the transactions that its disk has lost as missing
+    AcceptLoss,
     /// Import a store of sorcha-peer 0.1.0, as the first start does
     Import {
         #[command(flatten)]
@@ -306,6 +308,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Store(StoreCommand::Check(args)) => store::check_store(&args.directory, format, console),
         Command::Store(StoreCommand::Stats(args)) => store::show_stats(&args.directory, format, console),
         Command::Store(StoreCommand::Repair(args)) => store::repair_store(&args.directory, format, console),
+        Command::Store(StoreCommand::AcceptLoss) => block_on(sorcha_client::status::accept_loss(&options, console)),
         Command::Store(StoreCommand::Import { store, via }) => store::import_store(&store.directory, via.as_deref(), format, console),
         Command::Cert(command) => block_on(cert::cert(&command, &options, console)),
         Command::Application(command) => application::application(&command, console),

@@ -137,6 +137,10 @@ fn repair_table(report: &RepairReport, console: &mut Console<'_>) -> Result<(), 
     for note in &report.notes {
         writeln!(console.out, "{}", escape::text(note))?;
     }
+    let earlier = report.missing.saturating_sub(report.lost.len() as u64 + report.lost_unlisted);
+    if earlier > 0 {
+        writeln!(console.out, "still missing from earlier damage: {earlier}")?;
+    }
     let RepairReport { transactions, bytes_before, bytes, .. } = *report;
     let file = report.file.display();
     let (before, now) = (text::bytes(bytes_before), text::bytes(bytes));

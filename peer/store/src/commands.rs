@@ -12,6 +12,8 @@ use crate::import::via::Detour;
 use crate::import::{self, ImportProgress, has_store};
 use crate::open::{Settings, open_folder};
 use crate::report::{CheckReport, RepairReport, StatsReport};
+use crate::salvage::{Salvager, salvage};
+use crate::startup::record_import_losses;
 use crate::verify::{read_folder_stats, verify_folder};
 
 fn lock(directory: &Path) -> Result<File, OpenError> {
@@ -92,7 +94,13 @@ fn open_and_compact(
     let bytes_before = if folder.path().exists() { folder.disk_bytes() } else { old_bytes() };
     let mut findings = import::prepare(directory, settings, progress)?;
     let (shared, later) = open_folder(folder, settings, Some(lock))?;
+    if let Err(error) = record_import_losses(&shared, &findings) {
+        findings.notes.push(format!("the peer's status will not show all of this loss: {error}"));
+    }
     findings.extend(later);
+    let salvaged = salvage(&shared, Salvager::Repair);
+    findings.lost -= salvaged.positions;
+    findings.notes.extend(salvaged.notes);
     if let Err(fault) = shared.tasks.run(|requests| requests.compacts_all = true) {
         findings.notes.push(format!("not all unused space could be freed: {fault}"));
     }
@@ -108,6 +116,7 @@ fn open_and_compact(
         transactions: stats.transactions,
         lost_unlisted: findings.lost.len() - lost.len() as u64,
         lost,
+        missing: stats.damaged_missing,
         more_may_be_lost: findings.more_may_be_lost || stats.damaged > 0,
         notes: findings.faults.into_iter().map(|fault| fault.message).chain(findings.notes).collect(),
         set_aside,

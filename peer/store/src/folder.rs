@@ -11,11 +11,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use sorcha_pki::files::inherit_owner;
 
 use crate::error::StoreError;
+use crate::read_retries::ReadRetries;
 
 /// Ends the name of a file until it is complete.
 pub(crate) const UNFINISHED_SUFFIX: &str = ".new";
@@ -25,6 +27,8 @@ const OPEN_FILES_MAX: usize = 128;
 const BLOCK_OVERHEAD_BYTES: u64 = 96;
 /// The usual size of a cached block: a page of an index table.
 const BLOCK_BYTES_USUAL: u64 = 4096;
+/// Bytes of a deleted file that are written back at a time.
+const COPY_BYTES: usize = 1024 * 1024;
 
 /// The space on the file system that holds a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +88,9 @@ pub(crate) struct Folder {
     /// Verified parts of files, by the id of their reader and their offset.
     blocks: Cache<(u64, u64), Bytes, BlockWeight>,
     next_reader_id: AtomicU64,
+    /// Files that stay open, by name, so that they can be read after another program has deleted them.
+    held_files: Mutex<BTreeMap<String, Arc<File>>>,
+    pub(crate) retries: ReadRetries,
 }
 
 impl Folder {
@@ -97,7 +104,14 @@ impl Folder {
             open_files: Cache::new(OPEN_FILES_MAX),
             blocks: Cache::with_weighter(blocks_expected, cache_bytes, BlockWeight),
             next_reader_id: AtomicU64::new(0),
+            held_files: Mutex::default(),
+            retries: ReadRetries::default(),
         }
+    }
+
+    /// Another folder of the same state directory.
+    pub(crate) fn beside(&self, name: &str, cache_bytes: u64) -> Self {
+        Self::new(self.path.with_file_name(name), cache_bytes, self.interceptor.clone())
     }
 
     /// Makes every change fail.
@@ -181,6 +195,7 @@ impl Folder {
 
     /// Removes a file, if it exists.
     pub(crate) fn remove(&self, name: &str) -> Result<(), StoreError> {
+        self.held_files.lock().remove(name);
         self.call(Call::Remove, name, 0..0, || ignore_missing(std::fs::remove_file(self.path.join(name))))
     }
 
@@ -202,6 +217,58 @@ impl Folder {
     }
 }
 
+/// Files that are [held](FileReader::hold).
+impl Folder {
+    fn held(&self, name: &str) -> Option<Arc<File>> {
+        self.held_files.lock().get(name).cloned()
+    }
+
+    /// Whether a file is held, and its name is gone or leads to another file.
+    pub(crate) fn is_displaced(&self, name: &str) -> bool {
+        self.held(name).is_some_and(|file| !has_name(&file, &self.path.join(name), 0))
+    }
+
+    /// Stops holding a file, unless that would lose it.
+    pub(crate) fn release(&self, name: &str) {
+        if !self.is_displaced(name) {
+            self.held_files.lock().remove(name);
+        }
+    }
+
+    /// The length of a file as a new reader finds it; 0 if it is missing.
+    pub(crate) fn length(&self, name: &str) -> Result<u64, StoreError> {
+        let Some(file) = self.held(name) else { return Ok(self.list()?.get(name).copied().unwrap_or(0)) };
+        Ok(file.metadata().map_err(|error| StoreError::io(&self.path.join(name), error))?.len())
+    }
+
+    /// Copies a displaced file to its name, durably.
+    pub(crate) fn write_back(self: &Arc<Self>, name: &str) -> Result<(), StoreError> {
+        let (length, unfinished) = (self.length(name)?, format!("{name}{UNFINISHED_SUFFIX}"));
+        if self.space().is_some_and(|space| space.free_bytes < length) {
+            return Err(StoreError::io(&self.path, ErrorKind::StorageFull.into()));
+        }
+        let (source, copy) = (self.reader(name.to_owned()), self.create(&unfinished)?);
+        let copy_part =
+            |offset| copy.write(offset, &source.read(offset, COPY_BYTES.min((length - offset) as usize))?);
+        let copied = (0..length).step_by(COPY_BYTES).try_for_each(copy_part).and_then(|()| copy.sync());
+        copied.and_then(|()| self.finish(name)).inspect_err(|_| drop(self.remove(&unfinished)))?;
+        let deleted = self.held_files.lock().insert(name.to_owned(), Arc::new(copy.file));
+        // The deleted file takes space until its readers have closed it.
+        self.open_files.retain(|_, file| deleted.as_ref().is_none_or(|deleted| !Arc::ptr_eq(deleted, file)));
+        self.sync()
+    }
+}
+
+/// Whether a path leads to an open file, and that has at least this length. An error that says nothing about it counts as yes.
+fn has_name(file: &File, path: &Path, length_min: u64) -> bool {
+    match (file.metadata(), std::fs::metadata(path)) {
+        (Ok(open), Ok(named)) => {
+            (open.dev(), open.ino()) == (named.dev(), named.ino()) && open.len() >= length_min
+        }
+        (_, named) => !named.is_err_and(|error| error.kind() == ErrorKind::NotFound),
+    }
+}
+
 /// A file that is open for writing.
 pub(crate) struct FileWriter {
     folder: Arc<Folder>,
@@ -210,6 +277,11 @@ pub(crate) struct FileWriter {
 }
 
 impl FileWriter {
+    /// Whether the file still has its name, and at least this length.
+    pub(crate) fn is_in_place(&self, length_min: u64) -> bool {
+        has_name(&self.file, &self.folder.path.join(&self.name), length_min)
+    }
+
     pub(crate) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         let range = offset..offset + bytes.len() as u64;
         self.folder.call(Call::Write, &self.name, range, || self.file.write_all_at(bytes, offset))
@@ -236,11 +308,24 @@ impl FileReader {
         self.folder.path.join(&self.name)
     }
 
+    fn open(&self) -> io::Result<Arc<File>> {
+        let open = || self.folder.held(&self.name).map_or_else(|| File::open(self.path()).map(Arc::new), Ok);
+        self.folder.open_files.get_or_insert_with(&self.id, open)
+    }
+
+    /// Keeps the file open until the folder removes or releases it. Does nothing if the file cannot be opened.
+    pub(crate) fn hold(&self) {
+        if self.folder.held(&self.name).is_none()
+            && let Ok(file) = self.open()
+        {
+            self.folder.held_files.lock().insert(self.name.clone(), file);
+        }
+    }
+
     /// Reads exactly `length` bytes.
     pub(crate) fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, StoreError> {
         self.folder.call(Call::Read, &self.name, offset..offset + length as u64, || {
-            let open = || File::open(self.path()).map(Arc::new);
-            let file = self.folder.open_files.get_or_insert_with(&self.id, open)?;
+            let file = self.open()?;
             let mut bytes = vec![0; length];
             file.read_exact_at(&mut bytes, offset)?;
             Ok(bytes)

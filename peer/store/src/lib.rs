@@ -39,9 +39,11 @@ mod private_names;
 mod purge;
 mod queue;
 mod read;
+mod read_retries;
 mod recent_log;
 mod recovery;
 mod report;
+mod salvage;
 mod shared;
 mod startup;
 mod state;
@@ -67,7 +69,7 @@ use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use tokio::sync::watch;
 
 use self::contents::Contents;
-use self::log::change::{Change, PositionSet};
+use self::log::change::{Change, LossRecord, PositionSet};
 use self::log::record::Record;
 use self::open::Settings;
 use self::operation::WriteOperation;
@@ -114,7 +116,11 @@ impl Store {
         Self::open_at(options, None)
     }
 
-    fn open_at(options: &StoreOptions, begin: Option<WallTime>) -> Result<(Self, RecoveredState), OpenError> {
+    /// As [`Self::open`], with the time from which the positions continue; `None`: without a jump.
+    pub fn open_at(
+        options: &StoreOptions,
+        begin: Option<WallTime>,
+    ) -> Result<(Self, RecoveredState), OpenError> {
         let settings = Settings { cache_bytes: options.cache_bytes_max, ..Settings::default() };
         let (shared, recovered) = startup::open_directory(options, &settings, begin, None)?;
         Ok((Self { shared, own: options.own }, recovered))
@@ -268,6 +274,13 @@ impl Store {
     /// Deletes a cursor. Returns whether it existed.
     pub async fn delete_cursor(&self, name: &str) -> Result<bool, StoreFault> {
         Ok(self.shared.push_and_wait(WriteOperation::DeleteCursor(name.to_owned())).await?.existed)
+    }
+
+    /// Stops counting the transactions that are missing now.
+    pub async fn accept_loss(&self) -> Result<(), StoreFault> {
+        let settled = (&self.shared.contents.lock().state.losses.missing).into();
+        let accepted = LossRecord { settled, is_uncounted: Some(false), ..LossRecord::default() };
+        self.shared.push_and_wait(WriteOperation::record_losses(accepted)).await.map(drop)
     }
 
     /// Calls `listener` with the id of each damaged transaction that was removed, to ask other peers for it.
@@ -472,7 +485,7 @@ impl Store {
 
     /// The position before the first transaction in the log: a reader that starts there gets everything.
     pub fn position_before_oldest(&self) -> Result<u64, StoreFault> {
-        self.read_contents(|contents| contents.state.positions.before_oldest())
+        self.shared.read(|| by_position::read_before_oldest(&self.shared))
     }
 
     /// The position of a cursor, if it exists.
@@ -483,6 +496,12 @@ impl Store {
     /// The state of a cursor, if it exists.
     pub fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault> {
         self.read_contents(|contents| contents.state.cursors.get(name).map(|cursor| cursor.state.clone()))
+    }
+
+    /// Whether a lost transaction has returned to this position, and a cursor has acknowledged it. Does not block.
+    pub fn is_repeat_for(&self, cursor: &str, position: u64) -> bool {
+        self.shared.damage.returned() > 0
+            && self.shared.contents.lock().state.cursors.get(cursor).is_some_and(|it| it.state.has(position))
     }
 
     /// The replica of a cursor, also of a deleted one. Does not block.
@@ -569,6 +588,11 @@ impl Store {
     /// As [`Self::log_after`], without blocking; `None` unless the next transaction is among the last ones, which are in memory.
     pub fn recent_log_after(&self, position: u64, limit: usize) -> Option<Vec<LogItem>> {
         self.shared.recent.lock().after(position, limit)
+    }
+
+    /// What is wrong with the store's files without having cost a transaction, and what to do; empty: nothing.
+    pub fn disk_warning(&self) -> String {
+        self.shared.damage.warning()
     }
 
     /// Statistics of the store.

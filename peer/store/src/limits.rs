@@ -20,6 +20,8 @@ pub(crate) struct Limits {
     pub(crate) run_entries: usize,
     /// Shortest time for which a segment keeps removed transactions, so that it is rewritten once for many.
     pub(crate) compaction_wait_min: Duration,
+    /// How long the disk must fail to read a page before that is given up (guess: longer than the path failover of a network volume).
+    pub(crate) read_patience: Duration,
 }
 
 impl Default for Limits {
@@ -30,6 +32,7 @@ impl Default for Limits {
             part_entries: 1024,
             run_entries: 49_152,
             compaction_wait_min: Duration::from_secs(60),
+            read_patience: Duration::from_secs(180),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use sorcha_peer_core::types::WallTime;
@@ -25,6 +26,7 @@ use crate::recovery::findings::Findings;
 use crate::recovery::listing::Listing;
 use crate::recovery::lookup::{catch_up, path_of};
 use crate::recovery::{Loaded, Rescan, load, retry_with_rescan};
+use crate::salvage::keep_returned_segments;
 use crate::shared::{Counters, Shared};
 use crate::state::snapshot::Snapshot;
 use crate::tasks::Tasks;
@@ -67,6 +69,7 @@ pub(crate) fn open_folder(
     let directory = folder.path().parent().unwrap_or(folder.path());
     let failed = |error: StoreError| error.to_open_error(directory);
     let limits = folder.space().map_or(settings.limits, |space| settings.limits.on_disk_of(space.size_bytes));
+    folder.retries.set_patience(limits.read_patience);
     let listing = Listing::read(&folder, directory)?;
     // First, because they may be what has filled the disk.
     listing.unfinished.iter().try_for_each(|file| folder.remove(file)).map_err(failed)?;
@@ -80,6 +83,8 @@ pub(crate) fn open_folder(
         loaded.map_err(failed)?;
     findings.keep_damaged_segments(&folder);
     findings.log(folder.path());
+    folder.retries.set_patience(Duration::ZERO);
+    keep_returned_segments(&folder, &contents);
 
     let open_segment = contents.open_segment.name;
     if !listing.segments.contains_key(&open_segment) && (open_segment.number > 1 || findings.needs_snapshot) {
@@ -133,7 +138,7 @@ fn open_lookup(
         }
     };
     let needed = Needed {
-        positions: state.positions.kept(),
+        positions: state.positions.kept() | &state.losses.missing,
         keys_from: state.keys_from((settings.clock)()),
         ..Needed::default()
     };
@@ -148,6 +153,8 @@ fn share(
 ) -> Arc<Shared> {
     let counters = Counters::default();
     counters.disk_bytes.store(folder.disk_bytes(), Ordering::Relaxed);
+    let damage = DamageTracker::default();
+    damage.reserve(&contents.state.losses.unseen);
     Arc::new(Shared {
         folder,
         limits,
@@ -159,7 +166,7 @@ fn share(
         private_names: PrivateNames::default(),
         queue: WriteQueue::default(),
         tasks: Tasks::default(),
-        damage: DamageTracker::default(),
+        damage,
         counters,
         recent: Mutex::default(),
         writer: Mutex::new(None),

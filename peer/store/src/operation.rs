@@ -14,7 +14,8 @@ use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
 use crate::filter::CursorFilter;
-use crate::log::record::Record;
+use crate::log::change::LossRecord;
+use crate::log::record::{Record, Transaction};
 use crate::types::{CursorChange, Source};
 
 /// Takes the result of an operation on the writer's thread, once it is durable. Must not block.
@@ -41,6 +42,8 @@ pub(crate) enum WriteOperation {
         erasure: Arc<SignedErasure>,
         received: WallTime,
     },
+    /// Stores a lost transaction that a file in `damaged/` has at this position.
+    TakeBack(Box<Transaction>),
     /// Lists the outbox, at most this number of transactions.
     ListOutbox(usize),
     RemoveFromOutbox(Vec<SyncKey>),
@@ -72,6 +75,11 @@ pub(crate) enum WriteOperation {
 }
 
 impl WriteOperation {
+    /// Changes the state's losses.
+    pub(crate) fn record_losses(losses: LossRecord) -> Self {
+        Self::Append(vec![Record::Change(losses.into())])
+    }
+
     /// Whether a crash may undo it: the other peers send their records again.
     pub(crate) fn is_peer_record(&self) -> bool {
         matches!(self, Self::SaveRecord(_) | Self::DeleteRecord(_))
@@ -83,6 +91,7 @@ impl WriteOperation {
         match self {
             Self::Persist { envelope, body, .. } => body.bytes().len() + bytes_of(envelope),
             Self::Replace(envelope) | Self::PersistHeader { envelope, .. } => bytes_of(envelope),
+            Self::TakeBack(found) => found.envelope.header().body_bytes as usize + bytes_of(&found.envelope),
             // Each id stands for a header that is written again.
             Self::Erase { erasure, .. } => 2048 + 512 * erasure.erasure.ids.len(),
             Self::Acknowledge { name, state, .. } => name.len() + 64 + 16 * state.ahead.len(),
@@ -110,7 +119,7 @@ impl WriteOperation {
 pub(crate) struct Outcome {
     /// Position of the transaction in the log, which an earlier operation may have stored; for `SaveRegister`, the last assigned position.
     pub(crate) position: u64,
-    /// Whether there was a cursor or a body to delete, or the cursor to change.
+    /// Whether there was a cursor or a body to delete, the cursor to change, or a loss to make up for.
     pub(crate) existed: bool,
     pub(crate) outbox: OutboxList,
     pub(crate) retention: RetentionStep,

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use sorcha_peer_core::event::StoreFault;
 
 use crate::recovery::findings::DAMAGED_DIRECTORY;
+use crate::salvage::{Salvager, salvage};
 use crate::shared::Shared;
 
 /// In the names of the files that an import has kept of a damaged store.
@@ -14,6 +15,8 @@ const DAMAGED_STORE_MARK: &str = ".damaged-";
 
 /// Compacts the log, and deletes the copies of damaged segments, which cannot be searched. Fails if bytes may be left.
 pub(crate) fn purge(shared: &Shared) -> Result<(), StoreFault> {
+    // The copies may have the last of other transactions.
+    salvage(shared, Salvager::Peer);
     shared.tasks.run(|requests| requests.compacts_all = true)?;
     if shared.counters.is_compaction_blocked.load(Ordering::SeqCst) {
         return Err(StoreFault::Full("there is no room to rewrite a file of the store".to_owned()));

@@ -111,6 +111,8 @@ pub struct RepairReport {
     pub lost: Vec<LostTransaction>,
     /// Lost transactions beyond those listed.
     pub lost_unlisted: u64,
+    /// All transactions that count as missing, with those that were lost earlier.
+    pub missing: u64,
     /// Whether more may be lost, because the number of transactions is lost too.
     pub more_may_be_lost: bool,
     /// Other data that could not be kept in full.

@@ -148,7 +148,9 @@ impl Shared {
 
     /// What a merge of the lookup has to keep.
     pub(crate) fn needed_in_lookup(&self) -> Needed {
-        let positions = self.contents.lock().state.positions.kept();
+        let contents = self.contents.lock();
+        let positions = contents.state.positions.kept() | &contents.state.losses.missing;
+        drop(contents);
         Needed { positions, keys_from: self.keys_from(), is_cancelled: self.tasks.closed_flag() }
     }
 
@@ -177,9 +179,9 @@ impl Shared {
         while !self.tasks.is_closed() {
             let (generation, returned) = (self.tasks.generation(), self.damage.returned());
             match work() {
-                Ok(_) if self.damage.returned() != returned => {}
+                Ok(_) | Err(StoreError::Missing(_)) if self.damage.returned() != returned => {}
                 Ok(found) => return Ok(found),
-                Err(StoreError::Refetching) => self.damage.wait(),
+                Err(StoreError::Refetching) => self.damage.wait(returned),
                 Err(StoreError::Damaged { suspect, .. })
                     if repairs < REPAIRS_MAX && self.tasks.repair(suspect, generation, deadline) =>
                 {
@@ -192,7 +194,6 @@ impl Shared {
     }
 
     pub(crate) fn stats(&self) -> StoreStats {
-        let (damaged, damaged_missing) = self.damage.counts();
         let (contents, count) = (self.contents.lock(), |counter: &AtomicU64| counter.load(Ordering::Relaxed));
         let totals = contents.view.totals();
         StoreStats {
@@ -206,9 +207,9 @@ impl Shared {
             oldest: contents.view.oldest_open(),
             removed: count(&self.counters.removed),
             overtaken_keys: count(&self.counters.overtaken_keys),
-            damaged,
-            damaged_missing,
-            is_damage_uncounted: self.damage.is_uncounted(),
+            damaged: self.damage.found(),
+            damaged_missing: contents.state.losses.missing.len(),
+            is_damage_uncounted: contents.state.losses.is_uncounted,
         }
     }
 }

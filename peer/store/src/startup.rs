@@ -21,6 +21,8 @@ use crate::log::record::Record;
 use crate::log::register_record::RegisterRecord;
 use crate::open::{Settings, open_folder};
 use crate::operation::WriteOperation;
+use crate::recovery::findings::Findings;
+use crate::salvage::{Salvager, salvage};
 use crate::shared::Shared;
 use crate::types::{RecoveredState, StoreOptions};
 
@@ -47,19 +49,26 @@ pub(crate) fn open_directory(
     let folder = Folder::new(directory.join(STORE_FOLDER), settings.cache_bytes / 2, interceptor);
     findings.log(folder.path());
     let (shared, later) = open_folder(folder, settings, Some(lock))?;
+    let recorded = record_import_losses(&shared, &findings);
     findings.extend(later);
-    shared.damage.note_lost(findings.lost_ids().map(|(id, _)| (id, None)), findings.lost_count());
-    if findings.more_may_be_lost {
-        shared.damage.note_uncounted();
-    }
-    if let Err(error) = begin_run(&shared, options, begin) {
+    shared.damage.note_lost(std::iter::empty(), findings.lost_count());
+    if let Err(error) = recorded.and_then(|()| begin_run(&shared, options, begin)) {
         shared.close();
         return Err(error.to_open_error(directory));
     }
+    salvage(&shared, Salvager::Peer);
     // A peer that is restarted often would otherwise never wait long enough for a compaction.
     shared.tasks.request(|requests| requests.compacts_all = true);
     let recovered = read_recovered(&shared);
     Ok((shared, recovered))
+}
+
+/// Makes the store remember what was found lost before its folder was opened.
+pub(crate) fn record_import_losses(shared: &Shared, findings: &Findings) -> Result<(), StoreError> {
+    if findings.lost_count() > 0 {
+        shared.write(WriteOperation::record_losses(findings.to_loss_record()))?;
+    }
+    Ok(())
 }
 
 fn log_progress(progress: ImportProgress, logged_at: &mut Option<Instant>) {

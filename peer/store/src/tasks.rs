@@ -19,6 +19,8 @@ pub(crate) struct Requests {
     pub(crate) suspects: BTreeSet<Suspect>,
     /// Every segment with removed transactions is to be rewritten now.
     pub(crate) compacts_all: bool,
+    /// Another program has deleted or cut a segment.
+    pub(crate) checks_files: bool,
     /// Counts the requests; a pass answers all up to its number.
     pub(crate) number: u64,
 }

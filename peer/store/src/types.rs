@@ -207,8 +207,8 @@ pub struct StoreStats {
     pub overtaken_keys: u64,
     /// Transactions that were found damaged since the start.
     pub damaged: u64,
-    /// Damaged transactions that other peers have not sent again yet.
+    /// Damaged transactions that other peers have not sent again, also of earlier runs, until the loss is accepted.
     pub damaged_missing: u64,
-    /// More may be lost than `damaged` counts: the start could not tell how much.
+    /// More may be lost than `damaged_missing` counts: a start could not tell how much, and the loss is not accepted yet.
     pub is_damage_uncounted: bool,
 }

@@ -385,6 +385,10 @@ impl Node for NodeService {
         Ok(Response::new(status::status(&context).await?))
     }
 
+    async fn accept_loss(&self, request: Request<v1::AcceptLossRequest>) -> GrpcResult<v1::AcceptedLoss> {
+        Ok(Response::new(status::accept_loss(&self.context(&request)).await?))
+    }
+
     async fn list_peers(&self, request: Request<v1::ListPeersRequest>) -> GrpcResult<v1::ListPeersResponse> {
         let context = self.context(&request);
         Ok(Response::new(status::peers(&context).await?))

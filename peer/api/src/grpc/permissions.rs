@@ -38,6 +38,7 @@ const METHODS: &[(&str, Permission)] = &[
     ("WatchEvents", Permission::Admin),
     ("Drain", Permission::Admin),
     ("Resume", Permission::Admin),
+    ("AcceptLoss", Permission::Admin),
     ("Ping", Permission::Admin),
     ("ListOutbox", Permission::Admin),
     ("RetryOutbox", Permission::Admin),

@@ -39,6 +39,21 @@ pub(crate) async fn status(context: &RequestContext) -> Result<v1::Status, ApiEr
     })
 }
 
+/// Stops counting the transactions that the disk has lost as missing.
+pub(crate) async fn accept_loss(context: &RequestContext) -> Result<v1::AcceptedLoss, ApiError> {
+    let stats = context.node.store().stats();
+    let (transactions, uncounted) = (stats.damaged_missing, stats.is_damage_uncounted);
+    if transactions > 0 || uncounted {
+        context.node.store().accept_loss().await?;
+        tracing::warn!(
+            transactions,
+            uncounted,
+            "an administrator has accepted the loss of damaged transactions"
+        );
+    }
+    Ok(v1::AcceptedLoss { transactions, uncounted })
+}
+
 /// The latest `recent` events, and with `follow` new ones until the peer stops. A slow reader gets an event with the number that it
 /// has missed.
 pub(crate) fn events(context: &RequestContext, recent: usize, follow: bool) -> BoxStream<'static, v1::Event> {

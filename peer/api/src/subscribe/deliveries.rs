@@ -111,6 +111,7 @@ impl Deliveries<'_> {
     fn is_delivered(&self, stored: &StoredTransaction) -> bool {
         self.filter.matches(stored)
             && !self.is_acknowledged_elsewhere(stored)
+            && !self.cursor.is_some_and(|name| self.context.node.store().is_repeat_for(name, stored.position))
             && !is_erased(self.context.node.store(), stored)
     }
 

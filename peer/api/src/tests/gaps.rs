@@ -1,6 +1,7 @@
 //! Transactions that retention removed before they were read: the subscriber gets a gap, and the stream continues.
 
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_store::Store;
 use sorcha_proto::v1::SubscribeOpen;
 use sorcha_proto::v1::subscribe_open::Start;
 use tonic::Code;
@@ -140,4 +141,40 @@ async fn a_position_that_was_never_assigned_is_a_gap_before_the_earliest() {
     }
     let known = SubscribeOpen { start: Start::Position.into(), position: 2, ..SubscribeOpen::default() };
     assert_eq!(Reader::open(&peer, known).await.next().await, END);
+}
+
+#[tokio::test]
+async fn after_a_wrong_clock_a_position_of_another_store_is_a_gap_and_starts_at_the_earliest() {
+    let peer = TestPeer::start_on(|options| {
+        Store::open_at(options, Some(WallTime::default()))?.0.close();
+        Store::open(options)
+    })
+    .await;
+    let position = *peer.store.head().borrow() - 5;
+    arrive(&peer, &[YOUNG]).await;
+    let open = SubscribeOpen { start: Start::Position.into(), position, ..SubscribeOpen::default() };
+    let gap = format!("gone {position}-{position}");
+    assert_eq!(Reader::open(&peer, open).await.some(3).await, [gap.as_str(), "1", END]);
+}
+
+#[tokio::test]
+async fn a_damaged_transaction_returns_only_for_the_subscriber_that_had_a_gap() {
+    let peer = TestPeer::start().await;
+    peer.arrive_from(("a", 3, 1), YOUNG, "first").await;
+    let mut done = Reader::open(&peer, cursor()).await;
+    assert_eq!(done.some(2).await, ["1", END]);
+    done.ack(1).await;
+    assert_eq!(done.next().await, "acknowledged");
+    for file in std::fs::read_dir(peer.state().join("store")).expect("the store").flatten() {
+        if file.path().extension().is_some_and(|extension| extension == "log") {
+            std::fs::write(file.path(), "").expect("emptied");
+        }
+    }
+    let open = SubscribeOpen { start: Start::Position.into(), ..SubscribeOpen::default() };
+    let mut behind = Reader::open(&peer, open).await;
+    assert_eq!(behind.some(2).await, ["gone 1-1", END]);
+    peer.arrive_from(("a", 3, 1), YOUNG, "first").await;
+    peer.arrive_from(("a", 3, 2), YOUNG, "second").await;
+    assert_eq!(behind.some(2).await, ["1", "2"]);
+    assert_eq!(done.next().await, "2");
 }

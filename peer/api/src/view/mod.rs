@@ -112,6 +112,7 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         damaged: stats.damaged,
         damaged_missing: stats.damaged_missing,
         damage_uncounted: stats.is_damage_uncounted,
+        disk_warning: node.store().disk_warning(),
         removed_while_away: node.removed_while_away().count(),
         clock_fault: view.clock.fault.clone().unwrap_or_default(),
         clock_offset_ms: view.clock.offset_ms.unwrap_or_default(),

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use roaring::RoaringTreemap;
+use sorcha_peer_core::types::TxId;
 
 use super::register_record::RegisterRecord;
 use crate::filter::CursorFilter;
@@ -239,4 +240,49 @@ pub(crate) struct Summary {
     pub(crate) removed_labels: Vec<RemovedLabel>,
     #[prost(message, repeated, tag = "13")]
     pub(crate) removed_numbers: Vec<RemovedNumber>,
+    #[prost(message, optional, tag = "19")]
+    pub(crate) losses: Option<LossRecord>,
+}
+
+/// Adds to the state's `Losses`, whose fields it has, or settles some.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LossRecord {
+    #[prost(message, required, tag = "1")]
+    pub(crate) missing: PositionSet,
+    #[prost(message, required, tag = "2")]
+    pub(crate) unseen: PositionSet,
+    #[prost(message, required, tag = "3")]
+    pub(crate) from_outbox: PositionSet,
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) ids: Vec<LostId>,
+    #[prost(btree_map = "string, message", tag = "5")]
+    pub(crate) acknowledged: BTreeMap<String, PositionSet>,
+    /// Set where it changes.
+    #[prost(bool, optional, tag = "6")]
+    pub(crate) is_uncounted: Option<bool>,
+    /// These no longer count as missing.
+    #[prost(message, required, tag = "7")]
+    pub(crate) settled: PositionSet,
+}
+
+impl From<LossRecord> for Change {
+    // Version 0.2.0 ignores an unknown field, but would take an unknown kind of change for damage.
+    fn from(losses: LossRecord) -> Self {
+        Self::Restore(Box::new(Summary { losses: Some(losses), ..Summary::default() }))
+    }
+}
+
+/// A missing transaction, and the position that it had.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LostId {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) id: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    pub(crate) position: u64,
+}
+
+impl From<(TxId, u64)> for LostId {
+    fn from((id, position): (TxId, u64)) -> Self {
+        Self { id: id.as_bytes().to_vec(), position }
+    }
 }

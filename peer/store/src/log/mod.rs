@@ -1,12 +1,13 @@
 //! The log: append-only segment files, which are the only truth of the store. Everything else is computed from them.
 //!
 //! From the bottom up: `frame` delimits and verifies bytes; `segment` reads frames at known offsets; `record` and `change` say what they
-//! mean; `writer` appends records, and `scan` finds them again, also behind damage. `name` names the files, and `tail` notes where the
-//! log ends.
+//! mean; `writer` appends records, and `scan` finds them again, also behind damage. `name` names the files, `tail` notes where the
+//! log ends, and `outline` what the last segments contain.
 
 pub(crate) mod change;
 pub(crate) mod frame;
 pub(crate) mod name;
+pub(crate) mod outline;
 pub(crate) mod record;
 pub(crate) mod register_record;
 pub(crate) mod scan;

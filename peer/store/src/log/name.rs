@@ -7,6 +7,8 @@ use twox_hash::XxHash3_64;
 pub(crate) const SEGMENT: &str = "log";
 /// The index table of a sealed segment.
 pub(crate) const TABLE: &str = "index";
+/// The changes and ids of a segment that no snapshot covers yet.
+pub(crate) const OUTLINE: &str = "outline";
 /// The state before a segment. The revision tells its copies apart.
 pub(crate) const SNAPSHOT: &str = "snapshot";
 

@@ -16,6 +16,7 @@ use super::record::{IdempotencyKey, TransactionRecord};
 use super::segment::Extent;
 use crate::error::{StoreError, is_unreadable};
 use crate::folder::{FileReader, Folder};
+use crate::read_retries::ReadRetries;
 
 /// Bytes that are read at a time.
 const WINDOW_BYTES: u64 = 1024 * 1024;
@@ -53,8 +54,8 @@ pub(crate) struct SharedFrame {
 pub(crate) struct ScanResult {
     /// By the offset at which each was first written.
     pub(crate) shared: BTreeMap<u32, SharedFrame>,
-    /// The disk has reported errors, so the damage may not be permanent.
-    pub(crate) has_read_errors: bool,
+    /// The offsets of the pages for which the disk has reported errors. That damage may not be permanent.
+    pub(crate) unreadable_pages: BTreeSet<u64>,
 }
 
 /// Calls `visit` for everything in a segment of this length. Fails if the disk can read nothing of it.
@@ -66,6 +67,7 @@ pub(crate) fn scan(
 ) -> Result<ScanResult, StoreError> {
     let file = folder.reader(name.with_extension(SEGMENT));
     let mut window = Window {
+        retries: &folder.retries,
         file,
         length,
         start: 0,
@@ -105,7 +107,7 @@ pub(crate) fn scan(
     }
     match window.error {
         Some(error) if !window.has_read => Err(error),
-        error => Ok(ScanResult { has_read_errors: error.is_some(), ..result }),
+        _ => Ok(ScanResult { unreadable_pages: window.unreadable_pages, ..result }),
     }
 }
 
@@ -145,7 +147,8 @@ fn decode(
 }
 
 /// The part of a file that was read last.
-struct Window {
+struct Window<'a> {
+    retries: &'a ReadRetries,
     file: FileReader,
     length: u64,
     start: u64,
@@ -158,7 +161,7 @@ struct Window {
     has_read: bool,
 }
 
-impl Window {
+impl Window<'_> {
     /// The intact frame at an offset, if there is one.
     fn frame_at(
         &mut self,
@@ -192,7 +195,7 @@ impl Window {
     /// Reads whole pages. Those that the disk cannot read become zeros.
     fn read(&mut self, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
         let length = range.end - range.start;
-        match self.file.read(range.start, length as usize) {
+        match self.retries.run(|| self.file.read(range.start, length as usize)) {
             Ok(bytes) => {
                 self.has_read = true;
                 Ok(bytes)

@@ -49,6 +49,11 @@ impl Segment {
         Arc::new(Self { name, file, framing, substitutes })
     }
 
+    /// See [`FileReader::hold`].
+    pub(crate) fn hold(&self) {
+        self.file.hold();
+    }
+
     /// The error for a frame that is not as it was written.
     pub(crate) fn damaged_at(&self, offset: u64) -> StoreError {
         let detail = format!("the record at byte {offset} is not as it was written");

@@ -1,7 +1,8 @@
 //! Appends records to a segment: one write for a group, or one for each megabyte of it.
 //!
 //! Certificates and the common ends of batch signatures are written once for all transactions of a segment that use them. Many
-//! transactions then depend on one frame, so it is repeated until two copies lie on different pages of the disk.
+//! transactions then depend on one frame, so it is repeated until two copies lie on different pages of the disk. A certificate may
+//! serve a whole segment, so it is repeated beyond two pages, and again as more transactions use it.
 
 use bytes::Bytes;
 use foldhash::HashMap;
@@ -24,14 +25,19 @@ const OWN_SIGNATURE_BYTES: usize = 5 + 4 * 32;
 const SHARING_TRANSACTIONS_MIN: usize = 4;
 /// No page of 4 KiB touches two frames that are this far apart.
 const COPY_DISTANCE_BYTES: u64 = 4096;
+/// A certificate is repeated when this many transactions use it, and at each fourfold of that (guess: 10 bytes a transaction).
+const CERTIFICATE_USERS_MIN: u32 = 64;
 
 /// A shared frame that needs another copy.
+#[derive(Clone)]
 struct PendingCopy {
     kind: Kind,
     name: u32,
     content: Vec<u8>,
-    /// A copy from this offset on is the last one needed.
+    /// A copy is due from this offset on.
     far_from: u64,
+    /// A copy from this offset on is the last one needed.
+    last_from: u64,
     /// It has a second copy, which is too near to the first.
     has_near_copy: bool,
 }
@@ -50,6 +56,8 @@ pub(crate) struct SegmentWriter {
     certificates: HashMap<Vec<u8>, u32>,
     signature_ends: HashMap<Vec<u8>, u32>,
     pending_copies: Vec<PendingCopy>,
+    /// How many transactions use each certificate, by its name.
+    certificate_users: HashMap<u32, u32>,
 }
 
 impl SegmentWriter {
@@ -65,6 +73,7 @@ impl SegmentWriter {
             certificates: HashMap::default(),
             signature_ends: HashMap::default(),
             pending_copies: Vec::new(),
+            certificate_users: HashMap::default(),
         }
     }
 
@@ -73,10 +82,19 @@ impl SegmentWriter {
         self.written_bytes + self.buffer.len() as u64
     }
 
+    /// Whether the file still has its name and all its bytes.
+    pub(crate) fn is_in_place(&self) -> bool {
+        self.file.is_in_place(self.synced_bytes)
+    }
+
     /// Writes and syncs a group of records. After an error the segment is as it was before, so that the next group can follow.
     pub(crate) fn commit(&mut self, records: &[Record]) -> Result<Vec<Extent>, StoreError> {
+        let pending_copies = self.pending_copies.clone();
         let extents = self.append(records).and_then(|extents| self.sync().map(|()| extents));
-        extents.inspect_err(|_| self.discard_unsynced())
+        extents.inspect_err(|_| {
+            self.pending_copies = pending_copies;
+            self.discard_unsynced();
+        })
     }
 
     /// Writes and syncs the copies that shared frames still lack. The segment is complete afterwards.
@@ -147,7 +165,7 @@ impl SegmentWriter {
         end_users: &HashMap<&[u8], usize>,
     ) -> Result<Extent, StoreError> {
         let Transaction { position, envelope, received, body, placement, key } = transaction;
-        let certificate = self.share(Kind::Certificate, envelope.certificate());
+        let certificate = self.share_certificate(envelope.certificate());
         let signature_end = signature_end(transaction)
             .filter(|end| {
                 end_users[end] >= SHARING_TRANSACTIONS_MIN || self.signature_ends.contains_key(*end)
@@ -200,6 +218,15 @@ impl SegmentWriter {
         Ok(())
     }
 
+    fn share_certificate(&mut self, certificate: &[u8]) -> u32 {
+        let name = self.share(Kind::Certificate, certificate);
+        let users = *self.certificate_users.entry(name).and_modify(|users| *users += 1).or_insert(1);
+        if users >= CERTIFICATE_USERS_MIN && 4_u32.pow(users.ilog(4)) == users {
+            self.append_shared(Kind::Certificate, name, certificate);
+        }
+        name
+    }
+
     /// The name of a shared frame with this content. Appends one where the segment has none.
     fn share(&mut self, kind: Kind, content: &[u8]) -> u32 {
         let name = self.len() as u32;
@@ -210,7 +237,15 @@ impl SegmentWriter {
         names.insert(content.to_vec(), name);
         self.append_shared(kind, name, content);
         let (content, far_from) = (content.to_vec(), self.len() + COPY_DISTANCE_BYTES);
-        self.pending_copies.push(PendingCopy { kind, name, content, far_from, has_near_copy: false });
+        let last_from = far_from + if kind == Kind::Certificate { COPY_DISTANCE_BYTES } else { 0 };
+        self.pending_copies.push(PendingCopy {
+            kind,
+            name,
+            content,
+            far_from,
+            last_from,
+            has_near_copy: false,
+        });
         name
     }
 
@@ -224,12 +259,13 @@ impl SegmentWriter {
     /// A shared frame gets a copy at the end of its group. If that is too near, it gets another with the first group that is far enough.
     fn append_due_copies(&mut self) {
         for copy in std::mem::take(&mut self.pending_copies) {
-            let is_far = self.len() >= copy.far_from;
+            let (is_far, is_last) = (self.len() >= copy.far_from, self.len() >= copy.last_from);
             if is_far || !copy.has_near_copy {
                 self.append_shared(copy.kind, copy.name, &copy.content);
             }
-            if !is_far {
-                self.pending_copies.push(PendingCopy { has_near_copy: true, ..copy });
+            if !is_last {
+                let far_from = if is_far { copy.last_from } else { copy.far_from };
+                self.pending_copies.push(PendingCopy { far_from, has_near_copy: true, ..copy });
             }
         }
     }

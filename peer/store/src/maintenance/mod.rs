@@ -1,9 +1,10 @@
 //! The maintenance thread. It does what takes too long for the writer: it writes snapshots, tables and the runs of the lookup, frees space
-//! (`compaction`), and repairs files in which a read has met damage (`repair`).
+//! (`compaction`), repairs files in which a read has met damage (`repair`), and writes back deleted ones (`file_watch`).
 //!
 //! All of it can be interrupted at any moment. New files are complete before they get their names, and old ones are deleted afterwards.
 
 mod compaction;
+mod file_watch;
 mod install;
 mod repair;
 
@@ -13,14 +14,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use self::compaction::Compactor;
+use self::file_watch::FileWatch;
 use self::install::install;
+use self::repair::Repairer;
 use crate::error::{StoreError, Suspect};
 use crate::index::entry::Entries;
 use crate::index::part::Part;
 use crate::index::table::{SegmentFacts, Table};
-use crate::log::name::SEGMENT;
+use crate::log::name::{FileName, OUTLINE, SEGMENT};
 use crate::shared::Shared;
 use crate::state::snapshot::Snapshot;
+use crate::tasks::Requests;
 
 /// Time between two passes while nothing is due sooner. Idempotency keys expire without a record (guess).
 const IDLE_INTERVAL: Duration = Duration::from_secs(600);
@@ -39,6 +43,12 @@ pub(crate) struct Maintenance {
     snapshot: Option<Snapshot>,
     suspects: BTreeSet<Suspect>,
     compactor: Compactor,
+    repairer: Repairer,
+    file_watch: FileWatch,
+    /// The segments before this one have no outline any more.
+    first_outline: u64,
+    /// The number of the last request that was taken.
+    last_request: u64,
     /// The open segment when the lookup was last looked at.
     lookup_checked_at: u64,
 }
@@ -47,22 +57,36 @@ impl Maintenance {
     pub(crate) fn new(shared: Arc<Shared>, snapshot_segment: u64) -> Self {
         let (suspects, compactor) = (BTreeSet::new(), Compactor::default());
         let lookup_checked_at = shared.contents.lock().open_segment.name.number;
-        Self { shared, snapshot_segment, snapshot: None, suspects, compactor, lookup_checked_at }
+        let (repairer, file_watch) = (Repairer::default(), FileWatch::new(&shared));
+        Self {
+            shared,
+            snapshot_segment,
+            snapshot: None,
+            suspects,
+            compactor,
+            repairer,
+            file_watch,
+            first_outline: 0,
+            last_request: 0,
+            lookup_checked_at,
+        }
     }
 
     /// Runs until the store is closed.
     pub(crate) fn run(mut self) {
         let (mut next_pass, mut has_failed, mut damage_in_a_row) = (Instant::now() + IDLE_INTERVAL, false, 0);
         loop {
-            let requests = self.shared.tasks.take(next_pass);
+            let requests = self.watch_files_until(next_pass);
             self.snapshot = requests.snapshot.or(self.snapshot.take());
             if self.shared.tasks.is_closed() {
+                self.file_watch.check(&self.shared, self.snapshot_segment);
                 // The next start then has less to read.
                 return drop(self.write_snapshot());
             }
             self.suspects.extend(requests.suspects);
             self.compactor.compacts_all |= requests.compacts_all;
             let result = self.pass();
+            self.publish_warning();
             self.shared.counters.disk_bytes.store(self.shared.folder.disk_bytes(), Ordering::Relaxed);
             let fault = match result {
                 Ok(due) => {
@@ -73,7 +97,9 @@ impl Maintenance {
                     }
                     continue;
                 }
-                Err(StoreError::Damaged { suspect, .. }) if damage_in_a_row < REPAIRS_IN_A_ROW_MAX => {
+                Err(StoreError::Damaged { suspect, .. })
+                    if damage_in_a_row < REPAIRS_IN_A_ROW_MAX && !self.repairer.is_postponed(suspect) =>
+                {
                     self.suspects.insert(suspect);
                     (damage_in_a_row, next_pass) = (damage_in_a_row + 1, Instant::now());
                     continue;
@@ -89,15 +115,39 @@ impl Maintenance {
         }
     }
 
+    /// Checks the files from time to time, until a pass is asked for or due.
+    fn watch_files_until(&mut self, next_pass: Instant) -> Requests {
+        loop {
+            let mut requests = self.shared.tasks.take(next_pass.min(self.file_watch.next_check));
+            let is_closed = self.shared.tasks.is_closed();
+            let is_asked = std::mem::replace(&mut self.last_request, requests.number) != requests.number;
+            if requests.checks_files || self.file_watch.next_check <= Instant::now() {
+                requests.suspects.extend(self.file_watch.check(&self.shared, self.snapshot_segment));
+                requests.suspects.extend(self.repairer.postponed());
+                self.publish_warning();
+            }
+            if is_asked || is_closed || !requests.suspects.is_empty() || next_pass <= Instant::now() {
+                return requests;
+            }
+        }
+    }
+
+    fn publish_warning(&self) {
+        let warnings: Vec<String> =
+            self.repairer.warning().into_iter().chain(self.file_watch.warning()).collect();
+        self.shared.damage.set_warning(warnings.join("; "));
+    }
+
     /// Does what is due, but one compaction at most. Returns when more is due.
     fn pass(&mut self) -> Result<Option<Instant>, StoreError> {
         while let Some(suspect) = self.suspects.pop_first() {
-            repair::repair(&self.shared, suspect)?;
+            self.repairer.repair(&self.shared, suspect)?;
         }
         repair::count_private(&self.shared)?;
         // On a full disk these fail, and only the compaction can make room.
         let indexed =
             self.write_snapshot().and_then(|()| self.write_tables()).and_then(|()| self.update_lookup());
+        let indexed = self.remove_outlines().and(indexed);
         let due = self.compactor.step(&self.shared, self.snapshot_segment, self.snapshot.is_none());
         indexed?;
         due
@@ -119,9 +169,11 @@ impl Maintenance {
         for parts in segments.filter(|parts| parts[0].segment.name != open) {
             let name = parts[0].segment.name;
             let table = if parts[0].entries().is_some() {
-                let bytes =
-                    self.shared.folder.list()?.get(&name.with_extension(SEGMENT)).copied().unwrap_or(0);
+                let bytes = self.shared.folder.length(&name.with_extension(SEGMENT))?;
                 let entries = Entries::join(parts.iter().filter_map(|part| part.entries()));
+                // A segment that another program has cut must not pass for whole.
+                let ends = entries.transactions.iter().map(|entry| u64::from(entry.row.extent.end()));
+                let bytes = ends.fold(bytes, u64::max);
                 let facts = SegmentFacts { bytes, is_damaged: false, substitutes: BTreeMap::new() };
                 Table::build(&entries, facts).write(&self.shared.folder, name)?
             } else if parts[0].table().is_written() {
@@ -130,6 +182,23 @@ impl Maintenance {
                 parts[0].table().write(&self.shared.folder, name)?
             };
             install(&self.shared, &[name], Some((name, table)), |_, _, _| ())?;
+        }
+        Ok(())
+    }
+
+    /// Removes the outlines that a snapshot has replaced, even if there was no room for their tables.
+    fn remove_outlines(&mut self) -> Result<(), StoreError> {
+        if self.first_outline < self.snapshot_segment {
+            let is_replaced = |file: &&String| {
+                FileName::parse(file, OUTLINE).is_some_and(|name| name.number < self.snapshot_segment)
+            };
+            self.shared
+                .folder
+                .list()?
+                .keys()
+                .filter(is_replaced)
+                .try_for_each(|file| self.shared.folder.remove(file))?;
+            self.first_outline = self.snapshot_segment;
         }
         Ok(())
     }

@@ -1,40 +1,120 @@
 //! Repairs the files in which a read of the running store has met damage. A segment is scanned and gets a new table, which lacks the
 //! damaged transactions; the lookup is made anew from the tables.
+//!
+//! An error of the disk may pass. So the repair of a segment with unreadable pages is postponed until each of them has failed in every scan
+//! for minutes. Only the reads of those pages fail meanwhile.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
+
+use sorcha_peer_core::event::StoreFault;
 
 use super::install::install;
-use crate::damage::MISSING_MAX;
-use crate::error::{StoreError, Suspect};
+use crate::error::{StoreError, Suspect, is_unreadable};
 use crate::index::private_totals::PrivateTotals;
 use crate::log::name::{FileName, SEGMENT};
 use crate::operation::WriteOperation;
 use crate::recovery::findings::Findings;
 use crate::recovery::listing::LOOKUP_PREFIX;
 use crate::recovery::lookup::{catch_up, path_of};
-use crate::recovery::segment_scan::scan_segment;
+use crate::recovery::segment_scan::{ScannedSegment, scan_segment};
 use crate::report::FaultKind;
 use crate::shared::Shared;
 
-pub(super) fn repair(shared: &Shared, suspect: Suspect) -> Result<(), StoreError> {
-    let Suspect::Segment(number) = suspect else { return rebuild_lookup(shared) };
-    if shared.view_and_open_segment().1.number == number {
-        shared.write(WriteOperation::Seal)?;
-    }
-    let mut names: Vec<FileName> = shared.view().parts().iter().map(|part| part.segment.name).collect();
-    names.dedup();
-    let repaired = names
-        .into_iter()
-        .filter(|name| name.number == number)
-        .try_for_each(|name| repair_segment(shared, name));
-    // Readers try again even if the segment is gone by now.
-    repaired.inspect(|()| shared.tasks.next_generation())
+/// Scans of a segment within `Limits::read_patience`: one every 5 s.
+const SCANS_PER_PATIENCE: u32 = 36;
+
+/// A segment that the disk could not read in full.
+struct PostponedRepair {
+    next_scan: Instant,
+    /// Since when each page has failed in every scan, by offset.
+    failing_since: BTreeMap<u64, Instant>,
 }
 
-fn repair_segment(shared: &Shared, name: FileName) -> Result<(), StoreError> {
+#[derive(Default)]
+pub(super) struct Repairer {
+    postponed: BTreeMap<FileName, PostponedRepair>,
+}
+
+impl Repairer {
+    pub(super) fn repair(&mut self, shared: &Shared, suspect: Suspect) -> Result<(), StoreError> {
+        let Suspect::Segment(number) = suspect else { return rebuild_lookup(shared) };
+        if shared.view_and_open_segment().1.number == number {
+            shared.write(WriteOperation::Seal)?;
+        }
+        let mut names: Vec<FileName> = shared.view().parts().iter().map(|part| part.segment.name).collect();
+        names.dedup();
+        self.postponed.retain(|name, _| names.contains(name));
+        for name in names.into_iter().filter(|name| name.number == number) {
+            if let Some(scanned) = self.scan(shared, name)? {
+                repair_segment(shared, name, &scanned)?;
+            }
+        }
+        if !self.is_postponed(suspect) {
+            // Readers try again even if the segment is gone by now.
+            shared.tasks.next_generation();
+        }
+        Ok(())
+    }
+
+    /// Scans a segment. `None`: its repair is postponed.
+    fn scan(&mut self, shared: &Shared, name: FileName) -> Result<Option<ScannedSegment>, StoreError> {
+        let (now, patience, file) =
+            (Instant::now(), shared.limits.read_patience, name.with_extension(SEGMENT));
+        if self.postponed.get(&name).is_some_and(|postponed| now < postponed.next_scan) {
+            return Ok(None);
+        }
+        let scanned = match scan_segment(&shared.folder, name, shared.folder.length(&file)?, |_| ()) {
+            // A file of which nothing can be read is never given up.
+            Err(StoreError::Io { error, .. }) if is_unreadable(&error) => None,
+            scanned => Some(scanned?),
+        };
+        let earlier = self.postponed.remove(&name);
+        let since =
+            |page| earlier.as_ref().and_then(|it| it.failing_since.get(page)).map_or(now, |since| *since);
+        let pages = scanned.iter().flat_map(|scanned| &scanned.unreadable_pages);
+        let failing_since: BTreeMap<u64, Instant> = pages.map(|page| (*page, since(page))).collect();
+        let is_lasting =
+            || failing_since.values().all(|since| now - *since >= patience) && takes_writes(shared);
+        if scanned.is_some() && (failing_since.is_empty() || is_lasting()) {
+            return Ok(scanned);
+        }
+        if earlier.is_none() {
+            tracing::warn!("{}", describe_unreadable(name));
+        }
+        let next_scan = Instant::now() + patience / SCANS_PER_PATIENCE;
+        self.postponed.insert(name, PostponedRepair { next_scan, failing_since });
+        Ok(None)
+    }
+
+    pub(super) fn is_postponed(&self, suspect: Suspect) -> bool {
+        self.postponed().any(|postponed| postponed == suspect)
+    }
+
+    pub(super) fn postponed(&self) -> impl Iterator<Item = Suspect> {
+        self.postponed.keys().map(|name| Suspect::Segment(name.number))
+    }
+
+    pub(super) fn warning(&self) -> Option<String> {
+        self.postponed.keys().next().copied().map(describe_unreadable)
+    }
+}
+
+fn describe_unreadable(name: FileName) -> String {
+    format!(
+        "the disk fails to read segment {} of the store, and the peer keeps trying: check the disk",
+        name.number
+    )
+}
+
+/// A volume that fails writes too is away as a whole, however long that lasts. The pages that can be read come from the system's cache.
+fn takes_writes(shared: &Shared) -> bool {
+    !matches!(shared.write(WriteOperation::Seal), Err(StoreError::Refused(StoreFault::Failed(_))))
+}
+
+fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> Result<(), StoreError> {
     let (folder, mut findings) = (&shared.folder, Findings::default());
-    let length = folder.list()?.get(&name.with_extension(SEGMENT)).copied();
-    let scanned = scan_segment(folder, name, length.unwrap_or(0), |_| ())?;
     findings.add_damage(name, &scanned.damage, &scanned.incomplete);
     if findings.faults.is_empty() {
         let message =
@@ -44,7 +124,7 @@ fn repair_segment(shared: &Shared, name: FileName) -> Result<(), StoreError> {
     // The old table knows the ids of the lost transactions, so it is read before the new one takes its name.
     let (table, view) = (scanned.build_table(), shared.view());
     let (held, set_aside) = view.kept_in(&[name]);
-    for position in ((held | set_aside) - &table.positions).iter().take(MISSING_MAX) {
+    for position in (held | set_aside) - &table.positions {
         if let Some(Ok(row)) = view.part_at(position).map(|part| part.row(position)) {
             findings.add_id(name, &row);
         }
@@ -54,11 +134,10 @@ fn repair_segment(shared: &Shared, name: FileName) -> Result<(), StoreError> {
         contents.is_private_stale |=
             !lost.is_empty() && before.parts_of(&[name]).any(|part| part.totals.private_bytes > 0);
         findings.add_lost(&lost, &contents.state.outbox);
-        let returning = findings
-            .lost_ids()
-            .map(|(id, position)| (id, contents.state.positions.held.contains(position).then_some(position)));
-        shared.damage.note_lost(returning, lost.len());
+        shared.damage.reserve(&(&lost & &contents.state.positions.held));
         contents.state.lose(&lost);
+        contents.state.losses.add_ids(findings.lost_ids());
+        shared.damage.note_lost(findings.lost_ids().map(|(id, _)| id), lost.len());
         shared.recent.lock().clear();
     })?;
     findings.keep_damaged_segments(folder);

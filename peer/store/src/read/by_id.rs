@@ -22,10 +22,9 @@ fn read_held(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreErr
 
 /// As [`read_held`], but fails while a damaged transaction is being fetched again.
 pub(crate) fn read_transaction(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreError> {
-    match read_held(shared, id)? {
-        None => shared.damage.check_id(id).map(|()| None),
-        found => Ok(found),
-    }
+    let found = read_held(shared, id)?;
+    let lost_at = found.is_none().then(|| shared.contents.lock().state.losses.position_of(id)).flatten();
+    lost_at.map_or(Ok(found), |position| Err(shared.damage.describe_missing(id, position)))
 }
 
 pub(crate) fn read_for_peer(

@@ -34,6 +34,12 @@ pub(crate) fn read_around(
     read(&view, &positions)
 }
 
+/// A reader that starts at this position passes those of lost transactions before it.
+pub(crate) fn read_before_oldest(shared: &Shared) -> Result<u64, StoreError> {
+    let position = shared.contents.lock().state.positions.before_oldest();
+    shared.damage.check_gap((0, position)).map(|()| position)
+}
+
 pub(crate) fn read_after(
     shared: &Shared,
     position: u64,

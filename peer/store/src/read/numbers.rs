@@ -22,9 +22,10 @@ pub(crate) fn read_numbers(
         |&(from, to): &Run| after(held, from.saturating_sub(1)).take_while(move |position| *position <= to);
     let positions: Vec<u64> = runs.iter().flat_map(within).take(limit).collect();
     drop(contents);
-    let (Some((first, _)), Some(last)) = (runs.first(), positions.last()) else { return Ok(Vec::new()) };
     // A damaged transaction returns to its position, which must not count as empty meanwhile.
-    shared.damage.check_gap((*first, *last))?;
+    let end = positions.last().filter(|_| positions.len() == limit).map_or(u64::MAX, |last| *last);
+    runs.iter().try_for_each(|(from, to)| shared.damage.check_gap((*from, end.min(*to))))?;
+    let (Some((first, _)), Some(last)) = (runs.first(), positions.last()) else { return Ok(Vec::new()) };
     if is_by_register {
         // The index lacks the numbers within open registers.
         let stored = view.read(&positions)?;

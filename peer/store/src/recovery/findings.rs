@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use roaring::RoaringTreemap;
 use sorcha_peer_core::types::TxId;
 
-use crate::damage::MISSING_MAX;
 use crate::folder::Folder;
 use crate::index::entry::Row;
 use crate::index::table::Table;
+use crate::log::change::{LossRecord, LostId};
 use crate::log::name::{FileName, SEGMENT};
 use crate::report::{Fault, FaultKind, LISTED_MAX, LostTransaction, describe_lost};
+use crate::state::losses::LOST_IDS_MAX;
 use crate::state::positions::to_runs;
 
 /// In the state directory: segments that have lost transactions, as they were.
@@ -75,7 +76,7 @@ impl Findings {
 
     /// Reads the ids of damaged transactions from the old table of their segment, as far as that is intact.
     pub(crate) fn add_ids(&mut self, segment: FileName, table: &Table, positions: &RoaringTreemap) {
-        for position in positions.iter().take(MISSING_MAX) {
+        for position in positions.iter().take(LOST_IDS_MAX) {
             if let Ok((row, _)) = table.row(table.slots(position, position).start) {
                 self.add_id(segment, &row);
             }
@@ -84,15 +85,15 @@ impl Findings {
 
     pub(crate) fn add_id(&mut self, segment: FileName, row: &Row) {
         self.damaged_segments.insert(segment);
-        if self.ids.len() < 4 * MISSING_MAX {
+        if self.ids.len() < 2 * LOST_IDS_MAX {
             self.ids.insert(row.position, row.key.id);
         }
     }
 
-    /// Adds a transaction that an import could not read.
+    /// Adds a transaction that an import could not read, or that only an outline knows.
     pub(crate) fn add_unreadable(&mut self, position: u64, id: Option<TxId>) {
         self.lost.insert(position);
-        self.ids.extend(id.filter(|_| self.ids.len() < MISSING_MAX).map(|id| (position, id)));
+        self.ids.extend(id.filter(|_| self.ids.len() < LOST_IDS_MAX).map(|id| (position, id)));
     }
 
     pub(crate) fn has_damage(&self) -> bool {
@@ -122,6 +123,15 @@ impl Findings {
             .iter()
             .filter(|(position, _)| self.lost.contains(**position))
             .map(|(position, id)| (*id, *position))
+    }
+
+    /// The record that makes the store remember these losses.
+    pub(crate) fn to_loss_record(&self) -> LossRecord {
+        LossRecord {
+            ids: self.lost_ids().map(LostId::from).collect(),
+            is_uncounted: self.more_may_be_lost.then_some(true),
+            ..LossRecord::default()
+        }
     }
 
     /// For the metrics. An unknown number counts as one, so that alerts show it.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::error::{OpenError, StoreError, is_unreadable};
 use crate::folder::{Folder, UNFINISHED_SUFFIX};
-use crate::log::name::{FileName, SEGMENT, SNAPSHOT, TABLE};
+use crate::log::name::{FileName, OUTLINE, SEGMENT, SNAPSHOT, TABLE};
 use crate::log::tail::{TAIL_FILE, Tail};
 
 /// The format that this program writes. Formats 3 to 6 are imported, and a later one is refused.
@@ -22,6 +22,7 @@ pub(crate) struct Listing {
     pub(crate) segments: BTreeMap<FileName, u64>,
     pub(crate) tables: BTreeSet<FileName>,
     pub(crate) snapshots: BTreeSet<FileName>,
+    pub(crate) outlines: BTreeSet<FileName>,
     /// `None`: the file is missing or damaged.
     pub(crate) tail: Option<Tail>,
     pub(crate) lookups: BTreeSet<u64>,
@@ -53,7 +54,10 @@ impl Listing {
                 names.join(" and ")
             )));
         }
-        let tail = match files.contains_key(TAIL_FILE).then(|| folder.read_file(TAIL_FILE)) {
+        let tail = match files
+            .contains_key(TAIL_FILE)
+            .then(|| folder.retries.run(|| folder.read_file(TAIL_FILE)))
+        {
             Some(Ok(bytes)) => Tail::decode(&bytes),
             Some(Err(failed)) if !matches!(&failed, StoreError::Io { error, .. } if is_unreadable(error)) => {
                 return Err(failed.to_open_error(directory));
@@ -70,6 +74,7 @@ impl Listing {
             segments: named(SEGMENT).collect(),
             tables: named(TABLE).map(|(name, _)| name).collect(),
             snapshots: named(SNAPSHOT).map(|(name, _)| name).collect(),
+            outlines: named(OUTLINE).map(|(name, _)| name).filter(|name| name.store == store).collect(),
             tail: tail.filter(|tail| tail.store == store),
             lookups: numbered(LOOKUP_PREFIX).collect(),
             unfinished: files.keys().filter(|file| file.ends_with(UNFINISHED_SUFFIX)).cloned().collect(),

@@ -28,6 +28,7 @@ use crate::index::private_totals::PrivateTotals;
 use crate::index::table::Table;
 use crate::index::view::View;
 use crate::log::name::{FileName, SNAPSHOT, TABLE};
+use crate::log::outline::Outline;
 use crate::log::segment::Segment;
 use crate::report::FaultKind;
 use crate::state::{State, snapshot};
@@ -68,14 +69,14 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     let snapshot = read_snapshot(folder, listing, &mut findings)?;
     let snapshot_segment = snapshot.as_ref().map_or(1, |(number, _)| *number);
     let mut tables = Vec::new();
-    let mut replay = Replay::new(listing, snapshot, &mut findings);
+    let mut replay = Replay::new(folder, listing, snapshot, &mut findings);
     let (mut open, mut last_scanned) = (None, None);
     for (name, length) in &listing.segments {
         if name.number < snapshot_segment {
             tables.push((*name, open_table(folder, listing, (*name, *length), rescan, replay.findings)?));
             continue;
         }
-        let scanned = replay.segment(folder, *name, *length)?;
+        let scanned = replay.segment(*name, *length)?;
         if let Some((name, earlier)) = last_scanned.replace((*name, scanned)) {
             tables.push((name, ScannedSegment::into_table(earlier, folder, name)));
         }
@@ -109,15 +110,13 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     missing -= &unacknowledged;
     state.remove(&unacknowledged);
     state.positions.vacated |= unacknowledged;
-    for name in
-        listing.tables.iter().filter(|name| !missing.is_empty() && !listing.segments.contains_key(name))
-    {
-        if let Ok(table) = Table::open(folder, *name) {
-            findings.add_ids(*name, &table, &(&table.positions & &missing));
-        }
+    if !missing.is_empty() {
+        find_lost_ids(folder, listing, &missing, &mut findings);
     }
     findings.add_lost(&missing, &state.outbox);
+    state.losses.unseen |= &missing & &state.positions.held;
     state.lose(&missing);
+    state.apply(&findings.to_loss_record().into());
 
     let private = PrivateTotals::count(&view)?;
     Ok(Loaded {
@@ -126,6 +125,20 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
         snapshot_segment,
         findings,
     })
+}
+
+/// Reads the ids of lost transactions from the outlines, and from the tables whose segments are gone.
+fn find_lost_ids(folder: &Arc<Folder>, listing: &Listing, lost: &RoaringTreemap, findings: &mut Findings) {
+    for item in listing.outlines.iter().flat_map(|name| Outline::read(folder, *name, u64::MAX).items) {
+        if let Some(id) = item.transaction_id().filter(|_| lost.contains(item.position)) {
+            findings.add_unreadable(item.position, Some(id));
+        }
+    }
+    for name in listing.tables.iter().filter(|name| !listing.segments.contains_key(name)) {
+        if let Ok(table) = Table::open(folder, *name) {
+            findings.add_ids(*name, &table, &(&table.positions & lost));
+        }
+    }
 }
 
 /// The last intact snapshot, and the number of the segment after it. Fails where the disk cannot read any copy of one, which may pass.

@@ -1,5 +1,6 @@
 //! Applies the records after the last snapshot to its state, and works out what is missing among them.
 //!
+//! The outline of a segment stands in for its damaged records, as far as it reaches. Beyond that, their number can still be told.
 //! Positions are assigned one after another. So a record that follows damage shows which positions the damaged bytes had, and the file
 //! `tail` shows it for the end of the log. They are *claimed*: noted as held, and found lost when no segment has their records.
 //!
@@ -7,6 +8,7 @@
 //! `tail` includes them or a later group follows.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::findings::Findings;
@@ -16,6 +18,7 @@ use crate::error::StoreError;
 use crate::folder::Folder;
 use crate::log::change::Change;
 use crate::log::name::FileName;
+use crate::log::outline::Outline;
 use crate::log::record::Placement;
 use crate::log::scan::Scanned;
 use crate::log::tail::Tail;
@@ -37,15 +40,20 @@ pub(super) struct Ending {
     pub(super) confirmed_head: u64,
 }
 
-/// A transaction that was set aside, and has got a record at a new position.
+/// A transaction that was set aside or missing, and has got a record at a new position.
 struct Move {
     from: u64,
     to: u64,
     was_in_outbox: bool,
+    was_missing: bool,
 }
 
 pub(super) struct Replay<'a> {
     pub(super) findings: &'a mut Findings,
+    folder: &'a Arc<Folder>,
+    outlines: &'a BTreeSet<FileName>,
+    /// The last one that was needed.
+    outline: Option<(FileName, Arc<Outline>)>,
     state: State,
     tail: Option<Tail>,
     /// Without a snapshot, empty positions prove nothing: retention may have removed their transactions.
@@ -64,7 +72,12 @@ pub(super) struct Replay<'a> {
 }
 
 impl<'a> Replay<'a> {
-    pub(super) fn new(listing: &Listing, snapshot: Option<(u64, State)>, findings: &'a mut Findings) -> Self {
+    pub(super) fn new(
+        folder: &'a Arc<Folder>,
+        listing: &'a Listing,
+        snapshot: Option<(u64, State)>,
+        findings: &'a mut Findings,
+    ) -> Self {
         let first =
             listing.segments.keys().next().map(|name| name.number).or(listing.tail.map(|tail| tail.segment));
         let is_rewritten = listing.segments.keys().any(|name| name.revision > 0);
@@ -78,6 +91,9 @@ impl<'a> Replay<'a> {
         let (next_segment, state) = snapshot.unwrap_or_else(|| (1, State::default()));
         Self {
             findings,
+            folder,
+            outlines: &listing.outlines,
+            outline: None,
             group: (0, state.positions.head),
             state,
             tail: listing.tail,
@@ -92,35 +108,38 @@ impl<'a> Replay<'a> {
     }
 
     /// Applies the next segment.
-    pub(super) fn segment(
-        &mut self,
-        folder: &Arc<Folder>,
-        name: FileName,
-        length: u64,
-    ) -> Result<ScannedSegment, StoreError> {
+    pub(super) fn segment(&mut self, name: FileName, length: u64) -> Result<ScannedSegment, StoreError> {
         self.note_missing_segments(name.number);
         self.group = (0, self.state.positions.head);
         let (mut offset, mut moves) = (0, Vec::new());
-        let scanned = scan_segment(folder, name, length, |scanned| match scanned {
+        let scanned = scan_segment(self.folder, name, length, |scanned| match scanned {
             Scanned::GroupBegin(at) => self.group = (*at, self.state.positions.head),
             Scanned::Damage(range) => {
                 self.missing_max += (range.end - range.start).div_ceil(RECORD_BYTES_MIN);
                 offset = range.end;
+                self.apply_outline(name, range.clone());
             }
             Scanned::Transaction(found) => {
                 let (to, placement) = (found.record.position, found.record.placement());
                 self.claim_up_to(to.saturating_sub(1), offset);
-                let from = placement.moved_from.filter(|from| self.state.positions.set_aside.contains(*from));
+                let was_missing =
+                    placement.moved_from.is_some_and(|from| self.state.losses.missing.contains(from));
+                let from = placement
+                    .moved_from
+                    .filter(|from| was_missing || self.state.positions.set_aside.contains(*from));
                 moves.extend(from.map(|from| Move {
                     from,
                     to,
                     was_in_outbox: self.state.outbox.contains(from),
+                    was_missing,
                 }));
                 self.state.add_transaction(to, placement);
             }
             Scanned::Change(change, _) => self.apply(change, name, offset),
             Scanned::IdempotencyKey(_) => {}
         })?;
+        self.apply_outline(name, length..u64::MAX);
+        let has_read_errors = !scanned.unreadable_pages.is_empty();
         (self.next_segment, self.previous_bytes) = (name.number + 1, Some(length));
         let incomplete: BTreeSet<u64> = scanned.incomplete.iter().map(|row| row.position).collect();
         self.incomplete_moves.extend(moves.into_iter().filter(|moved| incomplete.contains(&moved.to)));
@@ -129,11 +148,8 @@ impl<'a> Replay<'a> {
         let is_last = Some(name) == self.last_segment && tail.is_none_or(|tail| tail.segment == name.number);
         let synced_bytes =
             if is_last { self.group.0.max(tail.map_or(0, |tail| tail.segment_bytes)) } else { length };
-        let (certain, doubtful): (Vec<_>, Vec<_>) = scanned
-            .damage
-            .iter()
-            .cloned()
-            .partition(|range| range.start < synced_bytes || scanned.has_read_errors);
+        let (certain, doubtful): (Vec<_>, Vec<_>) =
+            scanned.damage.iter().cloned().partition(|range| range.start < synced_bytes || has_read_errors);
         self.findings.add_damage(name, &certain, &scanned.incomplete);
         if let Some(first) = doubtful.first() {
             self.findings.notes.push(format!(
@@ -144,7 +160,7 @@ impl<'a> Replay<'a> {
         if let Some(tail) = tail.filter(|tail| tail.segment == name.number) {
             self.note_cut(name.number, length, tail.segment_bytes);
         }
-        if !is_last || scanned.has_read_errors {
+        if !is_last || has_read_errors {
             self.group.1 = u64::MAX;
         }
         let is_only_end_damaged = doubtful.iter().all(|range| range.start == scanned.intact_bytes);
@@ -171,6 +187,36 @@ impl<'a> Replay<'a> {
         self.state.apply(change);
     }
 
+    /// Applies what the outline has of the records in these bytes of a segment, as far as `tail` confirms them.
+    fn apply_outline(&mut self, name: FileName, bytes: Range<u64>) {
+        let Some(tail) = self.tail.filter(|tail| self.has_history && tail.segment >= name.number) else {
+            return;
+        };
+        let synced_bytes = if tail.segment == name.number { tail.segment_bytes } else { u64::MAX };
+        if bytes.start >= synced_bytes {
+            return;
+        }
+        self.outline.take_if(|(read, _)| *read != name);
+        let read = || (name, Arc::new(Outline::read(self.folder, name, synced_bytes)));
+        let outline = Arc::clone(&self.outline.get_or_insert_with(read).1);
+        let first = outline.items.partition_point(|item| item.offset < bytes.start);
+        let missing_max = self.missing_max;
+        for item in outline.items[first..].iter().take_while(|item| item.offset < bytes.end) {
+            // The outline may lack records: those of version 0.2.0, or the last ones before a power failure.
+            self.missing_max = missing_max.max(SEGMENT_TRANSACTIONS_MAX);
+            if let Some(change) = item.as_change() {
+                self.apply(change, name, bytes.end);
+            } else if item.transaction_id().is_some() {
+                self.claim_up_to(item.position.saturating_sub(1), bytes.end);
+                let mut placement = item.placement();
+                // A transaction that was set aside keeps the record that it still has.
+                placement.moved_from.take_if(|from| self.state.positions.set_aside.contains(*from));
+                self.state.add_transaction(item.position, placement);
+            }
+        }
+        self.missing_max = missing_max;
+    }
+
     /// Notes the segments that are missing before this one.
     fn note_missing_segments(&mut self, number: u64) {
         let count = number.saturating_sub(self.next_segment);
@@ -183,6 +229,9 @@ impl<'a> Replay<'a> {
             };
             self.findings.add_fault(FaultKind::Envelope, message);
             self.missing_max += count.saturating_mul(SEGMENT_TRANSACTIONS_MAX);
+            for name in self.outlines.iter().filter(|name| (first..=last).contains(&name.number)) {
+                self.apply_outline(*name, 0..u64::MAX);
+            }
         }
         self.previous_bytes.take_if(|_| count > 0);
     }
@@ -259,6 +308,11 @@ impl<'a> Replay<'a> {
         }
         // A move that a crash has interrupted has not happened.
         for moved in self.incomplete_moves.iter().filter(|moved| moved.to > confirmed_head) {
+            if moved.was_missing {
+                self.state.positions.vacated.remove(moved.from);
+                self.state.lose(&[moved.from].into_iter().collect());
+                continue;
+            }
             let placement =
                 Placement { enters_outbox: moved.was_in_outbox, is_set_aside: true, moved_from: None };
             self.state.add_transaction(moved.from, placement);

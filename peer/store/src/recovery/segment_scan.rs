@@ -1,6 +1,6 @@
 //! Makes the index of one segment from its records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -20,8 +20,9 @@ pub(crate) struct ScannedSegment {
     pub(crate) bytes: u64,
     /// Where the last intact record ends.
     pub(crate) intact_bytes: u64,
-    pub(crate) has_read_errors: bool,
-    substitutes: BTreeMap<u32, u32>,
+    /// By their offsets.
+    pub(crate) unreadable_pages: BTreeSet<u64>,
+    pub(crate) substitutes: BTreeMap<u32, u32>,
 }
 
 /// Reads a whole segment. `visit` sees everything that the scan finds.
@@ -47,7 +48,7 @@ pub(crate) fn scan_segment(
         intact_bytes: damage.last().filter(|last| last.end == bytes).map_or(bytes, |last| last.start),
         damage,
         bytes,
-        has_read_errors: result.has_read_errors,
+        unreadable_pages: result.unreadable_pages,
         substitutes: copies.map(|(name, frame)| (*name, frame.offset)).collect(),
     })
 }

@@ -18,6 +18,8 @@ use crate::log::change::{Change, CursorRecord, ReplicaRecord};
 pub const CURSORS_MAX: usize = 8192;
 /// Beyond this, replicas of deleted cursors are forgotten. A peer that was away may then bring such a cursor back.
 const REPLICAS_MAX: usize = 2 * CURSORS_MAX;
+/// A cursor with this many runs gets further returned transactions again, so that its subscriber's acknowledgements still fit.
+const SKIPPED_RUNS_MAX: usize = 2048;
 
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Cursor {
@@ -85,6 +87,14 @@ impl Cursors {
         cursor.state.merge(&read_state(record));
         if record.filter.is_some() {
             cursor.filter.clone_from(&record.filter);
+        }
+    }
+
+    /// Acknowledges the new position of a transaction that a cursor had acknowledged before the disk lost it.
+    pub(super) fn skip(&mut self, name: &str, position: u64) {
+        if let Some(cursor) = self.by_name.get_mut(name).filter(|it| it.state.ahead.len() < SKIPPED_RUNS_MAX)
+        {
+            cursor.state.add((position, position));
         }
     }
 

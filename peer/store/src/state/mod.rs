@@ -3,6 +3,7 @@
 
 pub(crate) mod cursors;
 pub(crate) mod erasures;
+pub(crate) mod losses;
 pub(crate) mod positions;
 pub(crate) mod registers;
 pub(crate) mod removed;
@@ -18,6 +19,7 @@ use sorcha_peer_core::types::{PeerId, WallTime};
 
 use self::cursors::Cursors;
 use self::erasures::Erasures;
+use self::losses::Losses;
 use self::positions::Positions;
 use self::registers::Registers;
 use self::removed::Removed;
@@ -46,6 +48,7 @@ pub(crate) struct State {
     pub(crate) registers: Registers,
     pub(crate) erasures: Erasures,
     pub(crate) removed: Removed,
+    pub(crate) losses: Losses,
     /// Encoded records of other peers. With them a peer finds its network after a restart without its bootstrap addresses.
     peers: BTreeMap<PeerId, Bytes>,
 }
@@ -57,7 +60,11 @@ impl State {
         if let Some(earlier) = placement.moved_from {
             self.positions.vacate(earlier);
             enters_outbox |= self.outbox.remove(earlier);
+            for cursor in self.losses.settle(earlier) {
+                self.cursors.skip(&cursor, position);
+            }
         }
+        self.losses.settle(position);
         self.positions.add(position, placement.is_set_aside);
         if enters_outbox {
             self.outbox.insert(position);
@@ -72,6 +79,7 @@ impl State {
                 (self.incarnation, self.key_age_ms) = (self.incarnation.max(run.incarnation), run.key_age_ms);
                 self.outbox |= run.outbox.decode_positions();
                 self.is_outbox_lost = false;
+                self.losses.unseen.clear();
             }
             Change::Remove(removal) => {
                 self.remove(&removal.positions.decode_positions());
@@ -85,7 +93,12 @@ impl State {
                 self.outbox -= &positions;
                 self.positions.set_aside -= positions;
             }
-            Change::SaveCursor(record) => self.cursors.save(record),
+            Change::SaveCursor(record) => {
+                if self.cursors.get(&record.name).is_none() {
+                    self.losses.forget_cursor(&record.name);
+                }
+                self.cursors.save(record);
+            }
             Change::MergeReplica(record) => self.cursors.merge_replica(record),
             Change::DeleteCursor(name) => self.cursors.delete(name),
             Change::SavePeer(PeerRecord { peer, record }) => {
@@ -119,6 +132,9 @@ impl State {
 
     /// Takes transactions out of the store whose records are damaged or missing.
     pub(crate) fn lose(&mut self, positions: &RoaringTreemap) {
+        self.losses.note_acknowledged(&(positions & &self.positions.held), &self.cursors);
+        self.losses.missing |= positions;
+        self.losses.from_outbox |= positions & &self.outbox;
         self.remove(positions);
         self.positions.lost |= positions - &self.positions.vacated;
         self.positions.raise_head(positions.max().unwrap_or(0));
@@ -126,6 +142,9 @@ impl State {
 
     fn restore(&mut self, summary: &Summary) {
         self.positions.restore(summary);
+        if let Some(losses) = &summary.losses {
+            self.losses.apply(losses);
+        }
         self.outbox |= summary.outbox.decode_positions();
         self.is_outbox_lost |= summary.is_outbox_lost;
         self.floor = self.floor.max(WallTime::from_unix_ms(summary.floor_unix_ms));
@@ -158,6 +177,8 @@ impl State {
         let mut changes = vec![accepted, Change::Restore(Box::new(summary))];
         changes.extend(self.erasures.to_changes());
         changes.extend(self.cursors.to_changes());
+        // After the cursors, because a new cursor has acknowledged nothing of the losses.
+        changes.extend(self.losses.to_record().map(Change::from));
         changes.extend(self.peers.iter().map(peer));
         changes.extend(self.registers.records().cloned().map(register));
         changes

@@ -24,7 +24,7 @@ pub(crate) struct Positions {
     pub(crate) held: RoaringTreemap,
     /// Positions with a private transaction that its register does not allow. No reader gets it, but it may become valid again.
     pub(crate) set_aside: RoaringTreemap,
-    /// Positions whose transactions were set aside, or were never acknowledged before a crash.
+    /// Positions whose transactions were set aside, have returned elsewhere after a loss, or were never acknowledged before a crash.
     pub(crate) vacated: RoaringTreemap,
     /// Positions whose transactions the disk has lost.
     pub(crate) lost: RoaringTreemap,
@@ -77,6 +77,7 @@ impl Positions {
     pub(super) fn vacate(&mut self, position: u64) {
         self.held.remove(position);
         self.set_aside.remove(position);
+        self.lost.remove(position);
         self.vacated.insert(position);
     }
 

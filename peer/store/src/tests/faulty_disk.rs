@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -38,9 +39,16 @@ pub(super) fn temporary_directory() -> TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a directory")
 }
 
-/// A segment is sealed at so many transactions, each seal writes a run of the lookup, and no idempotency key expires.
+/// A segment is sealed at so many transactions, each seal writes a run of the lookup, no idempotency key expires, and an unreadable
+/// page is given up at once.
 pub(super) fn settings(segment_entries: usize) -> Settings {
-    let limits = Limits { segment_entries, part_entries: 4, run_entries: 4, ..Limits::default() };
+    let limits = Limits {
+        segment_entries,
+        part_entries: 4,
+        run_entries: 4,
+        read_patience: Duration::ZERO,
+        ..Limits::default()
+    };
     Settings { limits, ..usual_settings() }
 }
 

@@ -2,14 +2,17 @@
 
 mod compaction;
 mod damage;
+mod deleted_files;
 mod duplicates;
 mod faults;
 mod faulty_disk;
 mod histories;
 mod idempotency_keys;
 mod import;
+mod losses;
 mod open;
 mod outbox;
+mod passing_faults;
 mod positions;
 mod power;
 mod queue;

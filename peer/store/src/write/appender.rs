@@ -13,6 +13,7 @@ use crate::index::entry::{Entry, EntryMaker};
 use crate::limits::Limits;
 use crate::log::change::{Change, SegmentBegin};
 use crate::log::name::{FileName, SEGMENT};
+use crate::log::outline::OutlineWriter;
 use crate::log::record::Record;
 use crate::log::segment::Segment;
 use crate::log::tail::{TAIL_FILE, Tail};
@@ -36,6 +37,7 @@ pub(super) struct Written {
 pub(crate) struct Appender {
     name: FileName,
     writer: SegmentWriter,
+    outline: OutlineWriter,
     maker: EntryMaker,
     /// Transactions or idempotency keys in the open segment.
     entries: usize,
@@ -66,9 +68,11 @@ impl Appender {
             }
         }
         let writer = SegmentWriter::new(file, name, length);
+        contents.open_segment.hold();
         Ok(Self {
             name,
             writer,
+            outline: OutlineWriter::resume(folder, name, length),
             maker: EntryMaker::default(),
             entries,
             newest,
@@ -88,7 +92,11 @@ impl Appender {
     }
 
     /// Makes records durable. After an error of the disk it tries once more, because that writes every page anew.
-    pub(super) fn commit(&mut self, records: &[Record]) -> Result<Written, StoreError> {
+    pub(super) fn commit(&mut self, shared: &Shared, records: &[Record]) -> Result<Written, StoreError> {
+        // Nothing is durable in a file that another program has deleted or cut. The maintenance thread saves what is left of it.
+        if !self.writer.is_in_place() {
+            self.begin_segment(shared)?;
+        }
         let before = self.writer.len();
         if before > SEGMENT_BYTES_MAX {
             return Err(StoreError::io(
@@ -104,6 +112,7 @@ impl Appender {
         });
         self.is_failing = committed.is_err();
         let extents = committed?;
+        self.outline.append(records, &extents, self.writer.len());
         let mut written = Written { bytes: self.writer.len() - before, ..Written::default() };
         for (record, extent) in records.iter().zip(extents) {
             match record {
@@ -135,9 +144,23 @@ impl Appender {
         let _written = self.tail.write(0, &tail.encode());
     }
 
+    /// Writes the file `tail` anew if another program has deleted it.
+    pub(super) fn reopen_tail(&mut self, shared: &Shared) -> Result<(), StoreError> {
+        if !self.tail.is_in_place(0) {
+            self.tail = shared.folder.open_writer(TAIL_FILE)?;
+            self.write_tail(shared);
+            self.tail.sync()?;
+        }
+        Ok(())
+    }
+
     /// Seals the open segment and begins the next. The maintenance thread writes the table and the snapshot.
     pub(super) fn begin_segment(&mut self, shared: &Shared) -> Result<(), StoreError> {
-        self.writer.seal()?;
+        let is_in_place = self.writer.is_in_place();
+        if is_in_place {
+            self.writer.seal()?;
+        }
+        self.reopen_tail(shared)?;
         let name = FileName::new(self.name.store, self.name.number + 1);
         let begin = SegmentBegin { head: *shared.head.borrow(), previous_segment_bytes: self.writer.len() };
         let file_name = name.with_extension(SEGMENT);
@@ -146,8 +169,10 @@ impl Appender {
             writer.commit(&[Record::Change(Change::BeginSegment(begin))]).and_then(|_| shared.folder.sync());
         begun.inspect_err(|_| drop(shared.folder.remove(&file_name)))?;
 
-        let (mut contents, segment) =
-            (shared.contents.lock(), Segment::new(&shared.folder, name, BTreeMap::new()));
+        let segment = Segment::new(&shared.folder, name, BTreeMap::new());
+        segment.hold();
+        self.outline = OutlineWriter::resume(&shared.folder, name, 0);
+        let mut contents = shared.contents.lock();
         contents.view.last_entries(&segment, shared.limits.part_entries).change_bytes += writer.len();
         contents.open_segment = segment;
         let snapshot = Snapshot::new(name, &contents.state);
@@ -155,7 +180,10 @@ impl Appender {
         (self.name, self.writer, self.maker) = (name, writer, EntryMaker::default());
         (self.entries, self.newest_sealed) = (0, self.newest);
         self.write_tail(shared);
-        shared.tasks.request(|requests| requests.snapshot = Some(snapshot));
+        shared.tasks.request(|requests| {
+            requests.snapshot = Some(snapshot);
+            requests.checks_files |= !is_in_place;
+        });
         Ok(())
     }
 

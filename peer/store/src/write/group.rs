@@ -59,6 +59,9 @@ impl Group {
             WriteOperation::Persist { envelope, .. }
             | WriteOperation::PersistHeader { envelope, .. }
             | WriteOperation::Replace(envelope) => is_taken(&envelope.id(), envelope.header().private),
+            WriteOperation::TakeBack(found) => {
+                is_taken(&found.envelope.id(), found.envelope.header().private)
+            }
             WriteOperation::RemoveFromOutbox(keys) => {
                 !self.saved_registers.is_empty() || keys.iter().any(|key| self.ids.contains(&key.id))
             }
@@ -93,16 +96,18 @@ impl Group {
     pub(super) fn publish(self, shared: &Shared, written: &Written) {
         let mut contents = shared.contents.lock();
         let head_before = contents.state.positions.head;
+        let missing_before = contents.state.losses.missing.len();
         self.apply(&mut contents, shared, written);
+        let missing = &contents.state.losses.missing;
+        if missing.len() < missing_before {
+            shared.damage.note_returned(missing_before - missing.len(), missing);
+        }
+        let is_whole_again = missing_before > 0 && missing.is_empty() && !written.entries.is_empty();
         self.update_recent_log(shared, head_before);
         let head = contents.state.positions.head;
         drop(contents);
-        if shared.damage.counts().1 > 0 {
-            for Entry { row, .. } in
-                written.entries.iter().filter(|entry| shared.damage.note_restored(&entry.row.key.id))
-            {
-                tracing::info!(id = %row.key.id, position = row.position, "a damaged transaction was restored from another peer");
-            }
+        if is_whole_again {
+            tracing::info!("every damaged transaction that was known to be missing is restored");
         }
         shared.counters.disk_bytes.fetch_add(written.bytes, Ordering::Relaxed);
         shared.counters.removed.fetch_add(self.expired, Ordering::Relaxed);
@@ -157,6 +162,7 @@ impl Group {
         for record in &self.records {
             if let Record::Transaction(transaction) = record
                 && transaction.position > head_before
+                && !transaction.placement.is_set_aside
             {
                 recent.push(transaction.clone().into());
             }

@@ -8,6 +8,7 @@ mod cursors;
 mod group;
 mod plan;
 pub(crate) mod retention;
+mod returns;
 
 use std::fs::File;
 use std::sync::Arc;
@@ -60,6 +61,10 @@ impl Writer {
         let mut group = self.begin_group();
         retention::plan_floor(&self.shared, &mut group);
         self.commit(group, Replies::new());
+        // The last chance to replace a `tail` that another program has deleted.
+        if let Err(error) = self.appender.reopen_tail(&self.shared) {
+            tracing::debug!(%error, "the note of the log's end was not written back");
+        }
     }
 
     fn process(&mut self, requests: Vec<Request>) {
@@ -72,7 +77,9 @@ impl Writer {
             }
             let mut outcome = match (&operation, &space) {
                 // Only transactions need much space. The rest is small and may use the reserve.
-                (WriteOperation::Persist { .. }, Err(fault)) => Err(fault.clone()),
+                (WriteOperation::Persist { .. } | WriteOperation::TakeBack(_), Err(fault)) => {
+                    Err(fault.clone())
+                }
                 (WriteOperation::Seal, _) => {
                     self.seal().map(|()| Outcome::default()).map_err(|error| error.to_fault())
                 }
@@ -112,7 +119,7 @@ impl Writer {
         let mut fault = None;
         if !group.records.is_empty() {
             let (started, generation) = (Instant::now(), self.shared.tasks.generation());
-            match self.appender.commit(&group.records) {
+            match self.appender.commit(&self.shared, &group.records) {
                 Ok(written) => {
                     group.publish(&self.shared, &written);
                     self.appender.write_tail(&self.shared);

@@ -18,7 +18,7 @@ use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
 use super::cursors::CursorPlanner;
 use super::group::Group;
-use super::retention;
+use super::{retention, returns};
 use crate::error::StoreError;
 use crate::index::entry::Entry;
 use crate::index::view::View;
@@ -65,6 +65,9 @@ impl Planner<'_> {
             }
             WriteOperation::Erase { erasure, received } => {
                 outcome.existed = self.erase(erasure, *received)?;
+            }
+            WriteOperation::TakeBack(found) => {
+                outcome.existed = returns::take_back(self.shared, self.group, found)?;
             }
             WriteOperation::ListOutbox(limit) => outcome.outbox = self.list_outbox(*limit)?,
             WriteOperation::RemoveFromOutbox(keys) => self.remove_from_outbox(keys)?,
@@ -113,8 +116,10 @@ impl Planner<'_> {
                 if let Err(detail) = check_readable(envelope, body.map(Arc::as_ref)) {
                     return Ok(Err(StoreFault::Failed(detail)));
                 }
-                let position = self.shared.damage.position_of(&id).unwrap_or(self.group.head + 1);
-                let placement = Placement { enters_outbox: source.is_client(), ..Placement::default() };
+                let lost_at = returns::find_lost_position(self.shared, &id)?;
+                let (position, moved_from) = returns::choose_position(self.shared, self.group, lost_at);
+                let placement =
+                    Placement { enters_outbox: source.is_client(), moved_from, ..Placement::default() };
                 let body = body.cloned().map_or(StoredBody::Erased, StoredBody::from);
                 let (envelope, key) = (Arc::clone(envelope), self.new_key(source, &id, accepted)?);
                 self.group.add_transaction(

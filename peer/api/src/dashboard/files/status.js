@@ -47,6 +47,8 @@ function facts(status) {
     ["bootstrap", failing.map((one) => `${one.address}: ${one.lastError} (${one.failures} failures in a row)`).join("; "), "warn"],
     ["transactions", `${count(status.transactions)}, ${bytes(status.storeBytes)} on disk`],
     ["store", status.storeFault || "accepts transactions", status.storeFault ? "bad" : "good"],
+    ["lost", status.damageUncounted ? "an unknown number: damaged on the disk" : status.damagedMissing > 0 ? `${count(status.damagedMissing)}: damaged on the disk` : "", "bad"],
+    ["files", status.diskWarning ?? "", "warn"],
     ["caught up", status.caughtUp ? "yes" : "no: fetching missed transactions", status.caughtUp ? "" : "warn"],
     ["not yet replicated", status.outbox > 0 ? count(status.outbox) : "", "warn"],
     ["missed", status.removedWhileAway > 0 ? `${count(status.removedWhileAway)}: removed by retention while this peer was away` : "", "bad"],

@@ -27,6 +27,11 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Get the status of the peer")
             .schema::<v1::Status>()
             .example("curl http://HOST/v1/status"),
+        Route::post("/v1/store/accept-loss", "acceptLoss", Permission::Admin, accept_loss)
+            .summary("Accept the loss of damaged transactions")
+            .description("Transactions that the disk has lost count as missing until other peers send them again. This call ends that: it clears `damagedMissing` and `damageUncounted` in the status, and deletes nothing.")
+            .schema::<v1::AcceptedLoss>()
+            .example("curl --request POST http://HOST/v1/store/accept-loss"),
         Route::get("/v1/peers", "listPeers", Permission::Application, list_peers)
             .on_dashboard()
             .summary("List all known peers")
@@ -51,6 +56,10 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn get_status(context: RequestContext) -> JsonResult<v1::Status> {
     Ok(Json(status::status(&context).await?))
+}
+
+async fn accept_loss(context: RequestContext) -> JsonResult<v1::AcceptedLoss> {
+    Ok(Json(status::accept_loss(&context).await?))
 }
 
 async fn list_peers(context: RequestContext) -> JsonResult<v1::ListPeersResponse> {

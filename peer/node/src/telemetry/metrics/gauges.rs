@@ -124,8 +124,9 @@ const GAUGES: &[(&str, &str, ReadValue)] = &[
         |snapshot| Some(seconds(snapshot.store.floor))),
     ("store_oldest_timestamp_seconds", "Publication time of the oldest transaction in the store, Unix time; 0: there is none.",
         |snapshot| Some(snapshot.store.oldest.map_or(0.0, seconds))),
-    ("store_damaged_missing_transactions", "Damaged transactions that other peers have not sent again yet.",
-        |snapshot| Some(snapshot.store.damaged_missing as f64)),
+    ("store_damaged_missing_transactions", "Damaged transactions that other peers have not sent again, until the loss is accepted; \
+        an unknown number counts as 1.",
+        |snapshot| Some(snapshot.store.damaged_missing.max(snapshot.store.is_damage_uncounted.into()) as f64)),
     ("certificate_valid", "1 while the peer's certificate is valid. 0: it has expired or there is none, so there are no links, but \
         transactions are accepted.",
         |snapshot| Some(f64::from(snapshot.has_valid_certificate()))),

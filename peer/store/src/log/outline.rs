@@ -1,0 +1,147 @@
+//! The outline of a segment: a second file with its changes, and with the position and id of each of its transactions.
+//!
+//! Until a segment has a table and a snapshot, nothing else says what its damaged bytes were. With the outline, damage costs neither a
+//! cursor's acknowledgements nor a register's declarations, and a lost transaction is recognised when another peer sends it again.
+//!
+//! Each group adds one frame after its sync. The file is not synced itself, and counts up to its first frame that does not verify.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use sorcha_peer_core::types::TxId;
+
+use super::change::{Change, ChangeRecord};
+use super::frame::{Framing, Kind, OVERHEAD_BYTES};
+use super::name::{FileName, OUTLINE};
+use super::record::{Placement, Record};
+use super::segment::Extent;
+use crate::folder::{FileWriter, Folder};
+
+/// What the outline has of one record: a change, or else the fields of a transaction.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct OutlineItem {
+    /// Of the record in the segment.
+    #[prost(uint64, tag = "1")]
+    pub(crate) offset: u64,
+    #[prost(message, optional, boxed, tag = "2")]
+    change: Option<Box<ChangeRecord>>,
+    #[prost(uint64, tag = "3")]
+    pub(crate) position: u64,
+    #[prost(bytes = "vec", tag = "4")]
+    id: Vec<u8>,
+    #[prost(bool, tag = "5")]
+    enters_outbox: bool,
+    #[prost(bool, tag = "6")]
+    is_set_aside: bool,
+    #[prost(uint64, optional, tag = "7")]
+    moved_from: Option<u64>,
+}
+
+impl OutlineItem {
+    /// `None` for what the outline leaves out: idempotency keys, and the records that other peers send again anyway.
+    fn of_record(record: &Record, extent: Extent) -> Option<Self> {
+        let item = Self { offset: extent.offset.into(), ..Self::default() };
+        match record {
+            Record::IdempotencyKey(_) | Record::Change(Change::SavePeer(_)) => None,
+            Record::Change(change) => {
+                Some(Self { change: Some(Box::new(ChangeRecord { change: Some(change.clone()) })), ..item })
+            }
+            Record::Transaction(transaction) => {
+                let Placement { enters_outbox, is_set_aside, moved_from } = transaction.placement;
+                let (position, id) = (transaction.position, transaction.envelope.id().as_bytes().to_vec());
+                Some(Self { position, id, enters_outbox, is_set_aside, moved_from, ..item })
+            }
+        }
+    }
+
+    pub(crate) fn as_change(&self) -> Option<&Change> {
+        self.change.as_ref()?.change.as_ref()
+    }
+
+    /// `None` for a change.
+    pub(crate) fn transaction_id(&self) -> Option<TxId> {
+        TxId::from_slice(&self.id)
+    }
+
+    pub(crate) fn placement(&self) -> Placement {
+        let Self { enters_outbox, is_set_aside, moved_from, .. } = *self;
+        Placement { enters_outbox, is_set_aside, moved_from }
+    }
+}
+
+/// The content of a frame.
+#[derive(Clone, PartialEq, prost::Message)]
+struct OutlineGroup {
+    /// The length of the segment with this group.
+    #[prost(uint64, tag = "1")]
+    segment_bytes: u64,
+    #[prost(message, repeated, tag = "2")]
+    items: Vec<OutlineItem>,
+}
+
+/// The intact beginning of an outline.
+#[derive(Default)]
+pub(crate) struct Outline {
+    /// By offset.
+    pub(crate) items: Vec<OutlineItem>,
+    file_bytes: u64,
+}
+
+fn framing_of(name: FileName) -> Framing {
+    Framing { seed: !name.seed() }
+}
+
+impl Outline {
+    /// Reads the groups within the first `segment_bytes` of a segment. An outline that is missing or unreadable is empty.
+    pub(crate) fn read(folder: &Folder, name: FileName, segment_bytes: u64) -> Self {
+        let bytes = folder.read_file(&name.with_extension(OUTLINE)).unwrap_or_default();
+        let (framing, mut outline) = (framing_of(name), Self::default());
+        let group_at = |offset: u64| {
+            let rest = &bytes[offset as usize..];
+            let frame = rest.get(..framing.header(offset, rest)?.bytes)?;
+            framing.verify(offset, frame)?;
+            let group = OutlineGroup::decode(&frame[OVERHEAD_BYTES..]).ok()?;
+            (group.segment_bytes <= segment_bytes).then_some((group.items, frame.len() as u64))
+        };
+        while let Some((items, frame_bytes)) = group_at(outline.file_bytes) {
+            outline.items.extend(items);
+            outline.file_bytes += frame_bytes;
+        }
+        outline
+    }
+}
+
+/// Appends to an outline. It never fails, because the store works without one.
+pub(crate) struct OutlineWriter {
+    /// `None` after an error: a later change must not count without the earlier ones.
+    file: Option<FileWriter>,
+    framing: Framing,
+    file_bytes: u64,
+}
+
+impl OutlineWriter {
+    /// Continues the outline of a segment that has this length.
+    pub(crate) fn resume(folder: &Arc<Folder>, name: FileName, segment_bytes: u64) -> Self {
+        let (file_name, file_bytes) =
+            (name.with_extension(OUTLINE), Outline::read(folder, name, segment_bytes).file_bytes);
+        let file = folder.open_writer(&file_name).and_then(|file| file.truncate(file_bytes).map(|()| file));
+        // What could not be cut off would describe other records.
+        let file = file.inspect_err(|_| drop(folder.remove(&file_name))).ok();
+        Self { file, framing: framing_of(name), file_bytes }
+    }
+
+    /// Adds a durable group, after which the segment has this length.
+    pub(crate) fn append(&mut self, records: &[Record], extents: &[Extent], segment_bytes: u64) {
+        let items =
+            records.iter().zip(extents).filter_map(|(record, at)| OutlineItem::of_record(record, *at));
+        let (group, mut frame) = (OutlineGroup { segment_bytes, items: items.collect() }, Vec::new());
+        if group.items.is_empty() {
+            return;
+        }
+        self.framing.append(&mut frame, self.file_bytes, (Kind::Change, true), |content| {
+            group.encode(content).expect("a vector has room");
+        });
+        self.file.take_if(|file| file.write(self.file_bytes, &frame).is_err());
+        self.file_bytes += frame.len() as u64;
+    }
+}

@@ -1,0 +1,140 @@
+//! Notices files that another program deletes, moves or cuts under a running store, as a clean-up job for `*.log` does.
+//!
+//! A deleted file can be read for as long as it is open. So the store holds the segments open that matter most, and writes them back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use crate::error::{StoreError, Suspect};
+use crate::index::part::Part;
+use crate::log::name::{FileName, SEGMENT, SNAPSHOT};
+use crate::log::tail::TAIL_FILE;
+use crate::operation::WriteOperation;
+use crate::shared::Shared;
+use crate::state::snapshot::COPIES;
+
+/// Time between two checks (guess). A store with many files waits a millisecond longer for each.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// Segments that are held open: first those with transactions that no other peer holds, then the newest (guess: 4 GB).
+const HELD_SEGMENTS_MAX: usize = 128;
+
+pub(super) struct FileWatch {
+    pub(super) next_check: Instant,
+    /// Files that were written back since the start.
+    saved: u64,
+    /// Why a deleted segment is not written back yet.
+    unsaved: Option<String>,
+}
+
+impl FileWatch {
+    pub(super) fn new(shared: &Shared) -> Self {
+        hold_segments(shared);
+        Self { next_check: Instant::now() + CHECK_INTERVAL, saved: 0, unsaved: None }
+    }
+
+    /// Writes back what is deleted and can still be read. Returns the segments that have lost bytes.
+    pub(super) fn check(&mut self, shared: &Shared, snapshot_segment: u64) -> BTreeSet<Suspect> {
+        // Before the listing, which then has every segment of the view.
+        let ((view, open), mut suspects) = (shared.view_and_open_segment(), BTreeSet::new());
+        self.next_check = Instant::now() + CHECK_INTERVAL;
+        let files = match shared.folder.list() {
+            Ok(files) => files,
+            Err(error) => {
+                self.note_unsaved(Some(format!(
+                    "the folder of the store cannot be listed ({error}): check the volume"
+                )));
+                return suspects;
+            }
+        };
+        self.next_check += Duration::from_millis(files.len() as u64);
+        let mut unsaved = None;
+        for parts in view.parts().chunk_by(|one, next| one.segment.name == next.segment.name) {
+            let (last, name) = (&parts[parts.len() - 1], parts[0].segment.name);
+            let file = name.with_extension(SEGMENT);
+            let expected = parts.iter().map(|part| expected_bytes(part)).max().unwrap_or(0);
+            if files.get(&file).copied().unwrap_or(0) >= expected {
+                continue;
+            }
+            last.segment.hold();
+            if !shared.folder.is_displaced(&file) {
+                suspects.insert(Suspect::Segment(name.number));
+            } else if let Err(error) = self.write_back(shared, name, name == open) {
+                unsaved = Some(format!(
+                    "another program has removed {file}, and it cannot be written back ({error}): fix that before the peer stops"
+                ));
+            }
+        }
+        self.note_unsaved(unsaved);
+        // A new segment brings both anew.
+        let lacks_files = !files.contains_key(TAIL_FILE) || lacks_snapshot(&files, open, snapshot_segment);
+        if lacks_files && shared.write(WriteOperation::Seal).is_ok() {
+            self.note_saved(shared, "a snapshot or the file `tail`");
+        }
+        hold_segments(shared);
+        suspects
+    }
+
+    fn write_back(&mut self, shared: &Shared, name: FileName, is_open: bool) -> Result<(), StoreError> {
+        // The writer appends nothing to a displaced segment, and must leave it for good.
+        if is_open && !shared.tasks.is_closed() {
+            shared.write(WriteOperation::Seal)?;
+        }
+        let file = name.with_extension(SEGMENT);
+        shared.folder.write_back(&file)?;
+        self.note_saved(shared, &file);
+        Ok(())
+    }
+
+    fn note_saved(&mut self, shared: &Shared, file: &str) {
+        self.saved += 1;
+        tracing::error!(
+            "another program has removed {file} from {}, and the peer has written it back: exclude that folder from clean-up jobs",
+            shared.folder.path().display()
+        );
+    }
+
+    fn note_unsaved(&mut self, unsaved: Option<String>) {
+        if let Some(reason) = unsaved.as_ref().filter(|_| self.unsaved.is_none()) {
+            tracing::error!("{reason}");
+        }
+        self.unsaved = unsaved;
+    }
+
+    pub(super) fn warning(&self) -> Option<String> {
+        let saved = || {
+            format!(
+                "another program has removed {} of the store's files, which the peer has written back: exclude the state directory from clean-up jobs",
+                self.saved
+            )
+        };
+        self.unsaved.clone().or_else(|| (self.saved > 0).then(saved))
+    }
+}
+
+/// The least length that the segment of a part must have.
+fn expected_bytes(part: &Part) -> u64 {
+    let Some(entries) = part.entries() else { return part.table().header.segment_bytes };
+    entries.transactions.last().map_or(0, |entry| u64::from(entry.row.extent.end())).max(entries.change_bytes)
+}
+
+/// Whether a copy of the last snapshot is gone, and no later snapshot is on its way.
+fn lacks_snapshot(files: &BTreeMap<String, u64>, open: FileName, snapshot_segment: u64) -> bool {
+    let is_gone = |revision| !files.contains_key(&FileName { revision, ..open }.with_extension(SNAPSHOT));
+    open.number == snapshot_segment && snapshot_segment > 1 && (0..COPIES).any(is_gone)
+}
+
+fn hold_segments(shared: &Shared) {
+    let contents = shared.contents.lock();
+    let (view, outbox) = (contents.view.clone(), contents.state.outbox.clone());
+    drop(contents);
+    // The writer holds a segment from its beginning, and it stays held until it has a table.
+    let mut sealed: Vec<_> = view.parts().iter().rev().filter(|part| part.entries().is_none()).collect();
+    sealed.sort_by_cached_key(|part| part.held.is_disjoint(&outbox));
+    for (rank, part) in sealed.into_iter().enumerate() {
+        if rank < HELD_SEGMENTS_MAX {
+            part.segment.hold();
+        } else {
+            shared.folder.release(&part.segment.name.with_extension(SEGMENT));
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Places the transactions that return after the disk has lost them: from another peer, or from a file in `damaged/`.
+
+use roaring::RoaringTreemap;
+use sorcha_peer_core::register::TransactionNumber;
+use sorcha_peer_core::types::TxId;
+
+use super::group::Group;
+use crate::error::StoreError;
+use crate::log::change::LossRecord;
+use crate::log::record::{Placement, StoredBody, Transaction};
+use crate::shared::Shared;
+
+/// The position that a transaction had, if it is missing.
+pub(super) fn find_lost_position(shared: &Shared, id: &TxId) -> Result<Option<u64>, StoreError> {
+    let contents = shared.contents.lock();
+    let known = contents.state.losses.position_of(id);
+    if known.is_some() || contents.state.losses.missing.is_empty() {
+        return Ok(known);
+    }
+    drop(contents);
+    // The lookup may still know the transactions of a segment that was lost with its table.
+    let hint = shared.lookup().position_of(id, true)?;
+    Ok(hint.filter(|position| shared.contents.lock().state.losses.missing.contains(*position)))
+}
+
+/// The position for a transaction that the store lacks, and the one from which it moves there.
+pub(super) fn choose_position(shared: &Shared, group: &Group, lost_at: Option<u64>) -> (u64, Option<u64>) {
+    match lost_at {
+        Some(position) if shared.damage.claim(position) => (position, None),
+        _ => (group.head + 1, lost_at),
+    }
+}
+
+/// Adds a transaction from a kept file, as the erasures and declarations since its loss allow. Returns whether it is added.
+pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction) -> Result<bool, StoreError> {
+    let (id, header, lost_at) = (found.envelope.id(), found.envelope.header(), found.position);
+    let is_stored = shared.find(&id, true)?.is_some();
+    let key_user = found.key.map(|digest| shared.lookup().find_key(&digest, true)).transpose()?.flatten();
+    let state = &shared.contents.lock().state;
+    let is_missing = state.losses.missing.contains(lost_at);
+    if is_stored {
+        if is_missing {
+            // Another peer has sent it, and its id was not known.
+            let settled = (&RoaringTreemap::from_iter([lost_at])).into();
+            group.add_change(LossRecord { settled, ..LossRecord::default() }.into());
+        }
+        return Ok(false);
+    }
+    let enters_outbox = found.placement.enters_outbox || state.losses.from_outbox.contains(lost_at);
+    let has_expired =
+        header.private.is_none() && found.envelope.key().published < state.floor && !enters_outbox;
+    if !is_missing && (has_expired || !state.positions.lost.contains(lost_at)) {
+        return Ok(false);
+    }
+    let (mut body, mut is_set_aside) = (found.body.clone(), false);
+    if let Some(register) = header.private {
+        let Some(update) = state.registers.last_update(register) else { return Ok(false) };
+        let number = TransactionNumber { incarnation: header.incarnation, sequence: header.sequence };
+        is_set_aside = !update.allows(&header.origin, number);
+        if state.erasures.find(register, &id).is_some() {
+            body = StoredBody::Erased;
+        }
+    }
+    let (position, moved_from) = choose_position(shared, group, Some(lost_at));
+    let placement = Placement { enters_outbox, is_set_aside, moved_from };
+    // A retry may have submitted another transaction under the key meanwhile.
+    let key = found.key.filter(|_| key_user.is_none_or(|user| user.id == id));
+    group.add_transaction(Transaction { position, body, placement, key, ..found.clone() }, None);
+    Ok(true)
+}
