@@ -119,13 +119,14 @@ fn check_damage_after_kill(damage: Damage, fault: &str, lost: &str) -> anyhow::R
             (peer.cli(&["get", id.trim()]).ok()?.out == text.as_bytes()).then_some(())
         })?;
     }
+    ensure!(peer.status()?["damagedMissing"] == 0, "{}", peer.status()?);
     Ok(())
 }
 
 #[test]
 fn a_last_segment_that_is_missing_after_a_kill_is_reported_and_fetched_again() -> anyhow::Result<()> {
     let remove: Damage = |state| Ok(std::fs::remove_file(last_segment(state)?)?);
-    check_damage_after_kill(remove, "segment 1 is missing", "at least 20 transactions")
+    check_damage_after_kill(remove, "segment 1 is missing", "20 transactions")
 }
 
 #[test]
@@ -140,4 +141,41 @@ fn a_changed_bit_in_the_last_transaction_after_a_kill_is_reported_and_fetched_ag
         "are not as they were written",
         "1 transaction",
     )
+}
+
+#[test]
+fn lost_only_copies_count_as_missing_until_the_loss_is_accepted() -> anyhow::Result<()> {
+    let peer = Solo::prepare("alone")?;
+    let running = peer.start()?;
+    for number in 0..5 {
+        peer.submit(&format!("order {number}"))?.ok()?;
+    }
+    running.stop()?;
+    cut_at(&peer.state(), "order 3")?;
+    peer.start()?.stop()?;
+    let _running = peer.start()?;
+    let status = peer.cli(&["status"])?.ok()?.text();
+    ensure!(status.contains("2 not yet restored") && status.contains("store accept-loss"), "{status}");
+    assert_eq!(
+        peer.cli(&["store", "accept-loss"])?.ok()?.text().trim(),
+        "accepted the loss of 2 transactions"
+    );
+    assert_eq!(peer.status()?["damagedMissing"], 0);
+    Ok(())
+}
+
+#[test]
+fn a_segment_that_is_deleted_under_a_running_peer_is_written_back_and_reported() -> anyhow::Result<()> {
+    let peer = Solo::prepare("cleaned")?;
+    let running = peer.start()?;
+    peer.submit("before")?.ok()?;
+    std::fs::remove_file(last_segment(&peer.state())?)?;
+    peer.submit("after")?.ok()?;
+    wait::until("the status reports it", SOON, || {
+        peer.cli(&["status"]).ok()?.text().contains("has written back").then_some(())
+    })?;
+    drop(running);
+    let _running = peer.start()?;
+    assert_eq!(peer.status()?["transactions"], 2);
+    Ok(())
 }

@@ -42,6 +42,7 @@ enum Target {
     Snapshot,
     BothSnapshots,
     Tail,
+    Outline,
     Lookup,
     Format,
     Marker,
@@ -146,6 +147,7 @@ impl Fixture {
             Target::Table => ".index",
             Target::Snapshot | Target::BothSnapshots => ".snapshot",
             Target::Tail => "/tail",
+            Target::Outline => ".outline",
             Target::Lookup => "/lookup-",
             Target::Format => "/format-",
             Target::Marker => "store.redb",
@@ -190,7 +192,7 @@ impl Fixture {
     }
 
     /// Reads everything, and stores again what is missing, as other peers would send it. Returns the original positions of that.
-    fn read_and_restore(&self, store: &Store, asked: &Mutex<BTreeSet<TxId>>) -> BTreeSet<u64> {
+    fn read_and_restore(&self, store: &Store) -> BTreeSet<u64> {
         let missing = self.find_missing(store);
         for (position, one) in &self.transactions {
             let key = store.find_idempotency_keys(&[&format!("key {position}")]).expect("readable")[0];
@@ -201,11 +203,7 @@ impl Fixture {
             let one = &self.transactions[position];
             let answer = submit(store, one.clone(), &format!("key {position}")).recv_timeout(TIMEOUT);
             let restored = answer.expect("an answer comes").expect("durable");
-            if asked.lock().contains(&one.0.id()) {
-                assert_eq!(restored, *position, "no reader was told of a gap");
-            } else {
-                assert!(restored > TRANSACTIONS, "position {restored} is assigned twice");
-            }
+            assert_eq!(restored, *position, "no reader was told of a gap");
             assert_eq!(read_position(store, one), Some(restored));
         }
         missing
@@ -247,7 +245,7 @@ impl Fixture {
         let (store, asked) =
             running.unwrap_or_else(|| Self::start(&disk, finder == Finder::RepairAfterStop && !is_repaired));
         let at_start = store.stats().damaged;
-        let missing = self.read_and_restore(&store, &asked);
+        let missing = self.read_and_restore(&store);
         let stats = store.stats();
         assert_eq!(stats.damaged - at_start, asked.lock().len() as u64, "other peers are asked for each");
         if finder == Finder::RunningStore {
@@ -256,7 +254,7 @@ impl Fixture {
             assert_eq!(stats.damaged, missing.len() as u64);
         } else {
             assert_eq!(missing, hit);
-            assert_eq!(stats.is_damage_uncounted, cannot_tell && !is_repaired);
+            assert_eq!(stats.is_damage_uncounted, cannot_tell);
             assert_eq!(
                 stats.damaged,
                 if is_repaired { 0 } else { (hit.len() as u64).max(cannot_tell.into()) }
@@ -268,10 +266,12 @@ impl Fixture {
 
         disk.set_failures([]);
         let report = repair(disk.path()).expect("repaired");
-        assert_eq!(lost_positions(&report), &hit - &missing, "{report:?}");
+        let is_written_back = (way, finder) == (Way::Missing, Finder::RunningStore);
+        let unnoticed = if is_written_back { BTreeSet::new() } else { &hit - &missing };
+        assert_eq!(lost_positions(&report), unnoticed, "{report:?}");
         assert!(!report.more_may_be_lost || cannot_tell && finder == Finder::RunningStore, "{report:?}");
-        let (store, asked) = Self::start(&disk, false);
-        assert_eq!(self.read_and_restore(&store, &asked), lost_positions(&report));
+        let (store, _) = Self::start(&disk, false);
+        assert_eq!(self.read_and_restore(&store), lost_positions(&report));
         assert!(persist(&store, small(100)).expect("durable") > TRANSACTIONS);
         store.close();
         assert_nothing_to_repair(disk.path(), TRANSACTIONS + 1);
@@ -336,7 +336,7 @@ fn a_damaged_segment_costs_only_the_transactions_that_were_hit() {
 
 #[test]
 fn a_damaged_table_snapshot_or_tail_costs_no_transaction() {
-    run_cases(&[Target::Table, Target::Snapshot, Target::Tail], &WAYS);
+    run_cases(&[Target::Table, Target::Snapshot, Target::Tail, Target::Outline], &WAYS);
     run_cases(&[Target::BothSnapshots], CHANGES);
 }
 
@@ -454,7 +454,7 @@ fn a_file_that_cannot_be_read_at_all_stops_the_start_and_is_not_given_up() {
         disk.set_failures([Failure::of(Call::Read, name)]);
         for distrusts_indices in [false, true] {
             let refusal =
-                disk.open(&Settings { distrusts_indices, ..Settings::default() }).expect_err("refused");
+                disk.open(&Settings { distrusts_indices, ..settings(SEGMENT_ENTRIES) }).expect_err("refused");
             assert!(refusal.to_string().contains("check the disk and try again"), "{refusal}");
             assert!(Image::read(disk.path()) == fixture.killed, "the store was changed");
         }
@@ -488,7 +488,7 @@ fn a_loss_at_the_end_of_the_log_after_a_kill_is_reported() {
         let (store, _) = open(started.path());
         assert_eq!(store.stats().damaged, 50 - kept as u64);
         assert!(
-            persist(&store, small(50)).expect("durable") > positions[49],
+            persist(&store, small(51)).expect("durable") > positions[49],
             "no position is assigned twice"
         );
         store.close();
