@@ -1,6 +1,6 @@
 //! Finds the values of a manifest that are valid, but probably do not mean what their writer thinks.
 
-use sorcha_text::{banned_name_warning, held_labels_warning, revoked_name_warning};
+use sorcha_text::{banned_name_warning, excerpt, held_labels_warning, revoked_name_warning};
 
 use crate::duration::DurationText;
 use crate::problem::Problem;
@@ -28,6 +28,9 @@ pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
         let warning =
             register.retention.as_ref().and_then(|retention| retention.age.as_ref()?.missing_unit_warning());
         add(&format!("registers[{index}].retention.age"), warning);
+        for (at, member) in register.members.iter().enumerate() {
+            add(&format!("registers[{index}].members[{at}]"), impossible_name_warning(member));
+        }
     }
     add("hold", spec.hold.as_deref().and_then(held_labels_warning));
     for (index, pool) in spec.pools.iter().enumerate() {
@@ -46,6 +49,17 @@ pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
         add("site", spec.site.is_none().then(|| warning.to_owned()));
     }
     warnings
+}
+
+/// The warning for a member's name, pattern or URI that no peer can have.
+fn impossible_name_warning(member: &str) -> Option<String> {
+    let name = member.trim().rsplit('/').next()?;
+    (name.trim_matches(['-', '.']) != name).then(|| {
+        format!(
+            "no peer can have the name '{}': a name begins and ends with a letter or digit",
+            excerpt(name)
+        )
+    })
 }
 
 #[cfg(test)]
@@ -78,6 +92,13 @@ mod tests {
                 "spec.revoked[0].peer",
             ]
         );
+    }
+
+    #[test]
+    fn a_member_that_no_peer_can_be_is_named() {
+        let spec =
+            "registers: [{name: orders, members: ['berlin-*', 'berlin.', 'spiffe://b.test/doubted/-paris']}]";
+        assert_eq!(paths(spec), ["spec.registers[0].members[1]", "spec.registers[0].members[2]"]);
     }
 
     #[test]

@@ -177,3 +177,19 @@ fn renewing_a_certificate_keeps_the_other_roots() -> anyhow::Result<()> {
     fs::write(partner.path().join("tls/ca.crt"), partner_roots)?;
     start_linked([own, partner]).map(drop)
 }
+
+#[test]
+fn a_name_like_the_own_ones_is_not_taken_for_a_partners_and_an_impossible_one_is_pointed_out()
+-> anyhow::Result<()> {
+    let [owner, partner] = &firms([("solo.test", "ledger-peers-0"), ("b.test", "ledger-edge-3")])?;
+    let _running = start_linked([owner, partner])?;
+    let created = run_register_command(owner, &["create", "orders", "--members", "berlin-"])?;
+    ensure!(created.contains("no peer can have this name"), "{created}");
+    for command in ["register add orders Ledger-Edge-3", "register create deals --writers ledger-edge-3"] {
+        let refused = owner.cli(&command.split(' ').collect::<Vec<_>>())?;
+        ensure!(refused.code == Some(4) && refused.err.contains(&partner.uri()), "{refused:?}");
+    }
+    ensure!(!contains_peer(&get(owner, &format!("/v1/registers/{ORDERS}"))?["members"], partner));
+    run_register_command(owner, &["add", "orders", &partner.uri()])?;
+    await_register(partner, ORDERS, |known| known["isMember"] == true).map(drop)
+}

@@ -1,16 +1,19 @@
 //! Resolves the names of partners' peers in a change of a register, and warns of peers that this peer does not know.
 //!
 //! `sorcha-peer peers` prints names without their trust domain. Such a name means the peer of this peer's own trust domain, unless nothing
-//! here knows of that peer and exactly one partner has a peer of the name.
+//! here knows of that peer and exactly one partner has a peer of the name. A new member gets the history at once, so the caller must write
+//! the URI if the name could as well be meant for an own peer.
 
 use std::collections::BTreeSet;
 
 use sorcha_peer_core::presence::name_of;
+use sorcha_pki::SpiffeId;
 use sorcha_registers::{PeerPattern, full_name, trust_domain_of};
 
-use super::change::RegisterChange;
+use super::change::{RegisterChange, RegisterError};
 use super::known_peers::{is_in_any_register, known_peers};
 use super::name_list::summarize_names;
+use super::shut_out::ShutOut;
 use crate::handle::{NodeHandle, Stopped};
 
 /// Replaces the short names of partners' peers in a change of `register` by their URIs. Returns warnings for the caller. Leaves what is not
@@ -19,7 +22,7 @@ pub async fn resolve_short_names(
     node: &NodeHandle,
     register: &str,
     change: &mut RegisterChange,
-) -> Result<Vec<String>, Stopped> {
+) -> Result<Vec<String>, RegisterError> {
     // Owners are of this peer's trust domain.
     let (any_domain, own_domain): (Vec<&mut String>, &[String]) = match change {
         RegisterChange::Create { members, writers, owners, .. } => {
@@ -28,7 +31,8 @@ pub async fn resolve_short_names(
         RegisterChange::Add { peers, is_owner: true, .. } => (Vec::new(), peers.as_slice()),
         RegisterChange::Add { peers, .. } => (peers.iter_mut().collect(), &[]),
         RegisterChange::Remove { peers, .. } => {
-            return resolve_members(node, register, peers).await.map(|()| Vec::new());
+            resolve_members(node, register, peers).await?;
+            return Ok(Vec::new());
         }
         RegisterChange::SetRetention(_) => return Ok(Vec::new()),
     };
@@ -44,12 +48,26 @@ pub async fn resolve_short_names(
             && !owners.contains(&uri)
             && !is_in_any_register(node, &uri).await?
         {
+            if could_be_own(node, &known, &uri) {
+                return Err(RegisterError::Invalid(format!(
+                    "{} could mean a partner's peer, which would get the register's whole history: write {partner} for that peer, or \
+                     {uri} for your own",
+                    name_of(&uri)
+                )));
+            }
             warnings.insert(format!("a partner's peer: {} was taken for {partner}", name_of(&uri)));
             partner.clone_into(given);
         } else {
             unknown.insert(uri);
         }
     }
+    warnings.extend(unknown.iter().filter_map(|uri| {
+        let error = uri.parse::<SpiffeId>().err()?;
+        Some(format!(
+            "no peer can have this name: {error}; take it back with `sorcha-peer register remove {} {uri}`",
+            register.trim()
+        ))
+    }));
     warnings.extend(summarize_names(unknown.iter().map(String::as_str)).map(|peers| {
         let similar: BTreeSet<&str> =
             unknown.iter().flat_map(|uri| namesakes(known.iter().map(String::as_str), uri)).collect();
@@ -59,6 +77,21 @@ pub async fn resolve_short_names(
         )
     }));
     Ok(warnings.into_iter().collect())
+}
+
+/// Whether the caller may have meant `uri`, an unknown peer of the own trust domain: it is shut out, or its name begins with the same word
+/// as that of an own peer, as `ledger-peers-3` and `ledger-peers-0` do.
+fn could_be_own(node: &NodeHandle, known: &BTreeSet<String>, uri: &str) -> bool {
+    let mut own_peers = known
+        .iter()
+        .chain([&node.identity().uri])
+        .filter(|peer| trust_domain_of(peer) == trust_domain_of(uri));
+    own_peers.any(|peer| first_word(peer) == first_word(uri)) || ShutOut::at(node).excludes(uri)
+}
+
+/// The letters with which a peer's name begins.
+fn first_word(uri: &str) -> &str {
+    name_of(uri).split(|letter: char| !letter.is_ascii_alphabetic()).next().unwrap_or_default()
 }
 
 /// Replaces each short name that only one peer in the register's history has by that peer's URI.
