@@ -173,7 +173,7 @@ pub struct SorchaPeerNetworkSpec {
     pub expose_applications: Option<ExposeApplications>,
 
     /// The other installations of this network, in other regions or organisations; `kubectl sorcha partner show` prints an entry. The entry
-    /// with this network's own trust domain is skipped, so all may use one list. A change restarts no peer. At most 32; default: none.
+    /// with this network's own trust domain adds only its retired roots, so all may use one list. A change restarts no peer. At most 32; default: none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["trustDomain".into()]))]

@@ -846,7 +846,7 @@ spec:
                 maxItems: 256
                 type: array
               partners:
-                description: "The other installations of this network, in other regions or organisations; `kubectl sorcha partner show` prints an entry. The entry with this network's own trust domain is skipped, so all may use one list. A change restarts no peer. At most 32; default: none."
+                description: "The other installations of this network, in other regions or organisations; `kubectl sorcha partner show` prints an entry. The entry with this network's own trust domain adds only its retired roots, so all may use one list. A change restarts no peer. At most 32; default: none."
                 items:
                   description: Another installation of this network. It holds public data only.
                   properties:

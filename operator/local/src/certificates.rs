@@ -82,13 +82,13 @@ pub(super) fn ensure_certificate(
     Ok(true)
 }
 
-/// Writes the retired roots of partners into a peer's folder, or removes them.
-pub(super) fn write_retired_roots(directory: &Path, roots: &str) -> Result<(), Failure> {
+/// Writes the retired roots of the manifest and the replaced roots into a peer's folder, or removes them.
+pub(super) fn write_retired_roots(directory: &Path, roots: &str, replaced: &str) -> Result<(), Failure> {
     let (file, marker) =
         (directory.join(RETIRED_FILE), "# Written by `sorcha-operator local` from spec.partners.\n");
     // A file without the marker is the user's.
     let is_own = read(&file).ok().map(|content| content.starts_with(marker.as_bytes()));
-    if !roots.is_empty() {
+    if !roots.is_empty() || !replaced.is_empty() && is_own != Some(false) {
         if is_own == Some(false) {
             return Err(file_failure(
                 "writing",
@@ -96,7 +96,7 @@ pub(super) fn write_retired_roots(directory: &Path, roots: &str) -> Result<(), F
                 "it has roots of your own: move them to retiredRoots in spec.partners, and delete it",
             ));
         }
-        return write_if_changed(&file, format!("{marker}{roots}").as_bytes(), 0o644).map(drop);
+        return write_if_changed(&file, format!("{marker}{roots}{replaced}").as_bytes(), 0o644).map(drop);
     }
     if is_own == Some(true) {
         std::fs::remove_file(&file).map_err(|error| file_failure("removing", &file, error))?;

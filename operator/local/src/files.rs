@@ -9,20 +9,24 @@ use sorcha_operator_plan::partners::ADDRESSES_SHOWN;
 use sorcha_operator_plan::processes::{PeerProcess, ProcessPlan};
 
 use super::certificates::{self, PeerTrust};
+use super::event::Event;
+use super::replaced_roots::{self, parse_roots};
 use super::state::{PeerFolder, StateDirectory, create_directory, write_if_changed};
 
 /// First line of every `peer.yaml`.
 const HEADING: &str = "# Written by `sorcha-operator local`; changes made here are overwritten.\n";
 
-/// Writes what has changed. Returns the peers whose certificate was renewed.
+/// Writes what has changed. Returns the events of replaced roots and renewed certificates.
 pub(super) fn write_plan(
     state: &StateDirectory,
     plan: &ProcessPlan,
     now: Timestamp,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<Event>, Failure> {
     // Refuses another trust domain before any file is changed.
     let authority = certificates::load_or_create_authority(&state.ca(), &plan.trust_domain, now)?;
-    write_partner_file(state, plan, authority.certificate_pem())?;
+    let (replaced, warnings) =
+        replaced_roots::update(&state.replaced_roots(), plan, authority.certificate_pem())?;
+    write_partner_file(state, plan, authority.certificate_pem(), &replaced)?;
     for process in plan.peers.iter().chain(&plan.leaving) {
         let folder = PeerFolder(&process.directory);
         create_directory(&folder.state())?;
@@ -32,19 +36,28 @@ pub(super) fn write_plan(
         write_if_changed(&folder.config().with_file_name(PARTNERS_FILE), process.partners.as_bytes(), 0o644)?;
         // Before `ca.crt` loses a retired root, so that its transactions stay valid throughout.
         create_directory(&folder.tls())?;
-        certificates::write_retired_roots(&folder.tls(), &process.retired_partner_roots)?;
+        certificates::write_retired_roots(&folder.tls(), &process.retired_partner_roots, &replaced)?;
     }
-    renew_certificates(state, &plan.trust_domain, plan.peers.iter().chain(&plan.leaving), now)
+    let renewed = renew_certificates(state, &plan.trust_domain, plan.peers.iter().chain(&plan.leaving), now)?;
+    let warnings = warnings.into_iter().map(|message| Event::Warning { message });
+    Ok(warnings.chain(renewed.into_iter().map(|peer| Event::Renewed { peer })).collect())
 }
 
 /// Writes what partners add to their `spec.partners`, as `kubectl sorcha partner show` prints it in a cluster.
-fn write_partner_file(state: &StateDirectory, plan: &ProcessPlan, root: &str) -> Result<(), Failure> {
+fn write_partner_file(
+    state: &StateDirectory,
+    plan: &ProcessPlan,
+    root: &str,
+    replaced: &str,
+) -> Result<(), Failure> {
+    let listed = plan.peers.first().map_or("", |peer| &peer.retired_partner_roots);
+    let retired = parse_roots([listed, replaced].concat().as_bytes()).into_iter();
     let first = plan.peers.iter().take(ADDRESSES_SHOWN);
     let partner = Partner {
         trust_domain: plan.trust_domain.clone(),
         addresses: first.flat_map(|peer| peer.config.texts("advertise")).collect(),
         roots: vec![root.to_owned()],
-        retired_roots: Vec::new(),
+        retired_roots: retired.filter(|it| it.trust_domain == plan.trust_domain).map(|it| it.pem).collect(),
     };
     let file = PartnerFile { network_id: Some(plan.network_id.clone()), partners: vec![partner] };
     write_if_changed(&state.partner_file(), file.to_yaml().as_bytes(), 0o644).map(drop)

@@ -23,6 +23,7 @@ mod peer;
 mod port_reservation;
 mod process;
 mod registers;
+mod replaced_roots;
 mod report;
 mod restarts;
 mod state;

@@ -39,6 +39,11 @@ impl StateDirectory {
         self.root.join("endpoints.json")
     }
 
+    /// The roots that a new root of the same trust domain has replaced.
+    pub(super) fn replaced_roots(&self) -> PathBuf {
+        self.root.join("replaced-roots.crt")
+    }
+
     /// This network's entry for the `spec.partners` of others.
     pub(super) fn partner_file(&self) -> PathBuf {
         self.root.join("partner.yaml")

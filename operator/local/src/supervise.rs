@@ -242,8 +242,8 @@ impl Supervisor {
         for peer in &plan.peers {
             PeerFolder(&peer.directory).set_leaving(false)?;
         }
-        for peer in files::write_plan(&self.state, plan, Timestamp::now())? {
-            self.reporter.report(&Event::Renewed { peer });
+        for event in files::write_plan(&self.state, plan, Timestamp::now())? {
+            self.reporter.report(&event);
         }
         // Only now, because after a rejected manifest renewals must go on in the old trust domain.
         self.trust_domain.clone_from(&plan.trust_domain);

@@ -9,13 +9,15 @@ use sorcha_cli::{Console, Failure, escape};
 use sorcha_crds::{Partner, PartnerFile, SorchaPeerNetwork};
 use sorcha_operator_services::manifest::{clean_partner_roots, validate};
 
+use super::former_roots;
 use super::show::{network_id, read_own_roots};
 use crate::cluster::Cluster;
 use crate::{MANAGER, PROGRAM};
 
 /// A change of the list. Partners are named by their trust domain.
 pub(super) enum Change<'a> {
-    Add(PartnerFile),
+    Add { file: PartnerFile, drops_old_roots: bool },
+    AddOwnRoots(PartnerFile),
     Retire(&'a str),
     Remove(&'a str),
 }
@@ -49,10 +51,29 @@ pub(super) async fn apply(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let name = network.name_any();
+    let mut notes = Vec::new();
     let outcomes = match change {
-        Change::Add(file) => {
+        Change::Add { mut file, drops_old_roots } => {
+            check_network_id(&network, &file)?;
             let own = read_own_roots(cluster, &network).await?;
+            for new in file.partners.iter_mut().filter(|new| new.trust_domain != own.trust_domain) {
+                let known = network.spec.partners.iter().find(|known| known.trust_domain == new.trust_domain);
+                notes.extend(known.and_then(|known| former_roots::carry_over(known, new, drops_old_roots)));
+            }
             add(&mut network, &own, file)?
+        }
+        Change::AddOwnRoots(file) => {
+            check_network_id(&network, &file)?;
+            let own = read_own_roots(cluster, &network).await?;
+            let count = former_roots::adopt_own(&mut network.spec.partners, &own, &file.partners)?;
+            check_partners(&network)?;
+            vec![if count == 0 {
+                format!("{name} has all these roots already")
+            } else {
+                format!(
+                    "{name} has its former roots as retired roots now, so its peers accept its earlier transactions"
+                )
+            }]
         }
         Change::Retire(domain) => {
             let index = find(&network, domain)?;
@@ -71,6 +92,9 @@ pub(super) async fn apply(
             )]
         }
     };
+    for note in notes {
+        writeln!(console.err, "{PROGRAM}: {}", escape::text(&note))?;
+    }
     if is_print {
         let list = PartnerFile { network_id: None, partners: network.spec.partners }.to_yaml();
         let indented: String = list.lines().flat_map(|line| ["  ", line, "\n"]).collect();
@@ -100,13 +124,7 @@ pub(super) async fn apply(
 
 /// Adds or replaces the entries of a file, and returns a line for each. `own` has the network's own roots.
 fn add(network: &mut SorchaPeerNetwork, own: &Partner, file: PartnerFile) -> Result<Vec<String>, Failure> {
-    let (name, own_id) = (network.name_any(), network_id(network));
-    if let Some(id) = file.network_id.filter(|id| *id != own_id) {
-        return Err(Failure::Refused(format!(
-            "the file is of the network id '{id}', and {name} has '{own_id}': peers link only within one id, which cannot be changed. \
-             Create one of the two anew with the other's spec.networkId (docs/operating/partners.md)"
-        )));
-    }
+    let name = network.name_any();
     let has_others = file.partners.iter().any(|partner| partner.trust_domain != own.trust_domain);
     let mut outcomes = Vec::new();
     for mut partner in file.partners {
@@ -144,10 +162,26 @@ fn add(network: &mut SorchaPeerNetwork, own: &Partner, file: PartnerFile) -> Res
             }
         });
     }
+    check_partners(network)?;
+    Ok(outcomes)
+}
+
+fn check_network_id(network: &SorchaPeerNetwork, file: &PartnerFile) -> Result<(), Failure> {
+    let (name, own_id) = (network.name_any(), network_id(network));
+    if let Some(id) = file.network_id.as_ref().filter(|id| **id != own_id) {
+        return Err(Failure::Refused(format!(
+            "the file is of the network id '{id}', and {name} has '{own_id}': peers link only within one id, which cannot be changed. \
+             Create one of the two anew with the other's spec.networkId (docs/operating/partners.md)"
+        )));
+    }
+    Ok(())
+}
+
+fn check_partners(network: &SorchaPeerNetwork) -> Result<(), Failure> {
     let problems = validate(network).err().map(|invalid| invalid.problems).unwrap_or_default();
     match problems.iter().find(|problem| problem.path.starts_with("spec.partners")) {
         Some(problem) => Err(Failure::Usage(problem.to_string())),
-        None => Ok(outcomes),
+        None => Ok(()),
     }
 }
 
@@ -162,7 +196,8 @@ fn check_own_entry(name: &str, own: &Partner, entry: &Partner, has_others: bool)
     if !own.roots.is_empty() && !entry.roots.iter().any(is_own) {
         return Err(Failure::Refused(format!(
             "the file is of another network with the trust domain of {name}, {}, so peers of both would have the same identities. Create \
-             one of the two anew with another spec.tls.trustDomain (docs/operating/partners.md)",
+             one of the two anew with another spec.tls.trustDomain (docs/operating/partners.md). If the file describes {name} before \
+             it was rebuilt, use --own-old-roots",
             own.trust_domain
         )));
     }
@@ -170,11 +205,12 @@ fn check_own_entry(name: &str, own: &Partner, entry: &Partner, has_others: bool)
         return Ok(());
     }
     Err(Failure::Usage(format!(
-        "the file describes {name} itself: add it in the partner's cluster, with --context"
+        "the file describes {name} itself: add it in the partner's cluster, with --context. To take former roots from it, use --own-old-roots"
     )))
 }
 
-fn find(network: &SorchaPeerNetwork, domain: &str) -> Result<usize, Failure> {
+/// The index of an entry of `spec.partners`.
+pub(super) fn find(network: &SorchaPeerNetwork, domain: &str) -> Result<usize, Failure> {
     let partners = &network.spec.partners;
     partners.iter().position(|partner| partner.trust_domain == domain).ok_or_else(|| {
         let known: Vec<&str> = partners.iter().map(|partner| partner.trust_domain.as_str()).collect();

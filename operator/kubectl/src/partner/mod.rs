@@ -1,6 +1,7 @@
 //! `partner`: joins a network with its installations in other clusters. `show` prints what they need, and `edit` changes `spec.partners`.
 
 mod edit;
+mod former_roots;
 mod show;
 
 use std::path::PathBuf;
@@ -23,8 +24,11 @@ pub(super) enum PartnerVerb {
         /// An address at which partners reach a peer, instead of those that the network exposes; may be repeated
         #[arg(long = "address", value_name = "HOST:PORT")]
         addresses: Vec<String>,
+        /// Print this network's entry for a partner instead, from which a rebuilt site gets its former roots
+        #[arg(long, value_name = "TRUST_DOMAIN", conflicts_with = "addresses")]
+        of: Option<String>,
     },
-    /// Add the partners of a file that `partner show` printed, or update them; no peer restarts
+    /// Add the partners of a file that `partner show` printed, or update them and retire their replaced roots; no peer restarts
     Add {
         #[command(flatten)]
         network: NetworkName,
@@ -34,6 +38,12 @@ pub(super) enum PartnerVerb {
         /// Accept a file with several partners, and trust it for the roots of all
         #[arg(long)]
         all: bool,
+        /// Drop a partner's roots that the file lacks: peers that lack the transactions under these no longer accept them
+        #[arg(long)]
+        drop_old_roots: bool,
+        /// After this site was rebuilt: take the roots of its own entry in the file as its retired roots
+        #[arg(long, conflicts_with_all = ["all", "drop_old_roots"])]
+        own_old_roots: bool,
         #[command(flatten)]
         options: EditOptions,
     },
@@ -85,12 +95,21 @@ pub(super) async fn run(
     let network = cluster.pick(name.or(cluster.global.network.as_deref()), cluster.list_networks().await?)?;
     let (change, options) = match verb {
         PartnerVerb::List { .. } => return list(cluster, &network, console),
+        PartnerVerb::Show { of: Some(domain), .. } => {
+            let network = decode(&network)?;
+            let entry = network.spec.partners[edit::find(&network, domain)?].clone();
+            return show::print(cluster, &network, vec![entry], console);
+        }
         PartnerVerb::Show { addresses, .. } => {
             return show::show(cluster, &decode(&network)?, addresses, console).await;
         }
-        PartnerVerb::Add { file, all, options, .. } => {
-            (edit::Change::Add(edit::read_file(file, *all)?), options)
+        PartnerVerb::Add { file, own_old_roots: true, options, .. } => {
+            (edit::Change::AddOwnRoots(edit::read_file(file, true)?), options)
         }
+        PartnerVerb::Add { file, all, drop_old_roots, options, .. } => (
+            edit::Change::Add { file: edit::read_file(file, *all)?, drops_old_roots: *drop_old_roots },
+            options,
+        ),
         PartnerVerb::Retire { partner, options } => (edit::Change::Retire(partner), options),
         PartnerVerb::Remove { partner, options } => (edit::Change::Remove(partner), options),
     };

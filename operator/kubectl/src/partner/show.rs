@@ -12,6 +12,7 @@ use sorcha_pki::TrustBundle;
 use sorcha_pki::authority::certificate_to_pem;
 use sorcha_pki::files::{RETIRED_FILE, TRUST_FILE};
 
+use super::former_roots::find_unlisted;
 use crate::PROGRAM;
 use crate::cluster::{Cluster, status_of};
 
@@ -40,7 +41,17 @@ pub(super) async fn show(
             "{PROGRAM}: no address of this network is known, so it links only to partners that have one; set spec.expose, wait for its load balancer, or use --address"
         )?;
     }
-    let file = PartnerFile { network_id: Some(network_id(network)), partners: spec.partners };
+    print(cluster, network, spec.partners, console)
+}
+
+/// Prints entries as a file for `partner add`.
+pub(super) fn print(
+    cluster: &Cluster,
+    network: &SorchaPeerNetwork,
+    partners: Vec<Partner>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let file = PartnerFile { network_id: Some(network_id(network)), partners };
     match cluster.global.output {
         Format::Json => console.value(Format::Json, &file),
         _ => console.print(&file.to_yaml()),
@@ -69,7 +80,11 @@ pub(super) async fn read_own_roots(
         Ok(own.map(|root| certificate_to_pem(root.der())).collect())
     };
     let (roots, retired_roots) = (own_roots(TRUST_FILE)?, own_roots(RETIRED_FILE)?);
-    Ok(Partner { trust_domain, addresses: Vec::new(), roots, retired_roots })
+    let mut own = Partner { trust_domain, addresses: Vec::new(), roots, retired_roots };
+    if let Some(entry) = network.spec.partners.iter().find(|entry| entry.trust_domain == own.trust_domain) {
+        own.retired_roots.extend(find_unlisted(&entry.retired_roots, &own));
+    }
+    Ok(own)
 }
 
 /// The network's entry, with the addresses of its status. Waits for the operator, so that the command can follow `kubectl apply` at once.

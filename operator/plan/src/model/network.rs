@@ -93,9 +93,16 @@ impl Validated {
         join_pem(self.spec.tls.federated.iter().chain(self.partners().flat_map(|partner| &partner.roots)))
     }
 
-    /// The retired roots of the partners, as one PEM text.
+    /// The retired roots in `spec.partners`, as one PEM text. Those of this network's own entry count too: a site that was rebuilt has
+    /// its former roots nowhere else.
     pub fn retired_partner_roots(&self) -> String {
-        join_pem(self.partners().flat_map(|partner| &partner.retired_roots))
+        join_pem(self.spec.partners.iter().flat_map(|partner| &partner.retired_roots))
+    }
+
+    /// The retired roots of this network's own entry in `spec.partners`, each as PEM.
+    pub fn own_retired_roots(&self) -> &[String] {
+        let own = self.spec.partners.iter().find(|entry| entry.trust_domain == self.spec.tls.trust_domain);
+        own.map_or(&[], |entry| &entry.retired_roots)
     }
 
     /// Whether the manifest asks for at least one peer that stores all open registers.

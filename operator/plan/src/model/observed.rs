@@ -407,7 +407,13 @@ impl SigningRoot {
 
     /// The content of the peers' `retired.crt`, with these retired roots of partners (PEM).
     pub fn retired_with(&self, of_partners: &str) -> String {
-        self.retired.clone() + &self.restored + of_partners
+        let own = self.retired.clone() + &self.restored;
+        // The network's own entry among the partners repeats its retired roots, and peers count each copy against their limit.
+        let further: String = of_partners
+            .split_inclusive("-----END CERTIFICATE-----\n")
+            .filter(|root| !own.contains(root))
+            .collect();
+        own + &further
     }
 }
 

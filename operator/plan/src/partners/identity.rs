@@ -28,7 +28,7 @@ pub fn find_shared_identity(
     } else if has_foreign_own_entry(network, own_roots) {
         let sign = format!(
             "The entry {domain} of spec.partners is skipped as this network's own, but lists none of its roots. If the entry is only \
-             outdated, replace it by what `kubectl sorcha partner show {}` prints.",
+             outdated, move its roots to its retiredRoots, and list those that `kubectl sorcha partner show {}` prints.",
             network.name
         );
         ("TrustDomainShared", sign)

@@ -222,8 +222,8 @@ fn find_quarantined(
     let (first, origin) = keeping.first()?;
     let message = format!(
         "Transactions are quarantined at {}, because this network does not trust the authority that they were signed under: {} has some \
-         of {origin}. If it is the network's former authority, add its certificate to spec.tls.federated. `sorcha-peer quarantine` lists \
-         them.",
+         of {origin}. If it is the network's former authority, add its root to retiredRoots of this network's own entry in \
+         spec.partners (docs/operating/lost-site.md). `sorcha-peer quarantine` lists them.",
         count_peers(keeping.len()),
         first.name
     );
@@ -243,7 +243,8 @@ fn find_quarantined_of_partners(network: &Validated, members: &Members<'_>) -> O
     let domain = domains.min()?;
     let message = format!(
         "Transactions of {domain} are quarantined, probably because it has replaced its certificate authority: add what `kubectl sorcha \
-         partner show` prints there. `sorcha-peer quarantine` lists them with the reason."
+         partner show` prints there. If that changes nothing, they are signed under a former root: add that root to retiredRoots of its \
+         entry in spec.partners (docs/operating/lost-site.md). `sorcha-peer quarantine` lists them with the reason."
     );
     Some(trouble("PartnerQuarantined", message))
 }

@@ -25,14 +25,17 @@ pub(super) struct DeclarationKey {
 }
 
 impl DeclarationKey {
+    /// `former_roots`: those that the manifest lists for this network, each as PEM.
     pub(super) fn of(
         identity: &Identity,
+        former_roots: &[String],
         now: Timestamp,
     ) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
         let issued = &identity.issued;
         let certificate =
             certificates_from_pem(issued.cert_pem.as_bytes())?.into_iter().next().unwrap_or_default();
-        let roots = TrustBundle::from_pem((identity.bundle_pem.clone() + &identity.retired_pem).as_bytes())?;
+        let roots = identity.bundle_pem.clone() + &identity.retired_pem + &former_roots.concat();
+        let roots = TrustBundle::from_pem(roots.as_bytes())?;
         let signing_root = roots.check_chain(&certificate, NO_INTERMEDIATES, now)?.root_sha256;
         let key = SigningKey::from_pem(issued.key_pem.as_bytes())?;
         Ok(Self { uri: identity.uri.to_string(), key, certificate, roots, signing_root })

@@ -69,7 +69,7 @@ impl Declarer {
         peers: &[PoolPeer],
         founding: Founding,
     ) -> RegistersOutcome {
-        let key = match DeclarationKey::of(identity, Timestamp::now()) {
+        let key = match DeclarationKey::of(identity, network.own_retired_roots(), Timestamp::now()) {
             Ok(key) => key,
             Err(error) => {
                 let state = RegistersState::pending(format!("The operator cannot sign: {error}."));
