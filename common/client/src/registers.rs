@@ -21,7 +21,7 @@ use crate::print_list;
 use crate::register_removals::{announce_removal, print_removals};
 
 /// Longest list of registers: 16 KiB for each that a peer may hold.
-const LIST_BYTES_MAX: usize = 256 << 20;
+pub const LIST_BYTES_MAX: usize = 256 << 20;
 
 /// The subcommands of `register`.
 #[derive(Debug, Subcommand)]

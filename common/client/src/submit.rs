@@ -121,7 +121,7 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
     bar.finish_and_clear();
     let submitted = answered?;
     // A bare label was warned of above, in a way that peers before 0.2.0 support too.
-    let is_bare = submitted.private == Some(false) && !args.register.contains('/');
+    let is_bare = !args.register.contains('/') && submitted.warning.contains("is an open register");
     if !submitted.warning.is_empty() && !is_bare {
         writeln!(console.err, "{}: warning: {}", console.program, escape::text(&submitted.warning))?;
     }

@@ -374,7 +374,7 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
                     id: envelope.id(),
                     duplicate: false,
                     is_private: false,
-                    has_name_conflict: false,
+                    may_be_isolated: false,
                     published_unix_ms: envelope.header().published.as_unix_ms(),
                 };
                 if !idempotency_key.is_empty() {

@@ -88,6 +88,8 @@ pub(crate) struct Register {
     /// See [`Declaration::expired_before_unix_ms`].
     pub(crate) expired_before: WallTime,
     pub(crate) is_of_operator: bool,
+    /// When this peer was last made a member, if the declaration lists other members too.
+    shared_since_unix_ms: Option<u64>,
     /// Whether this peer is an owner.
     pub(crate) is_owner: bool,
     /// False after owners have removed each other.
@@ -265,6 +267,15 @@ impl RegisterTable {
     pub(crate) fn named(&self, name: &str) -> Option<(RegisterId, &Register)> {
         let id = *self.by_name.get(name)?;
         Some((id, self.get(&id)?))
+    }
+
+    /// Whether a register has a name conflict, or removals from the network have ended the roles of this peer or of all other members.
+    pub(crate) fn may_be_isolated(&self, name: &str, me: &str) -> bool {
+        let Some((_, register)) = self.named(name) else { return false };
+        let is_cut_off = |granted: u64| {
+            register.members.len() == 1 || self.removed_at.get(me).is_some_and(|removed| granted <= *removed)
+        };
+        register.conflict.is_some() || register.shared_since_unix_ms.is_some_and(is_cut_off)
     }
 
     /// All registers, by id.
@@ -497,6 +508,11 @@ impl RegisterTable {
             retention_age_ms: declaration.retention.age_ms,
             expired_before,
             is_of_operator: declaration.is_of_operator(),
+            shared_since_unix_ms: declaration
+                .with_role(Role::Member)
+                .nth(1)
+                .and(declaration.changes(me, Role::Member).last())
+                .map(|grant| grant.at_unix_ms),
             is_owner: declaration.has(me, Role::Owner),
             has_owner: declaration.is_of_operator() || declaration.with_role(Role::Owner).next().is_some(),
             lacks_proof: declarations.lacks_proof(),

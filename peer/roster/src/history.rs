@@ -31,6 +31,17 @@ pub struct Member {
     pub is_removal_doubtful: bool,
 }
 
+/// Why a machine that has signed under a name does not have that name now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FormerMachine {
+    /// It was removed from the network.
+    Removed,
+    /// Another machine has joined under its name.
+    Replaced,
+    /// Only an issuer that was removed has given it the name.
+    OfRemovedIssuer,
+}
+
 /// An admission that counts.
 #[derive(Debug, Clone)]
 pub(crate) struct KnownAdmission {
@@ -256,6 +267,18 @@ impl History {
                 && !admissions().any(|it| it.undoes(removal))
         });
         removals.map(|removal| removal.since).min()
+    }
+
+    /// `None` for the key of the member, also while its removal is doubtful.
+    pub(crate) fn former_machine(&self, key: &PublicKey) -> Option<FormerMachine> {
+        if self.admissions.iter().all(|it| it.terms.key != *key) {
+            let is_removed = self.removals.iter().any(|it| it.key.as_ref() == Some(key));
+            Some(if is_removed { FormerMachine::Removed } else { FormerMachine::OfRemovedIssuer })
+        } else if self.removal_of_key(key).is_some() {
+            Some(FormerMachine::Removed)
+        } else {
+            self.last().filter(|last| last.terms.key != *key).map(|_| FormerMachine::Replaced)
+        }
     }
 
     /// `None` if the name was never admitted or removed.

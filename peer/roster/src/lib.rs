@@ -22,7 +22,7 @@ mod roster;
 mod statements;
 
 pub use error::{IssueError, JoinError, RosterError};
-pub use history::Member;
+pub use history::{FormerMachine, Member};
 pub use invitation::{Invitation, InvitationError, InvitationId, IssuedInvitation};
 pub use issuer::Issuer;
 pub use issuer_entry::IssuerEntry;

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use prost::Message as _;
-use sorcha_pki::PublicKey;
 use sorcha_pki::authority::certificate_to_pem;
+use sorcha_pki::{PublicKey, TrustBundle, describe};
 use sorcha_proto::v1;
 
 use crate::error::{RosterError, unreadable};
-use crate::history::{History, Member};
+use crate::history::{FormerMachine, History, Member};
 use crate::issuer_entry::IssuerEntry;
 use crate::member_list::{ListEntry, MemberCertificate};
 use crate::network_key::NetworkKey;
@@ -200,6 +200,29 @@ impl Roster {
         // The thief of an issuer can certify any key for any name.
         let issuer = self.statements.issuers.get(root).filter(|issuer| issuer.is_removed && !is_admitted);
         issuer.map(|it| it.since)
+    }
+
+    /// The name in a certificate (DER) of one of the issuers, if its machine does not have that name now, and why.
+    pub fn former_machine(&self, certificate: &[u8]) -> Option<(String, FormerMachine)> {
+        let starts = describe(certificate).ok()?.not_before;
+        let (issuer, chain) = self.issuers().find_map(|issuer| {
+            // A certificate may be dated before its root.
+            let at = starts.max(describe(&issuer.root).ok()?.not_before);
+            let root = TrustBundle::from_der(std::slice::from_ref(&issuer.root)).ok()?;
+            Some((issuer, root.check_chain(certificate, &[] as &[&[u8]], at).ok()?))
+        })?;
+        let name = chain.uri.peer();
+        let former = match self.histories.get(name) {
+            Some(history) => history.former_machine(&chain.key),
+            // An operator may issue with an issuer's root, and lists its peers in no roster.
+            None => issuer.is_removed.then_some(FormerMachine::OfRemovedIssuer),
+        };
+        Some((name.to_owned(), former?))
+    }
+
+    /// Whether a name is removed, and [`Issuer::readmit`](crate::Issuer::readmit) knows the machine that it had.
+    pub fn can_readmit(&self, name: &str) -> bool {
+        self.histories.get(name).is_some_and(|it| it.current().is_none() && it.last().is_some())
     }
 
     /// All issuers, with the removed ones.

@@ -78,6 +78,8 @@ enum Command {
     Remove(membership::RemoveArgs),
     /// Undo the removal of a member, which goes on with the machine that it had
     Readmit(membership::ReadmitArgs),
+    /// List what removed or replaced machines have signed, such as after a theft
+    Audit(membership::AuditArgs),
     /// Let this peer issue certificates, so that the network does not depend on one machine
     Promote(membership::PromoteArgs),
     /// Dial a member at a new address from now on, without a restart
@@ -257,8 +259,9 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Invite(args) => block_on(membership::invite(&args, format, console)),
         Command::Join(args) => start(block_on(membership::join(&args, console))?),
         Command::Members => block_on(members::members(&options, console)),
-        Command::Remove(args) => membership::remove(&args, console),
-        Command::Readmit(args) => membership::readmit(&args, console),
+        Command::Remove(args) => block_on(membership::remove(&args, console)),
+        Command::Readmit(args) => block_on(membership::readmit(&args, console)),
+        Command::Audit(args) => block_on(membership::audit(&args, format, console)),
         Command::Connect(args) => block_on(membership::connect(&args, console)),
         Command::Promote(args) => membership::promote(&args, console),
         Command::Run(args) => run_peer(&args.config, args.name.as_deref()),

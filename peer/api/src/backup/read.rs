@@ -16,6 +16,7 @@ use sorcha_registers::Declarations;
 
 use crate::error::ApiError;
 use crate::store_reads::{check_not_erased, is_erased, read_store, transaction_not_found};
+use crate::transactions::pages::position_before_time;
 
 /// A batch or a page ends once it has so many bytes.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
@@ -59,20 +60,29 @@ fn add_transaction(
             body => body,
         },
     };
+    Ok(Some(add_with_body(stored, body, batch)))
+}
+
+/// Returns the bytes that the transaction takes in the batch.
+fn add_with_body(stored: &StoredTransaction, body: Option<Bytes>, batch: &mut v1::TransactionBatch) -> usize {
+    let envelope = &stored.envelope;
     let (bytes, certificates) = (
         envelope.signed().len() + envelope.signature().len() + body.as_ref().map_or(0, Bytes::len),
         batch.certificates.len(),
     );
     add_to_batch(batch, stored.position, envelope, body);
-    Ok(Some(bytes + (batch.certificates.len() - certificates) * envelope.certificate().len()))
+    bytes + (batch.certificates.len() - certificates) * envelope.certificate().len()
 }
 
 /// The next batch after a position. It ends before `until` if it is full.
 pub(crate) fn read_transactions(
     store: &Store,
-    after: u64,
-    until: u64,
+    request: v1::ReadTransactionsRequest,
 ) -> Result<v1::TransactionBatch, StoreFault> {
+    let v1::ReadTransactionsRequest { mut after, until, headers_only, stored_since_unix_ms } = request;
+    if stored_since_unix_ms > 0 {
+        after = after.max(position_before_time(store, stored_since_unix_ms, until)?);
+    }
     let mut batch = v1::TransactionBatch { after, until: after, ..v1::TransactionBatch::default() };
     let mut bytes = 0;
     while batch.until < until {
@@ -89,6 +99,7 @@ pub(crate) fn read_transactions(
                 return Ok(v1::TransactionBatch { until, ..batch });
             }
             let added = match &item {
+                LogItem::Transaction(stored) if headers_only => Some(add_with_body(stored, None, &mut batch)),
                 LogItem::Transaction(stored) => add_transaction(store, stored, &mut batch)?,
                 LogItem::Removed { .. } => None,
                 LogItem::Unassigned { .. } => Some(0),

@@ -73,9 +73,9 @@ impl Backup for BackupService {
         &self,
         request: Request<v1::ReadTransactionsRequest>,
     ) -> GrpcResult<v1::TransactionBatch> {
-        let v1::ReadTransactionsRequest { after, until } = request.into_inner();
+        let request = request.into_inner();
         Ok(Response::new(
-            read_store(self.node.store(), move |store| read::read_transactions(store, after, until)).await?,
+            read_store(self.node.store(), move |store| read::read_transactions(store, request)).await?,
         ))
     }
 

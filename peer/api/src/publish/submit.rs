@@ -10,6 +10,7 @@ use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
 use sorcha_peer_core::register::StoredAs;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_node::registers::ShutOut;
 use sorcha_proto::v1;
 
 use crate::auth::quota::{Reservation, Resource};
@@ -121,9 +122,15 @@ pub(crate) async fn accept(
         warning = label_warnings::for_submission(context, &register);
         remember_open_label(node, &register).await;
     }
-    if accepted.has_name_conflict {
+    if accepted.may_be_isolated {
         // The transaction is accepted also if the peer stops meanwhile.
-        warning = node.register(register).await.ok().flatten().as_ref().and_then(warnings::for_submission);
+        let view = node.register(register).await.ok().flatten();
+        warning =
+            view.and_then(|view| warnings::for_submission(&view, &node.identity().uri, &ShutOut::at(node)));
+    }
+    if let Some(exclusion) = exclusion_warning(context) {
+        // A warning that a transaction is open must not get lost.
+        warning = warning.filter(|_| !accepted.is_private).or(Some(exclusion));
     }
     if let Some(application) = access.application() {
         context.metrics.count_submission(&application.name, accepted.duplicate);
@@ -135,6 +142,15 @@ pub(crate) async fn accept(
         level,
         _wait_slot: wait_slot,
         _wait_share: wait_share,
+    })
+}
+
+/// The warning of a peer that knows that the network has removed, replaced or revoked it.
+fn exclusion_warning(context: &RequestContext) -> Option<String> {
+    let credentials = context.node.register_settings().tls.as_ref().map(|tls| tls.current());
+    let is_revoked = credentials.is_some_and(|own| own.deny_list.denied.revoked.get(&own.uri) == Some(&None));
+    (is_revoked || context.readiness.is_excluded()).then(|| {
+        "the transaction reaches no other peer while the network refuses this one: `sorcha-peer status` says why".to_owned()
     })
 }
 

@@ -20,6 +20,7 @@ pub(super) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
     if !view.is_member {
         return warnings;
     }
+    warnings.extend(ended_roles_warning(view, own, shut_out));
     let named = |is_meant: &dyn Fn(&PeerId) -> bool| {
         summarize_names(view.declaration.peers().filter(|uri| is_meant(&PeerId::of_uri(uri))))
     };
@@ -57,6 +58,27 @@ pub(super) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
     warnings
 }
 
+/// For a peer that the declaration still lists, although it was removed from the network since its grant.
+fn ended_roles_warning(view: &RegisterView, own: &str, shut_out: &ShutOut) -> Option<String> {
+    let (declaration, name) = (&view.declaration, &view.declaration.name);
+    if !shut_out.ends_roles(declaration, own) || shut_out.excludes(own) || declaration.is_of_operator() {
+        return None;
+    }
+    let advice = match shut_out.remaining_owners(declaration).next() {
+        Some(owner) => {
+            let flags = [(Role::Writer, " --writer"), (Role::Owner, " --owner")];
+            let flags: String =
+                flags.iter().filter(|(role, _)| declaration.has(own, *role)).map(|(_, flag)| *flag).collect();
+            format!("run `sorcha-peer register add {name} {own}{flags}` at {owner}")
+        }
+        None => format!("run `sorcha-peer register recover {name}` here"),
+    };
+    Some(format!(
+        "this peer's roles have ended: it was removed from the network after it got them, so the other members exchange no transactions \
+         with it; {advice}"
+    ))
+}
+
 fn absent_owner_warning(view: &RegisterView, own: &str, shut_out: &ShutOut) -> Option<String> {
     let declaration = &view.declaration;
     let (name, owners) = (&declaration.name, summarize_names(declaration.with_role(Role::Owner))?);
@@ -65,7 +87,7 @@ fn absent_owner_warning(view: &RegisterView, own: &str, shut_out: &ShutOut) -> O
         if domain == trust_domain_of(own) { "a member".to_owned() } else { format!("a member of {domain}") };
     if shut_out.remaining_owners(declaration).next().is_none() && !declaration.is_of_operator() {
         return Some(format!(
-            "no owner is online: the network has removed or shut out {owners}, and a new machine of that name is no owner; run `sorcha-peer \
+            "no owner is online: the network has removed or shut out {owners}, which owns nothing even if it returns; run `sorcha-peer \
              register recover {name}` at {place}"
         ));
     }
@@ -131,15 +153,22 @@ fn conflict_warning(view: &RegisterView, own: &str) -> Option<String> {
     })
 }
 
-/// The warning in the answer to a submission, for a register with a name conflict.
-pub(crate) fn for_submission(view: &RegisterView) -> Option<String> {
-    let name = &view.declaration.name;
-    is_refused_by_all(view).then(|| {
-        format!(
-            "the transaction reaches no member while they keep another register named {name}: `sorcha-peer register show {name}` says \
-             what to do"
-        )
-    })
+/// The warning in the answer to a submission that reaches no other member. `own`: the URI of this peer.
+pub(crate) fn for_submission(view: &RegisterView, own: &str, shut_out: &ShutOut) -> Option<String> {
+    let (declaration, name) = (&view.declaration, &view.declaration.name);
+    let mut others = declaration.with_role(Role::Member).filter(|member| *member != own).peekable();
+    let cause = if view.conflict.is_some() && is_refused_by_all(view) {
+        format!("while they keep another register named {name}")
+    } else if shut_out.ends_roles(declaration, own) {
+        "because this peer's roles ended when it was removed from the network".to_owned()
+    } else if others.peek().is_some() && others.all(|member| shut_out.ends_roles(declaration, member)) {
+        "because their roles ended when they were removed from the network".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!(
+        "the transaction reaches no member {cause}: `sorcha-peer register show {name}` says what to do"
+    ))
 }
 
 fn is_refused_by_all(view: &RegisterView) -> bool {

@@ -79,8 +79,15 @@ async fn read_batch(
     if after >= until {
         return Ok(None);
     }
-    let mut batch =
-        answer(client, client.backup().read_transactions(ReadTransactionsRequest { after, until })).await?;
+    let mut batch = answer(
+        client,
+        client.backup().read_transactions(ReadTransactionsRequest {
+            after,
+            until,
+            ..ReadTransactionsRequest::default()
+        }),
+    )
+    .await?;
     let next = batch.until;
     if batch.after != after || !(after + 1..=until).contains(&next) {
         return Err(Failure::Failed("the peer has sent other positions than were asked for".to_owned()));

@@ -324,8 +324,8 @@ pub struct Accepted {
     pub published_unix_ms: u64,
     /// Whether the register that the submission names is private. The earlier transaction of a duplicate may be of another register.
     pub is_private: bool,
-    /// Whether that private register has a name conflict, so that its members may refuse it.
-    pub has_name_conflict: bool,
+    /// Whether it may reach no other member of that private register, because of a name conflict or a removal from the network.
+    pub may_be_isolated: bool,
 }
 
 /// Why a submission was not accepted. Nothing was stored; `retry` says whether trying again helps.

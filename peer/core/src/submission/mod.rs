@@ -218,9 +218,9 @@ impl Submissions {
         match result {
             Ok(Some(id)) => {
                 let is_private = ctx.registers.named(&submission.submit.register).is_some();
-                let has_name_conflict = has_name_conflict(&submission, ctx);
+                let may_be_isolated = may_be_isolated(&submission, ctx);
                 let accepted =
-                    Accepted { id, duplicate: true, published_unix_ms: 0, is_private, has_name_conflict };
+                    Accepted { id, duplicate: true, published_unix_ms: 0, is_private, may_be_isolated };
                 answer(&submission, Ok(accepted), ctx);
             }
             Ok(None) => self.sign(submission, ctx),
@@ -295,7 +295,7 @@ impl Submissions {
         let envelope = submission.envelope.clone()?;
         let published_unix_ms = envelope.header().published.as_unix_ms();
         let is_private = envelope.header().private.is_some();
-        let has_name_conflict = is_private && has_name_conflict(&submission, ctx);
+        let may_be_isolated = is_private && may_be_isolated(&submission, ctx);
         answer(
             &submission,
             Ok(Accepted {
@@ -303,7 +303,7 @@ impl Submissions {
                 duplicate: false,
                 published_unix_ms,
                 is_private,
-                has_name_conflict,
+                may_be_isolated,
             }),
             ctx,
         );
@@ -337,8 +337,8 @@ fn answer(submission: &Submission, result: Result<Accepted, SubmitRefused>, ctx:
     }
 }
 
-fn has_name_conflict(submission: &Submission, ctx: &Context) -> bool {
-    ctx.registers.named(&submission.submit.register).is_some_and(|(_, register)| register.conflict.is_some())
+fn may_be_isolated(submission: &Submission, ctx: &Context) -> bool {
+    ctx.registers.may_be_isolated(&submission.submit.register, &ctx.uri)
 }
 
 #[cfg(test)]

@@ -29,13 +29,12 @@ impl LocalKeys {
     }
 }
 
-/// `call_error`: why no other peer has answered the last calls.
-pub(super) fn certificate_fault(
+/// Why the other peers take this one for no member. `call_error`: why no other peer has answered the last calls.
+pub(super) fn membership_fault(
     roster: &Roster,
     name: &str,
     own: &LocalKeys,
     call_error: Option<&UpdateError>,
-    now: Timestamp,
 ) -> Option<String> {
     const JOIN_AGAIN: &str = "to return, it has to join with a new invitation";
     let Some(member) = roster.member(name) else {
@@ -49,8 +48,13 @@ pub(super) fn certificate_fault(
             "this peer was removed from the network at {since:.0} by {by}, which was removed itself: to undo that, run `sorcha-peer readmit {name}` on a peer that issues certificates"
         ));
     }
-    if member.key.is_none() {
+    if member.key.is_none() && !roster.can_readmit(name) {
         return Some(format!("this peer was removed from the network at {since:.0}: {JOIN_AGAIN}"));
+    }
+    if member.key.is_none() {
+        return Some(format!(
+            "this peer was removed from the network at {since:.0}: if that was a mistake, run `sorcha-peer readmit {name}` on a peer that issues certificates"
+        ));
     }
     if own.key.is_some() && member.key != own.key {
         return Some(format!(
@@ -60,6 +64,18 @@ pub(super) fn certificate_fault(
     if let Some(UpdateError::Refused(reason)) = call_error {
         return Some(format!("another peer refuses this one: {reason}"));
     }
+    None
+}
+
+/// What is wrong with the certificate of a member. `call_error`: why no other peer has answered the last calls.
+pub(super) fn certificate_fault(
+    roster: &Roster,
+    name: &str,
+    own: &LocalKeys,
+    call_error: Option<&UpdateError>,
+    now: Timestamp,
+) -> Option<String> {
+    let member = roster.member(name)?;
     let Some(valid) = roster.valid_certificate(name, now) else {
         let error = call_error.map(|error| format!(" (last error: {error})")).unwrap_or_default();
         let waiting =

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::caller::{self, UpdateError};
-use super::certificate_fault::{LocalKeys, certificate_fault};
+use super::certificate_fault::{LocalKeys, certificate_fault, membership_fault};
 use super::exchange::RosterExchange;
 use super::files::{MemberFiles, MembersError};
 use super::member_list::list_members;
@@ -292,13 +292,10 @@ async fn report_faults(
         let fault = {
             let call_error = call_error.borrow();
             let call_error = call_error.as_ref().filter(|_| !is_linked);
-            certificate_fault(
-                &roster,
-                exchange.roster.files().uri.peer(),
-                &own.borrow(),
-                call_error,
-                Timestamp::now(),
-            )
+            let (name, own) = (exchange.roster.files().uri.peer(), own.borrow());
+            let exclusion = membership_fault(&roster, name, &own, call_error);
+            context.readiness.set_excluded(exclusion.is_some());
+            exclusion.or_else(|| certificate_fault(&roster, name, &own, call_error, Timestamp::now()))
         };
         context.tls.set_renewal_error(fault.clone());
         context.readiness.set_renewal_fault(fault);

@@ -3,7 +3,9 @@
 
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_system::clock::wall_now;
-use sorcha_registers::{PeerPattern, Role, full_name, trust_domain_of};
+use sorcha_registers::{
+    Change, Declaration, PeerPattern, Role, TransactionNumber, full_name, trust_domain_of,
+};
 
 use super::change::RegisterError;
 use super::editor::{LockedRegister, RegisterEditor, not_found};
@@ -27,8 +29,14 @@ pub async fn recover_register(
     if let Some(owner) = owner {
         consent(locked, &view, owner).await?;
     } else {
-        let claim = view.for_claim.recovered(own, wall_now().as_unix_ms())?;
-        let owners = summarize_names(ShutOut::at(node).remaining_owners(&view.for_claim));
+        let shut_out = ShutOut::at(node);
+        // A grant counts only if it is dated after the network's last removal of this peer, which another clock has dated.
+        let earliest = shut_out.last_removal(own).map_or(0, |removed| removed + 1);
+        let mut claim = view.for_claim.recovered(own, wall_now().as_unix_ms().max(earliest))?;
+        if shut_out.ends_roles(&claim, own) && !shut_out.excludes(own) {
+            renew_membership(&mut claim);
+        }
+        let owners = summarize_names(shut_out.remaining_owners(&view.for_claim));
         if let Some(owners) = owners.filter(|_| !force) {
             return Err(RegisterError::NotAllowed(format!(
                 "register {name} is owned by {owners}: change it there, or claim it with --force, after which the administrator of every other \
@@ -38,6 +46,18 @@ pub async fn recover_register(
         locked.sign(claim).await?;
     }
     node.register(name.clone()).await?.ok_or_else(|| not_found(&name))
+}
+
+/// Adds a removal and a new grant of its signer's membership to a claim. The earlier grant has ended with a removal from the network. The
+/// signer stays a writer throughout, so none of its transactions becomes void.
+fn renew_membership(claim: &mut Declaration) {
+    let is_membership = |change: &Change| change.peer == claim.signer && change.role == Role::Member;
+    let Some(last) = claim.history.iter().rposition(is_membership) else { return };
+    let (by, number, at_unix_ms) = (claim.signer.clone(), claim.number, claim.issued_unix_ms);
+    let grant = Change { by, number, at_unix_ms, ..claim.history[last].clone() };
+    let last_valid = Some(Box::new(TransactionNumber::UNLIMITED));
+    claim.history.insert(last + 1, Change { is_grant: false, last_valid, ..grant.clone() });
+    claim.history.insert(last + 2, grant);
 }
 
 async fn consent(locked: LockedRegister<'_>, view: &RegisterView, owner: &str) -> Result<(), RegisterError> {

@@ -44,8 +44,13 @@ impl ShutOut {
     }
 
     /// Whether a peer is shut out now.
-    pub(super) fn excludes(&self, peer: &str) -> bool {
+    pub fn excludes(&self, peer: &str) -> bool {
         self.excluded.contains(&PeerId::of_uri(peer))
+    }
+
+    /// When the network last removed a peer, in Unix milliseconds.
+    pub(super) fn last_removal(&self, peer: &str) -> Option<u64> {
+        self.removed_at.get(peer).copied()
     }
 
     /// The owners of a register whose roles have not ended.

@@ -35,6 +35,7 @@ struct Inner {
     /// The validity period, or why other peers refuse the certificate regardless of the time.
     certificate: Result<Certificate, String>,
     renewal_fault: Option<String>,
+    is_excluded: bool,
     /// Ignored and doubtful values of the configuration.
     config_warnings: Vec<String>,
     /// The faulty lines of the file `denied`.
@@ -64,6 +65,7 @@ impl Default for Readiness {
             is_serving: false,
             certificate: Err(NO_CERTIFICATE.to_owned()),
             renewal_fault: None,
+            is_excluded: false,
             config_warnings: Vec::new(),
             denied_warning: None,
             started: Instant::now(),
@@ -112,6 +114,15 @@ impl Readiness {
     /// Sets why the certificate cannot be renewed. The peer stays ready while the certificate is valid.
     pub(crate) fn set_renewal_fault(&self, fault: Option<String>) {
         self.0.lock().renewal_fault = fault;
+    }
+
+    pub(crate) fn set_excluded(&self, is_excluded: bool) {
+        self.0.lock().is_excluded = is_excluded;
+    }
+
+    /// Whether this peer knows that it is no member of its network any more, or that another machine has its name.
+    pub fn is_excluded(&self) -> bool {
+        self.0.lock().is_excluded
     }
 
     /// What is wrong with the certificate, if other peers refuse it or it is not renewed in time.

@@ -1,6 +1,7 @@
 //! What undoes a removal, and what does not.
 
 use sha2::{Digest as _, Sha256};
+use sorcha_roster::{FormerMachine, Roster};
 
 use crate::support::{NETWORK, day, key, keys, keys_in_format_1, merged, network, remove_paris, uri};
 
@@ -120,4 +121,29 @@ fn the_removal_by_a_removed_issuer_counts_only_where_a_member_stored_it_first() 
     assert_eq!(at_shop.valid_certificate("laptop", day(3)).unwrap().key, before["laptop"]);
     assert_eq!(at_shop.last_removal("laptop"), None);
     assert_eq!(keys_in_format_1(&at_shop), keys(&at_shop));
+}
+
+#[test]
+fn a_certificate_tells_whether_its_machine_still_has_the_name() {
+    let (network_key, mut roster, office, thief) = network();
+    let certificate = |roster: &Roster, name| roster.member(name).unwrap().certificate.clone().unwrap();
+    let [shop, laptop, paris] = ["shop", "laptop", "paris"].map(|name| certificate(&roster, name));
+    office.admit(&mut roster, &uri("laptop"), &key(), day(1)).unwrap();
+    thief.admit(&mut roster, &uri("shop"), &key(), day(2)).unwrap();
+    let mut unseen = roster.clone();
+    thief.admit(&mut unseen, &uri("ghost"), &key(), day(2)).unwrap();
+    // The honest issuer renews the certificate of the false shop.
+    office.renew(&mut roster, NETWORK, day(20)).unwrap();
+    let (false_shop, ghost) = (certificate(&roster, "shop"), certificate(&unseen, "ghost"));
+    remove_paris((&office, &network_key), &mut roster, Some(day(2)), day(21));
+
+    assert_eq!(roster.former_machine(&shop.der), None);
+    for (certificate, name, expected) in [
+        (laptop, "laptop", FormerMachine::Replaced),
+        (paris, "paris", FormerMachine::Removed),
+        (false_shop, "shop", FormerMachine::OfRemovedIssuer),
+        (ghost, "ghost", FormerMachine::OfRemovedIssuer),
+    ] {
+        assert_eq!(roster.former_machine(&certificate.der), Some((name.to_owned(), expected)));
+    }
 }

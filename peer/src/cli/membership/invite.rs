@@ -12,10 +12,12 @@ use sorcha_cli::{Cell, Console, Failure, Format};
 use sorcha_pki::SpiffeId;
 use sorcha_roster::{Invitation, IssuedInvitation};
 
-use super::{ConfigArgs, Membership, addresses};
+use super::{ConfigArgs, Membership, addresses, running_peer};
 
 /// Longest validity, to limit the harm of a leaked invitation.
 const VALIDITY_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+/// For asking the running peer whether a member is connected (guess).
+const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `invite`.
 #[derive(Debug, Clone, Args)]
@@ -142,5 +144,30 @@ async fn create(
         console.err,
         "Type `sudo sorcha-peer join` and this line on the new machine. It admits one machine as {name}, until {expires:.0}.{replaced}"
     )?;
+    if roster.key_of(name).is_some() {
+        warn_of_displacement(membership, name, &hex::encode(issued.id), console).await?;
+    }
     Ok(())
+}
+
+/// Warns unless the member that the invitation with this id replaces is away, as a lost machine is.
+async fn warn_of_displacement(
+    membership: &Membership,
+    name: &str,
+    id: &str,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let asked = running_peer::ask_within(&membership.config, ASK_TIMEOUT, async |client| {
+        running_peer::is_connected(client, name).await
+    });
+    let state = match asked.await {
+        Ok(false) => return Ok(()),
+        Ok(true) => "is connected now",
+        Err(_) => "may still be running",
+    };
+    Ok(writeln!(
+        console.err,
+        "Warning: {name} {state}. The new machine shuts it out, signs under its name, and gets its private registers with all its roles. \
+         If you do not want that: sorcha-peer invite --cancel {id}"
+    )?)
 }

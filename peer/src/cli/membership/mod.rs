@@ -1,8 +1,9 @@
-//! `init`, `invite`, `join`, `remove`, `readmit`, `promote` and `connect`: networks without an operator.
+//! `init`, `invite`, `join`, `remove`, `readmit`, `audit`, `promote` and `connect`: networks without an operator.
 //!
 //! These commands change the files of the membership; the running peer notices and tells the others.
 
 mod addresses;
+mod audit;
 mod connect;
 mod create;
 mod environment;
@@ -10,6 +11,10 @@ mod invite;
 mod issuers;
 mod owner;
 mod public_files;
+mod readmit;
+mod remove;
+mod roles;
+mod running_peer;
 mod service;
 
 use std::path::PathBuf;
@@ -23,10 +28,13 @@ use sorcha_roster::Issuer;
 
 use super::config_file::{self, FILE_DEFAULT};
 
+pub(super) use audit::{AuditArgs, audit};
 pub(super) use connect::{ConnectArgs, connect};
 pub(super) use create::{InitArgs, JoinArgs, init, join};
 pub(super) use invite::{InviteArgs, invite};
-pub(super) use issuers::{PromoteArgs, ReadmitArgs, RemoveArgs, promote, readmit, remove};
+pub(super) use issuers::{PromoteArgs, promote};
+pub(super) use readmit::{ReadmitArgs, readmit};
+pub(super) use remove::{RemoveArgs, remove};
 
 /// Which peer of this machine a command is about.
 #[derive(Debug, Clone, Args)]

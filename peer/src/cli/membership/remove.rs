@@ -1,0 +1,242 @@
+//! The command `remove`, which takes a member out of a network without an operator. It first makes the change in a copy of the roster, and
+//! says on standard error what that ends. It asks for no confirmation, because scripts call it; `--dry-run` stops after that report.
+
+use std::time::Duration;
+
+use clap::Args;
+use jiff::Timestamp;
+use sorcha_cli::{Console, Failure, escape};
+use sorcha_config::Config;
+use sorcha_peer_core::presence::name_of;
+use sorcha_peer_node::members::MembersError;
+use sorcha_proto::v1::RegisterInfo;
+use sorcha_roster::{FormerMachine, IssueError, Roster};
+
+use super::audit::{find_transactions, parse_since};
+use super::issuers::{CodeArgs, active_issuers_of};
+use super::readmit::undoing_command;
+use super::roles::RegisterRoles;
+use super::{ConfigArgs, running_peer};
+
+/// How long each part of the report may delay a removal, and how long it may take with `--dry-run` (guesses).
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(600);
+/// Transactions that the report names; `audit` lists all.
+const LISTED_MAX: usize = 20;
+
+/// `remove`.
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct RemoveArgs {
+    /// Name of the member
+    name: String,
+    /// When it was stolen: lists its transactions since then. If it issued certificates, also removes the members that it alone has
+    /// admitted since then
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// Only say what the removal would end, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    code: CodeArgs,
+    #[command(flatten)]
+    config: ConfigArgs,
+}
+
+pub(in crate::cli) async fn remove(args: &RemoveArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+    let membership = args.config.membership()?;
+    let (files, config, name) = (&membership.files, &membership.config, args.name.to_ascii_lowercase());
+    if name == config.name {
+        return Err(Failure::Refused(format!("{name} is this peer itself: run this command on another one")));
+    }
+    let issuer = membership.issuer()?;
+    let roster = files.roster()?;
+    let since = args.since.as_deref().map(parse_since).transpose()?;
+    let issuers = active_issuers_of(&roster, &name);
+    let key = if issuers.is_empty() { None } else { Some(args.code.network_key(&roster, console)?) };
+    let network = (config.trust_domain.as_str(), config.network_id.as_str());
+    let apply = |roster: &mut Roster| -> Result<bool, IssueError> {
+        let now = Timestamp::now();
+        let is_removed = issuer.remove(roster, &name, now)?;
+        for removed in &issuers {
+            let key = key.as_ref().expect("read for issuers");
+            issuer.replace_issuer(roster, key, (removed, network), since, now)?;
+        }
+        Ok(is_removed || !issuers.is_empty())
+    };
+    let is_invited = files.open_invitations(&roster, Timestamp::now()).iter().any(|it| it.uri.peer() == name);
+    let mut planned = roster.clone();
+    if !apply(&mut planned).map_err(MembersError::from)? {
+        return Err(no_member(&roster, &name, is_invited));
+    }
+    let timeout = if args.dry_run { DRY_RUN_TIMEOUT } else { REPORT_TIMEOUT };
+    let plan = RemovalPlan { name: &name, before: &roster, after: &planned, since };
+    let report = escape::lines(&plan.describe(config, timeout).await.join("\n"));
+    if args.dry_run {
+        return Ok(writeln!(console.out, "{report}\nNothing was changed.")?);
+    }
+    // A reader that has closed the output must not prevent the removal.
+    let _ = writeln!(console.err, "{report}");
+    let (after, _) = files.change_roster(|roster| Ok(apply(roster)?))?;
+    writeln!(console.out, "{name} was removed: other peers refuse it as soon as they learn of it.")?;
+    if is_invited {
+        writeln!(
+            console.err,
+            "Its invitation has ended too: run `sorcha-peer invite {name}` for a new machine."
+        )?;
+    }
+    if let Err(error) = issuer.check_clock(Timestamp::now()) {
+        writeln!(console.err, "Warning: the removal has an earlier date, because {error}.")?;
+    }
+    if issuers.is_empty() { Ok(()) } else { report_decisions_of(&name, (&roster, &after), console) }
+}
+
+fn no_member(roster: &Roster, name: &str, is_invited: bool) -> Failure {
+    let members = roster.members().filter(|member| member.key.is_some());
+    let names: Vec<&str> = members.map(|member| member.name.as_str()).collect();
+    let advice = if is_invited {
+        format!(". `sorcha-peer invite --cancel {name}` ends its invitation")
+    } else {
+        String::new()
+    };
+    Failure::Usage(format!("{name} is no member; members are {}{advice}", names.join(", ")))
+}
+
+/// A removal that is not stored yet.
+struct RemovalPlan<'a> {
+    name: &'a str,
+    before: &'a Roster,
+    after: &'a Roster,
+    since: Option<Timestamp>,
+}
+
+impl RemovalPlan<'_> {
+    /// What the removal ends, as lines.
+    async fn describe(&self, config: &Config, timeout: Duration) -> Vec<String> {
+        let mut lines = self.describe_members();
+        match running_peer::ask_within(config, timeout, running_peer::read_registers).await {
+            Ok(registers) => {
+                lines.extend(registers.iter().flat_map(|register| self.describe_roles(register)));
+                lines.push(format!(
+                    "Roles also end in the private registers that {} is no member of, and cannot list.",
+                    config.name
+                ));
+            }
+            Err(error) => lines.push(format!(
+                "Warning: its roles in private registers end, and cannot be listed, because {error}."
+            )),
+        }
+        if let Some(since) = self.since {
+            lines.extend(self.describe_transactions(config, since, timeout).await);
+        }
+        lines
+    }
+
+    fn describe_members(&self) -> Vec<String> {
+        let Self { name: removed, before, after, .. } = *self;
+        let mut lines = vec![format!(
+            "Removing {removed} ends its links. Other peers quarantine the open transactions that it dates after the removal."
+        )];
+        if !active_issuers_of(before, removed).is_empty() {
+            lines.push(format!("{removed} stops issuing certificates. Members that it has admitted without this peer's knowledge lose access."));
+        }
+        if !after.can_readmit(removed) {
+            lines.push(format!("Warning: `readmit` cannot undo this removal. {removed} can return only with a new invitation."));
+        }
+        for member in before.members().filter(|member| member.name != removed) {
+            let (name, since) = (&member.name, member.since);
+            match (&member.key, after.key_of(name)) {
+                (Some(_), None) => lines.push(format!("Warning: {name} is removed too, because {removed} alone admitted it, at {since:.0}.")),
+                (Some(old), Some(new)) if old != new => lines.push(format!("Warning: the machine that has been {name} since {since:.0} loses that name to the earlier one.")),
+                _ => {}
+            }
+        }
+        lines
+    }
+
+    fn describe_roles(&self, register: &RegisterInfo) -> Vec<String> {
+        let [before, after] = [self.before, self.after].map(|roster| RegisterRoles { register, roster });
+        let name = &register.name;
+        let ending = register.members.iter().filter(|peer| after.of(peer).is_none());
+        let mut lines: Vec<String> = ending
+            .filter_map(|peer| {
+                Some(format!("{} stops being a {} of {name}.", name_of(peer), before.of(peer)?.words()))
+            })
+            .collect();
+        if after.owners().is_empty() && !before.owners().is_empty() {
+            let owners = before.owners();
+            let subject = if let [only] = owners[..] {
+                format!("{only} is the only owner")
+            } else {
+                format!("{} are the only owners", owners.join(" and "))
+            };
+            lines.push(format!(
+                "Warning: {subject} of {name}. To change that register afterwards, claim it here: sorcha-peer register recover {name}"
+            ));
+        }
+        lines
+    }
+
+    async fn describe_transactions(
+        &self,
+        config: &Config,
+        since: Timestamp,
+        timeout: Duration,
+    ) -> Vec<String> {
+        let find_signer = |certificate: &[u8]| {
+            self.after.former_machine(certificate).filter(|signer| {
+                signer.1 == FormerMachine::OfRemovedIssuer
+                    || self.before.former_machine(certificate).as_ref() != Some(signer)
+            })
+        };
+        let found = running_peer::ask_within(config, timeout, async |client| {
+            find_transactions(client, since, LISTED_MAX, find_signer).await
+        });
+        let mut lines = Vec::new();
+        if let Ok((count, listed)) = found.await {
+            lines
+                .push(format!("Transactions of the removed machines, stored here since {since:.0}: {count}"));
+            lines.extend(listed.iter().map(|it| {
+                format!("  {} in '{}', signed as {}", it.id, escape::text(&it.register), it.signed_as)
+            }));
+        }
+        lines.push(format!(
+            "What they signed before the removal stays valid. To list all of it, run on each member: sorcha-peer audit --since {since}"
+        ));
+        lines
+    }
+}
+
+/// Says what has become of the members that a removed issuer had admitted or removed.
+fn report_decisions_of(
+    issuer: &str,
+    (before, after): (&Roster, &Roster),
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    for member in before.members().filter(|member| member.name != issuer) {
+        let (name, since) = (&member.name, member.since);
+        match (&member.key, after.key_of(name)) {
+            (Some(_), None) => {
+                writeln!(console.out, "{name} was removed with it: {issuer} alone had admitted it.")?;
+            }
+            (Some(old), Some(new)) if old != new => {
+                writeln!(
+                    console.out,
+                    "{name} is the earlier machine again: {issuer} had given the name to another one."
+                )?;
+            }
+            (Some(_), Some(_)) if member.by == issuer => {
+                writeln!(
+                    console.err,
+                    "{name} stays: {issuer} admitted it at {since:.0}. If a thief did: sorcha-peer remove {name}"
+                )?;
+            }
+            (None, None) if member.by == issuer => writeln!(
+                console.err,
+                "{name} stays removed: {issuer} removed it at {since:.0}. If a thief did: sorcha-peer {} {name}",
+                undoing_command(after, name)
+            )?,
+            _ => {}
+        }
+    }
+    Ok(())
+}
