@@ -1,7 +1,7 @@
 //! Compiles the .proto files in Rust (protox), so that no protoc is needed.
 
 /// Messages that REST and command lines write as JSON, each with the name of its schema in the OpenAPI document.
-const JSON_MESSAGES: [(&str, &str); 43] = [
+const JSON_MESSAGES: &[(&str, &str)] = &[
     ("AcceptedLoss", "AcceptedLoss"),
     ("BackupReport", "Backup"),
     ("BanEntry", "Ban"),
@@ -19,6 +19,7 @@ const JSON_MESSAGES: [(&str, &str); 43] = [
     ("Holders", "Holders"),
     ("Lease", "Lease"),
     ("LeaseExtension", "LeaseExtension"),
+    ("LeftRegister", "LeftRegister"),
     ("ListPeersResponse", "Peers"),
     ("OriginGap", "OriginGap"),
     ("MemberInfo", "Member"),
@@ -64,7 +65,7 @@ const JSON_IDS: [(&str, &str); 9] = [
 ];
 
 /// Other fields whose JSON differs from their type.
-const JSON_FIELDS: [(&str, &str); 15] = [
+const JSON_FIELDS: &[(&str, &str)] = &[
     (
         "Status.backup",
         r#"#[serde(skip_serializing_if = "Option::is_none")] #[schemars(with = "BackupReport")]"#,
@@ -93,6 +94,8 @@ const JSON_FIELDS: [(&str, &str); 15] = [
         "SubmitResponse.other_register",
         r#"#[serde(skip_serializing_if = "Option::is_none")] #[schemars(with = "String")]"#,
     ),
+    ("ErasureInfo.not_held", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
+    ("RegisterInfo.withdrawal", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
     ("Trace.position", "#[serde(skip)]"),
     ("Transaction.body", "#[serde(skip)]"),
 ];

@@ -86,6 +86,17 @@ pub async fn erase(
             count_transactions(&erasure)
         )?;
     }
+    let program = console.program;
+    for id in &erasure.not_held {
+        let id = escape::text(id);
+        writeln!(
+            console.err,
+            "{program}: warning: this peer does not hold transaction {id}: if the id is mistyped, erase the right one too"
+        )?;
+    }
+    if let Some(warning) = describe_former_members(&list(&client, &erasure.register, 1).await?) {
+        writeln!(console.err, "{program}: warning: {warning}")?;
+    }
     match args.wait {
         Some(wait) => wait_for_members(&client, &erasure.register, wait, ask.output(), console).await,
         None if ask.output() == Format::Table => {
@@ -94,6 +105,17 @@ pub async fn erase(
         }
         None => Ok(()),
     }
+}
+
+fn describe_former_members(found: &v1::Erasures) -> Option<String> {
+    (!found.former_members.is_empty()).then(|| {
+        escape::text(&format!(
+            "former members get no erasure, and keep the bodies that they had: {}; run `sorcha-peer register leave {} --force` there, or \
+             delete their disks",
+            found.former_members.join(", "),
+            found.register
+        ))
+    })
 }
 
 fn count_transactions(erasure: &ErasureInfo) -> String {
@@ -190,6 +212,9 @@ pub(crate) async fn show(
         vec![Cell::new(&member.uri), Cell::new(member.unconfirmed.to_string()), state]
     };
     console.table(&["MEMBER", "UNCONFIRMED", "STATE"], found.members.iter().map(member))?;
+    if let Some(warning) = describe_former_members(&found) {
+        writeln!(console.err, "{}: warning: {warning}", console.program)?;
+    }
     writeln!(console.out)?;
     let erasure = |erasure: &ErasureInfo| {
         let confirmed = found.members.len().saturating_sub(erasure.unconfirmed.len());

@@ -16,6 +16,7 @@ pub mod ids;
 pub mod links;
 pub mod members;
 pub mod outbox;
+pub mod participation;
 pub mod ping;
 mod register_removals;
 pub mod registers;

@@ -17,6 +17,7 @@ use sorcha_proto::v1::{
 use crate::client::{Ask, Client};
 use crate::erasures::{self, EraseArgs};
 use crate::ids::TypedId;
+use crate::participation::{self, ParticipationVerb};
 use crate::print_list;
 use crate::register_removals::{announce_removal, print_removals};
 
@@ -102,6 +103,9 @@ pub enum RegisterVerb {
         #[arg(long, value_name = "DIR")]
         ca: Option<PathBuf>,
     },
+    /// Leaving and rejoining.
+    #[command(flatten)]
+    Participation(ParticipationVerb),
     /// The subcommands that change nothing.
     #[command(flatten)]
     Read(RegisterReadVerb),
@@ -167,6 +171,9 @@ pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<
             async || ca.as_deref().map(sorcha_pki::files::read_authority).transpose().map_err(Failure::usage);
         return erasures::erase(ask, args, authority, console).await;
     }
+    if let RegisterVerb::Participation(verb) = &verb {
+        return participation::run(ask, verb, console).await;
+    }
     let client = ask.connect().await?;
     let is_new = matches!(verb, RegisterVerb::Create { .. });
     let is_claim = matches!(verb, RegisterVerb::Recover { owner: None, .. });
@@ -175,7 +182,7 @@ pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<
             let request = RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force };
             client.answer(client.node().recover_register(request)).await?
         }
-        RegisterVerb::Erase { .. } => unreachable!("handled above"),
+        RegisterVerb::Erase { .. } | RegisterVerb::Participation(_) => unreachable!("handled above"),
         RegisterVerb::Read(verb) => return read_with(&client, ask.output(), &verb, console).await,
         RegisterVerb::Create { name, members, writers, owners, retention_age } => {
             let request = CreateRegisterRequest {

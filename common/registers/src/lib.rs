@@ -36,7 +36,7 @@ pub use signed::{Basis, DECLARATION_DOMAIN, KeptDeclaration, SignedDeclaration};
 
 /// Bytes of one encoded declaration. With its certificate it fits into one frame.
 pub const DECLARATION_BYTES_MAX: usize = 54 * 1024;
-/// Private registers that one peer holds; further declarations are refused. Each takes about 1.5 KB of memory.
+/// Private registers of its own trust domain that one peer holds; further declarations are refused. Each takes about 1.5 KB of memory.
 pub const REGISTERS_MAX: usize = 16_384;
 /// Shortest retention of a register, as for `retention.age`.
 pub const RETENTION_AGE_MS_MIN: u64 = 60_000;

@@ -1,10 +1,11 @@
-//! `register`: shows private registers, and erases bodies in those that the operator declares.
+//! `register`: shows, leaves and rejoins private registers, and erases bodies in those that the operator declares.
 
 use clap::Subcommand;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt as _};
 use sorcha_cli::{Console, Failure};
 use sorcha_client::erasures::{self, EraseArgs};
+use sorcha_client::participation::{self, ParticipationVerb};
 use sorcha_client::registers::{self, RegisterReadVerb};
 use sorcha_operator_plan::names;
 use sorcha_pki::Authority;
@@ -20,6 +21,9 @@ pub(super) enum RegisterVerb {
     Read(RegisterReadVerb),
     /// Erase the bodies of transactions at all members, for good; needs the right to read the Secret NETWORK-ca
     Erase(EraseArgs),
+    /// Leaving and rejoining.
+    #[command(flatten)]
+    Participation(ParticipationVerb),
 }
 
 pub(super) async fn run(
@@ -27,8 +31,17 @@ pub(super) async fn run(
     verb: &RegisterVerb,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let peer = cluster.selected_peer().await?;
+    let peer = match verb {
+        RegisterVerb::Participation(ParticipationVerb::Leave { name, .. }) => {
+            cluster.required_peer(&format!("register leave {name}")).await?
+        }
+        RegisterVerb::Participation(ParticipationVerb::Rejoin { name }) => {
+            cluster.required_peer(&format!("register rejoin {name}")).await?
+        }
+        RegisterVerb::Read(_) | RegisterVerb::Erase(_) => cluster.selected_peer().await?,
+    };
     match verb {
+        RegisterVerb::Participation(verb) => participation::run(&peer, verb, console).await,
         RegisterVerb::Read(verb) => registers::read(&peer, verb, console).await,
         RegisterVerb::Erase(args) => {
             erasures::erase(&peer, args, async || read_authority(cluster).await.map(Some), console).await

@@ -173,7 +173,7 @@ impl From<SubmitRefused> for ApiError {
             | SubmitRefused::NotHeld { .. } => {
                 Self { field: Some("register"), ..Self::new(ErrorKind::Conflict, message) }
             }
-            SubmitRefused::NotAWriter { .. } => {
+            SubmitRefused::NotAWriter { .. } | SubmitRefused::Withdrawn(_) => {
                 Self { field: Some("register"), ..Self::new(ErrorKind::Denied, message) }
             }
             SubmitRefused::TooFewHolders { .. } => Self::invalid("ack", message),

@@ -20,7 +20,7 @@ use crate::testing::TestPeer;
 use crate::{grpc, rest};
 
 /// Methods of `Node` without `SubmitStream`.
-const METHODS: [&str; 37] = [
+const METHODS: [&str; 39] = [
     "Submit",
     "Subscribe",
     "Take",
@@ -58,6 +58,8 @@ const METHODS: [&str; 37] = [
     "ListParked",
     "RetryParked",
     "DropParked",
+    "LeaveRegister",
+    "RejoinRegister",
 ];
 /// A body that the test peer refuses as busy: accepted transactions would fill the store.
 const REFUSED_BODY: &[u8] = b"busy";

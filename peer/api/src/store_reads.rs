@@ -35,8 +35,7 @@ pub(crate) fn transaction_not_found(id: &impl Display) -> ApiError {
 /// Whether an erasure names a transaction, also one that has come since the transaction was read.
 pub(crate) fn is_erased(store: &Store, stored: &StoredTransaction) -> bool {
     let private = stored.envelope.header().private;
-    stored.is_erased
-        || private.is_some_and(|register| store.erasure_of(register, &stored.envelope.id()).is_some())
+    stored.is_erased || private.is_some_and(|register| store.is_erased(register, &stored.envelope.id()))
 }
 
 /// Fails if the body of a transaction is erased.

@@ -180,12 +180,25 @@ impl Series {
         kind: RecordKind,
         record: &impl Message,
     ) -> Result<(), Failure> {
-        let content = record.encode_to_vec();
         let number =
             self.records(kind).last().map_or(0, |last| last.number.saturating_add(1)).max(now_unix_ms());
-        let object = ObjectName::Record(RecordName { kind, number, checksum: Checksum::of(&content) });
-        location.write(self.name.path_of(&object), content.into()).await?;
-        self.insert(object);
+        self.write_numbered_record(location, kind, number, record).await
+    }
+
+    /// Writes a record with this number, unless it is there.
+    pub(crate) async fn write_numbered_record(
+        &mut self,
+        location: &Location,
+        kind: RecordKind,
+        number: u64,
+        record: &impl Message,
+    ) -> Result<(), Failure> {
+        let content = record.encode_to_vec();
+        let name = RecordName { kind, number, checksum: Checksum::of(&content) };
+        if !self.records.contains(&name) {
+            location.write(self.name.path_of(&ObjectName::Record(name)), content.into()).await?;
+            self.insert(ObjectName::Record(name));
+        }
         Ok(())
     }
 

@@ -129,10 +129,11 @@ impl ErasedIds {
     }
 
     pub(crate) fn covers(&self, envelope: &Envelope) -> bool {
-        envelope
-            .header()
-            .private
-            .is_some_and(|register| self.0.contains(&(*envelope.id().as_bytes(), register)))
+        envelope.header().private.is_some_and(|register| self.contains(register, envelope.id().as_bytes()))
+    }
+
+    pub(crate) fn contains(&self, register: RegisterId, id: &[u8; 32]) -> bool {
+        self.0.contains(&(*id, register))
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = &[u8; 32]> {

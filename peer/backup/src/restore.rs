@@ -16,8 +16,8 @@ use sorcha_peer_wire::decode_replica;
 use sorcha_pki::{Denied, SpiffeId, TrustBundle};
 use sorcha_proto::erasure;
 use sorcha_proto::v1::{
-    AcceptExpiredRequest, BackupCheckpoint, BackupRecords, FinishRestoreRequest, RestoreRefusal,
-    RestoreResult,
+    AcceptExpiredRequest, BackedUpRegister, BackupCheckpoint, BackupRecords, FinishRestoreRequest,
+    RestoreRefusal, RestoreResult,
 };
 use sorcha_registers::{full_name, trust_domain_of};
 
@@ -187,12 +187,16 @@ impl<'a> Backup<'a> {
         restored: &mut Restored,
     ) -> Result<(), Failure> {
         let send = async |records| answer(client, client.backup().restore_records(records)).await;
+        for registers in split_into_pages(selection.left.values().cloned()) {
+            restored.add(send(BackupRecords { registers, ..BackupRecords::default() }).await?);
+        }
         let (mut names, mut erasures) = (BTreeSet::new(), BTreeMap::new());
         for Source { journal, .. } in self.sources.iter().rev() {
             let registers =
                 journal.registers.values().filter(|register| selection.has_register(&register.name));
-            let (new, repeated): (Vec<_>, Vec<_>) =
-                registers.cloned().partition(|register| names.insert(register.name.clone()));
+            let (new, repeated): (Vec<_>, Vec<_>) = registers
+                .map(|register| BackedUpRegister { left_by: String::new(), ..register.clone() })
+                .partition(|register| names.insert(register.name.clone()));
             for (registers, is_new) in [(new, true), (repeated, false)] {
                 for registers in split_into_pages(registers.into_iter()) {
                     let sent = registers.len() as u64;
@@ -263,6 +267,8 @@ struct Selection<'a> {
     /// The registers that `--register` selects, each with the name as it was typed. A short name also stands for the private register of
     /// the peer's trust domain.
     registers: Vec<(String, &'a String)>,
+    /// The registers that the peer had left, by name. Their transactions are restored only if `--register` names them.
+    left: BTreeMap<String, BackedUpRegister>,
     erased: ErasedIds,
     /// Without roots, and with the revocations of all series.
     revoked: TrustBundle,
@@ -283,11 +289,20 @@ impl<'a> Selection<'a> {
             }
         }
         let revoked = TrustBundle::default().with_revocations(denied.revoked);
-        Self { args, registers, erased, revoked }
+        // The latest series of this peer that knows a register decides.
+        let own = sources.iter().filter(|source| args.registers.is_empty() && source.series.name.is_of(uri));
+        let latest: BTreeMap<_, _> = own.flat_map(|source| &source.journal.registers).collect();
+        let left = latest
+            .into_iter()
+            .filter(|(_, it)| it.left_by == uri)
+            .map(|(name, it)| (name.clone(), it.clone()))
+            .collect();
+        Self { args, registers, left, erased, revoked }
     }
 
     fn has_register(&self, name: &str) -> bool {
-        self.registers.is_empty() || self.registers.iter().any(|(selected, _)| selected == name)
+        self.registers.is_empty() && !self.left.contains_key(name)
+            || self.registers.iter().any(|(selected, _)| selected == name)
     }
 
     /// Notes that the backup has this register.

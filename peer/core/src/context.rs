@@ -12,6 +12,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::config::{Identity, ProtocolConfig};
+use crate::copy_checks::CopyChecks;
 use crate::envelope::Header;
 use crate::erasure::SignedErasure;
 use crate::erasure_table::ErasureTable;
@@ -133,6 +134,7 @@ pub(crate) struct Context {
     /// Kept up to date by the membership subsystem.
     pub(crate) sites: Sites,
     pub(crate) refusals: RefusedRegisters,
+    pub(crate) copy_checks: CopyChecks,
     pub(crate) reputation: Reputation,
     pub(crate) timers: Timers,
     /// What the driver shall do, in order.
@@ -167,6 +169,7 @@ impl Context {
             erasures: ErasureTable::default(),
             sites: Sites::default(),
             refusals: RefusedRegisters::default(),
+            copy_checks: CopyChecks::default(),
             reputation: Reputation::default(),
             timers: Timers::default(),
             outputs: VecDeque::new(),
@@ -267,6 +270,11 @@ impl<P> Operations<P> {
 
     pub(crate) fn get_mut(&mut self, op: OpId) -> Option<&mut P> {
         self.0.get_mut(&op)
+    }
+
+    /// Whether the purpose of any effect matches.
+    pub(crate) fn has_any(&self, matches: impl Fn(&P) -> bool) -> bool {
+        self.0.values().any(matches)
     }
 
     pub(crate) fn contains(&self, op: OpId) -> bool {

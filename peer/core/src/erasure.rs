@@ -33,6 +33,14 @@ pub struct Confirmation {
 }
 
 impl Confirmation {
+    /// What a member states that has left the register. Version 0.2.0 passes it on, and counts no erasure as confirmed.
+    pub(crate) const LEFT: Self = Self { version: 0, count: u64::MAX, sum: 0 };
+
+    /// Whether the member has left the register, and its disk has no body of it at all.
+    pub(crate) fn has_left(self) -> bool {
+        self.count == Self::LEFT.count
+    }
+
     /// Its term in [`ErasureSummary::confirmations`].
     pub(crate) fn digest(self, peer: &PeerId) -> u64 {
         let numbers = [self.version, self.count, self.sum].map(u64::to_be_bytes);
@@ -126,4 +134,6 @@ pub struct ErasuresView {
     pub erasures: Vec<Arc<SignedErasure>>,
     /// All members, this peer included.
     pub members: Vec<MemberErasures>,
+    /// SPIFFE URIs of the removed members that had not confirmed all these erasures.
+    pub former_members: Vec<String>,
 }

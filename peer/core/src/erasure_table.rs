@@ -3,26 +3,50 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use sorcha_registers::trust_domain_of;
+
 use crate::envelope::Envelope;
 use crate::erasure::{Confirmation, SignedErasure, StoredErasures, erased_ids};
+use crate::participation::Participation;
 use crate::register::RegisterId;
+use crate::register_table::RegisterTable;
 use crate::types::{PeerId, TxId};
 use crate::view::Size;
 
-/// Erasures of one register. Each takes about 1 KB of memory, and of each snapshot of the store.
-const REGISTER_ERASURES_MAX: usize = 20_000;
-/// Erased transactions of one register. Each takes about 200 bytes of memory.
-const REGISTER_IDS_MAX: usize = 250_000;
-/// A peer has room for so many full registers, so that the owner of one cannot block the others.
-const FULL_REGISTERS_MAX: usize = 3;
+/// What an owner may erase in one register. An erasure takes about 1 KB of memory and of each snapshot of the store, and an id 200 bytes.
+const REGISTER_MAX: ErasureCount = ErasureCount { erasures: 20_000, ids: 250_000 };
+/// Each trust domain has room for three full registers. The roots that this peer trusts bound the number of trust domains.
+const DOMAIN_MAX: ErasureCount =
+    ErasureCount { erasures: 3 * REGISTER_MAX.erasures, ids: 3 * REGISTER_MAX.ids };
+
+/// Some erasures, and the ids that they name, repeated ones included.
+#[derive(Debug, Clone, Copy, Default)]
+struct ErasureCount {
+    erasures: usize,
+    ids: usize,
+}
+
+impl ErasureCount {
+    fn add(&mut self, signed: &SignedErasure) {
+        self.erasures += 1;
+        self.ids += signed.erasure.ids.len();
+    }
+
+    fn without(self, part: Self) -> Self {
+        Self { erasures: self.erasures.saturating_sub(part.erasures), ids: self.ids.saturating_sub(part.ids) }
+    }
+
+    fn has_room(self, signed: &SignedErasure, max: Self) -> bool {
+        self.erasures < max.erasures && self.ids + signed.erasure.ids.len() <= max.ids
+    }
+}
 
 /// The erasures of one register.
 #[derive(Debug, Default)]
 pub(crate) struct RegisterErasures {
     pub(crate) by_mark: BTreeMap<u64, Arc<SignedErasure>>,
     ids: BTreeSet<TxId>,
-    /// Ids in all erasures, repeated ones included.
-    named_ids: usize,
+    count: ErasureCount,
     /// The last statement of each member, and of this peer.
     pub(crate) confirmations: BTreeMap<PeerId, Confirmation>,
 }
@@ -44,6 +68,9 @@ impl RegisterErasures {
     /// How many of the first marks a member has confirmed. A statement about other erasures than these counts for nothing.
     pub(crate) fn count_confirmed(&self, peer: &PeerId, marks_in_order: &[u64]) -> usize {
         let Some(stated) = self.confirmations.get(peer) else { return 0 };
+        if stated.has_left() {
+            return marks_in_order.len();
+        }
         let first = usize::try_from(stated.count).ok().and_then(|count| marks_in_order.get(..count));
         let is_stated =
             |first: &&[u64]| first.iter().fold(0_u64, |sum, mark| sum.wrapping_add(*mark)) == stated.sum;
@@ -55,8 +82,7 @@ impl RegisterErasures {
 #[derive(Debug, Default)]
 pub(crate) struct ErasureTable {
     registers: BTreeMap<RegisterId, RegisterErasures>,
-    erasures: usize,
-    named_ids: usize,
+    by_domain: BTreeMap<String, ErasureCount>,
     /// The erased transactions that a peer of version 0.1.0 has asked for in vain. The erased ids bound it.
     pub(crate) withheld: BTreeSet<TxId>,
 }
@@ -74,8 +100,16 @@ impl ErasureTable {
         table
     }
 
-    pub(crate) fn size(&self) -> Size {
-        Size { name: "erasures", len: self.erasures, max: FULL_REGISTERS_MAX * REGISTER_ERASURES_MAX }
+    pub(crate) fn size(&self, registers: &RegisterTable) -> Size {
+        let limits: usize =
+            self.by_domain.keys().map(|domain| 1 + registers.counted_apart(domain).count()).sum();
+        let len = self.by_domain.values().map(|count| count.erasures).sum();
+        Size { name: "erasures", len, max: limits.max(1) * DOMAIN_MAX.erasures }
+    }
+
+    /// The last statement of a member, or an empty one.
+    pub(crate) fn confirmation_of(&self, register: &RegisterId, peer: &PeerId) -> Confirmation {
+        self.get(register).and_then(|known| known.confirmations.get(peer)).copied().unwrap_or_default()
     }
 
     pub(crate) fn get(&self, register: &RegisterId) -> Option<&RegisterErasures> {
@@ -103,34 +137,51 @@ impl ErasureTable {
         self.is_erased(envelope.header().private, &envelope.id())
     }
 
-    /// Fails with a sentence if there is no room for a further erasure.
-    pub(crate) fn check_room(&self, signed: &SignedErasure) -> Result<(), String> {
-        let (erasures, ids) =
-            self.get(&signed.erasure.register).map_or((0, 0), |it| (it.by_mark.len(), it.named_ids));
-        let new_ids = signed.erasure.ids.len();
-        if erasures >= REGISTER_ERASURES_MAX || ids + new_ids > REGISTER_IDS_MAX {
-            return Err(format!(
-                "a register takes at most {REGISTER_ERASURES_MAX} erasures of {REGISTER_IDS_MAX} transactions together: continue in a new \
-                 register, and shorten the retention of this one"
-            ));
+    fn count_of(&self, register: &RegisterId) -> ErasureCount {
+        self.get(register).map(|known| known.count).unwrap_or_default()
+    }
+
+    /// Fails with a sentence if the register has no room for a new erasure. Only the peer at which it is ordered checks this: two owners
+    /// may take the last room at the same time, and the members must follow both.
+    pub(crate) fn check_register_room(&self, signed: &SignedErasure) -> Result<(), String> {
+        if self.count_of(&signed.erasure.register).has_room(signed, REGISTER_MAX) {
+            return Ok(());
         }
-        if self.erasures >= self.size().max
-            || self.named_ids + new_ids > FULL_REGISTERS_MAX * REGISTER_IDS_MAX
-        {
-            return Err(format!(
-                "this peer holds {} erasures of {} transactions, as many as it takes",
-                self.erasures, self.named_ids
-            ));
+        let ErasureCount { erasures, ids } = REGISTER_MAX;
+        Err(format!(
+            "a register takes at most {erasures} erasures of {ids} transactions together: continue in a new register, and shorten the \
+             retention of this one"
+        ))
+    }
+
+    /// Fails with a sentence if the register's trust domain has no room for a further erasure.
+    pub(crate) fn check_domain_room(
+        &self,
+        signed: &SignedErasure,
+        registers: &RegisterTable,
+    ) -> Result<(), String> {
+        let (register, domain) = (&signed.erasure.register, trust_domain_of(&signed.erasure.name));
+        let count = if registers.participation(register) == Participation::Resumed {
+            self.count_of(register)
+        } else {
+            let all = self.by_domain.get(domain).copied().unwrap_or_default();
+            registers.counted_apart(domain).map(|id| self.count_of(id)).fold(all, ErasureCount::without)
+        };
+        if count.has_room(signed, DOMAIN_MAX) {
+            return Ok(());
         }
-        Ok(())
+        Err(format!(
+            "this peer holds {} erasures of {} transactions in registers of {domain}, as many as it takes: `sorcha-peer register leave` \
+             frees the room of a register",
+            count.erasures, count.ids
+        ))
     }
 
     /// Adds a verified erasure that is not known yet.
     pub(crate) fn insert(&mut self, signed: Arc<SignedErasure>) {
-        self.erasures += 1;
-        self.named_ids += signed.erasure.ids.len();
+        self.by_domain.entry(trust_domain_of(&signed.erasure.name).to_owned()).or_default().add(&signed);
         let register = self.entry(signed.erasure.register);
-        register.named_ids += signed.erasure.ids.len();
+        register.count.add(&signed);
         register.ids.extend(erased_ids(&signed));
         register.by_mark.insert(signed.mark(), signed);
     }

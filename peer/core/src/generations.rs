@@ -47,6 +47,11 @@ impl<K: Eq + Hash, V, const N: usize> Generations<K, V, N> {
         is_full
     }
 
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&V) -> bool) {
+        self.young.retain(|_, value| keeps(value));
+        self.old.retain(|_, value| keeps(value));
+    }
+
     pub(crate) fn remove(&mut self, key: &K) {
         self.young.swap_remove(key);
         self.old.swap_remove(key);

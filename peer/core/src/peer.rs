@@ -9,12 +9,14 @@
 //! | `link_events.rs` | a link opens, becomes active or ends |
 //! | `writes.rs` | a transaction is submitted, or a write to the store completes |
 //! | `rounds.rs` | a round of reconciliation starts or ends |
+//! | `participation.rs` | the peer leaves, suspends or rejoins a private register |
 //! | `bans.rs` | a ban is added or lifted |
 //! | `shutdown.rs` | the peer drains, resumes or stops |
 
 mod bans;
 mod link_events;
 mod messages;
+mod participation;
 mod register_views;
 #[cfg(test)]
 mod regressions;
@@ -108,6 +110,7 @@ impl Peer {
         sync::plan_round(1, ctx);
         peer.durability.start(ctx);
         peer.membership.connector.dial(false, &mut peer.membership.directory, &mut peer.links, ctx);
+        participation::start(&mut peer);
         peer
     }
 
@@ -187,6 +190,10 @@ impl Peer {
             }
             Input::Restore { token, transactions } => self.restores.begin(token, transactions, ctx),
             Input::AcceptExpired { token } => durability.retention.accept_expired(token, ctx),
+            Input::ChangeParticipation { token, register, change } => {
+                participation::change(self, token, register, change);
+            }
+            Input::CheckCopies { register, is_new } => participation::check_copies(self, register, is_new),
             Input::TrustDomains { domains } => submissions.set_trust_domains(domains, ctx),
             Input::Removals { removed_at } => {
                 for id in ctx.registers.set_removals(removed_at, &ctx.uri) {
@@ -253,7 +260,9 @@ impl Peer {
                 registers.verified(op, verdict, links, ctx);
             }
             Input::Verified { op, verdict } if self.erasures.operations.contains(op) => {
-                self.erasures.verified(op, verdict, ctx);
+                if let Some(register) = self.erasures.verified(op, verdict, ctx) {
+                    participation::suspend(self, register);
+                }
             }
             Input::Verified { op, verdict } if self.restores.operations.contains(op) => {
                 for id in self.restores.verified(op, verdict, ctx) {

@@ -1,15 +1,18 @@
 //! Remembers the private registers whose declarations (the signed lists of their members) this peer refuses, so that its status can name
 //! them. Other members offer a refused declaration again and again, so a refusal that is not repeated is forgotten.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+use sorcha_registers::trust_domain_of;
 
 use crate::event::Event;
 use crate::register_table::RegisterTable;
 use crate::types::Time;
 use crate::view::RefusedRegister;
 
-/// Registers that are remembered; a further one replaces the one that was refused longest ago.
+/// Registers that are remembered; a further one replaces the oldest refusal of the trust domain that has the most.
 const REGISTERS_MAX: usize = 32;
 /// Characters of a reason, which may quote the remote peer.
 const REASON_CHARS_MAX: usize = 500;
@@ -35,21 +38,33 @@ impl RefusedRegisters {
     /// Records a refused declaration, and forgets the refusals of a register when one of its declarations is admitted.
     pub(crate) fn observe(&mut self, event: &Event, now: Time) {
         match event {
-            Event::RegisterChanged { register, .. } => drop(self.0.remove(register)),
+            Event::RegisterChanged { register, .. } | Event::ParticipationChanged { register, .. } => {
+                self.0.remove(register);
+            }
             Event::DeclarationRefused { register, reason, .. } if !reason.contains(NOT_LISTED) => {
-                self.0.retain(|_, refusal| now.since(refusal.last) < REFUSAL_TTL);
-                let first = self.0.remove(register).map_or(now, |refusal| refusal.first);
-                let oldest = self.0.iter().min_by_key(|(_, refusal)| refusal.last);
-                if let Some(name) =
-                    oldest.filter(|_| self.0.len() >= REGISTERS_MAX).map(|(name, _)| name.clone())
-                {
-                    self.0.remove(&name);
-                }
-                let reason = reason.chars().take(REASON_CHARS_MAX).collect();
-                self.0.insert(register.clone(), Refusal { reason, first, last: now });
+                self.record(register, reason, now);
             }
             _ => {}
         }
+    }
+
+    /// Records that a declaration or an erasure of this register was refused.
+    pub(crate) fn record(&mut self, register: &str, reason: &str, now: Time) {
+        self.0.retain(|_, refusal| now.since(refusal.last) < REFUSAL_TTL);
+        let first = self.0.remove(register).map_or(now, |refusal| refusal.first);
+        if self.0.len() >= REGISTERS_MAX {
+            let domains: Vec<&str> = self.0.keys().map(|name| trust_domain_of(name)).collect();
+            let count = |domain: &str| domains.iter().filter(|other| **other == domain).count();
+            let evicted = self
+                .0
+                .iter()
+                .min_by_key(|(name, refusal)| (Reverse(count(trust_domain_of(name))), refusal.last));
+            if let Some(name) = evicted.map(|(name, _)| name.clone()) {
+                self.0.remove(&name);
+            }
+        }
+        let reason = reason.chars().take(REASON_CHARS_MAX).collect();
+        self.0.insert(register.to_owned(), Refusal { reason, first, last: now });
     }
 
     /// Why this peer refuses declarations of the register, if that needs attention. A name conflict is reported by the register itself.
@@ -61,12 +76,19 @@ impl RefusedRegisters {
         is_fault.then(|| refusal.reason.clone())
     }
 
-    /// All refusals that need attention, by name.
+    /// All refusals that need attention, and then the first suspended registers.
     pub(crate) fn views(&self, table: &RegisterTable, now: Time) -> Vec<RefusedRegister> {
         let view = |name: &String| {
             Some(RefusedRegister { name: name.clone(), reason: self.reason(name, table, now)? })
         };
-        self.0.keys().filter_map(view).collect()
+        let suspension = |name: &str| {
+            Some(RefusedRegister { name: name.to_owned(), reason: table.check_takes_part(name).err()? })
+        };
+        self.0
+            .keys()
+            .filter_map(view)
+            .chain(table.suspended().take(REGISTERS_MAX).filter_map(suspension))
+            .collect()
     }
 }
 
@@ -95,9 +117,14 @@ mod tests {
             now,
         );
         assert_eq!(refused.views(&table, now), []);
+        refused.observe(&refusal("a.org/orders", "its root is retired"), now);
         for number in 0..1000 {
             refused.observe(&refusal(&format!("a/{number}"), "its root is retired"), now);
         }
         assert_eq!(refused.views(&table, now).len(), REGISTERS_MAX);
+        assert!(
+            refused.reason("a.org/orders", &table, now).is_some(),
+            "one trust domain does not displace another"
+        );
     }
 }

@@ -10,6 +10,7 @@ pub use sorcha_registers::{
     Basis, Declaration, PendingRemovals, RegisterId, Role, SignedDeclaration, SignerCheck, TransactionNumber,
 };
 
+use crate::participation::Participation;
 use crate::types::{PeerId, WallTime};
 
 /// Which open registers a peer holds.
@@ -107,6 +108,8 @@ pub struct StoredRegister {
     pub reports: Bytes,
     /// Whether the store holds any of its transactions.
     pub has_transactions: bool,
+    /// Whether this peer takes part in it.
+    pub participation: Participation,
     /// Whether it holds one that these declarations do not allow: the run ended before the declaration that allowed it was saved.
     pub has_invalid: bool,
 }
@@ -116,6 +119,8 @@ pub struct StoredRegister {
 pub struct RegisterUpdate {
     /// The register.
     pub id: RegisterId,
+    /// The store deletes all transactions of a register that this peer has left, and sets aside all of one that it has suspended.
+    pub participation: Participation,
     /// Replace the stored declarations. Empty: the register is forgotten.
     pub declarations: Vec<Arc<SignedDeclaration>>,
     /// Why each of them is kept.
@@ -131,7 +136,7 @@ pub struct RegisterUpdate {
 impl RegisterUpdate {
     /// Whether the transaction of `origin` with this number is valid.
     pub fn allows(&self, origin: &PeerId, number: TransactionNumber) -> bool {
-        is_valid(&self.last_valid, origin, number)
+        !self.participation.is_withdrawn() && is_valid(&self.last_valid, origin, number)
     }
 }
 

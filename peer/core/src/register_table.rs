@@ -2,26 +2,22 @@
 //! get; signed *declarations* list its members, writers and owners. Every subsystem asks this table before it sends or accepts anything of
 //! a private register.
 
+mod participation;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sorcha_registers::{
-    Admission, Declarations, KeptDeclaration, Provenance, REGISTERS_MAX, RETENTION_AGE_MS_MIN,
-    trust_domain_of,
-};
+use sorcha_registers::{Admission, Declarations, KeptDeclaration, Provenance, RETENTION_AGE_MS_MIN};
 
 use crate::envelope::Header;
+use crate::participation::Participation;
 use crate::register::{
     Basis, Declaration, PendingRemovals, RegisterId, RegisterUpdate, Role, SignedDeclaration, StoredRegister,
     TransactionNumber, is_valid, last_valid_by, numbers_by_origin,
 };
 use crate::types::{PeerId, Time, WallTime};
-use crate::view::Size;
-
-/// Once the table has this many registers, only those of this peer's trust domain are admitted, so that a partner cannot fill it.
-const FOREIGN_REGISTERS_MAX: usize = REGISTERS_MAX / 4 * 3;
 
 /// A name conflict ends when the other register was not offered for this long. Its members offer it again a minute after a refusal.
 const CONFLICT_ENDS_AFTER: Duration = Duration::from_secs(600);
@@ -222,6 +218,8 @@ pub(crate) struct Admitted {
 pub(crate) struct RegisterTable {
     by_id: BTreeMap<RegisterId, Register>,
     by_name: BTreeMap<Arc<str>, RegisterId>,
+    /// By name, for the registers in which it is not [`Participation::Declared`].
+    participations: BTreeMap<Arc<str>, Participation>,
     certificates: SharedValues<Bytes>,
     writers: SharedValues<Arc<[(PeerId, TransactionNumber)]>>,
     /// The registers that this peer is a member of, by their members.
@@ -238,18 +236,15 @@ impl RegisterTable {
     /// Loads the registers of earlier runs. `me` is this peer's URI.
     pub(crate) fn load(stored: Vec<StoredRegister>, me: &str) -> Self {
         let mut table = Self::default();
-        for StoredRegister { declarations, bases, reports, has_transactions, .. } in stored {
+        for StoredRegister { declarations, bases, reports, has_transactions, participation, .. } in stored {
             if let Some(declarations) = Declarations::load(declarations, &bases, me) {
                 let (register, merged) = (table.insert(&declarations, me), declarations.merged());
                 register.has_transactions = has_transactions;
                 register.set_removals(&PendingRemovals::decode(merged, &reports), merged);
+                table.set_participation(merged.id(), participation, me);
             }
         }
         table
-    }
-
-    pub(crate) fn size(&self) -> Size {
-        Size { name: "private registers", len: self.by_id.len(), max: REGISTERS_MAX }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -353,15 +348,16 @@ impl RegisterTable {
 
     /// What the store must know of a register now. `me` is this peer's URI.
     pub(crate) fn update(&self, id: RegisterId, me: &str) -> RegisterUpdate {
+        let participation = self.participation(&id);
         let Some(register) = self.get(&id) else {
             let (declarations, bases, reports, last_valid) = Default::default();
-            return RegisterUpdate { id, declarations, bases, reports, last_valid };
+            return RegisterUpdate { id, participation, declarations, bases, reports, last_valid };
         };
         let (all, reports) = (register.declarations(), register.reports.clone());
         let ((declarations, bases), merged) = (all.to_stored(), all.merged());
         let removals = PendingRemovals::decode(merged, &reports);
         let last_valid = numbers_by_origin(merged, |peer| removals.last_kept(merged, peer, me));
-        RegisterUpdate { id, declarations, bases, reports, last_valid }
+        RegisterUpdate { id, participation, declarations, bases, reports, last_valid }
     }
 
     /// Takes a verified declaration. `Ok(None)`: it was known. The error says why it is refused.
@@ -371,6 +367,7 @@ impl RegisterTable {
         provenance: Provenance,
         me: &str,
     ) -> Result<Option<Admitted>, String> {
+        self.check_takes_part(&signed.declaration.name)?;
         let id = signed.declaration.id();
         let Some(known) = self.by_id.get_mut(&id) else {
             return self.admit_first(signed, provenance, me).map(Some);
@@ -435,13 +432,8 @@ impl RegisterTable {
             self.remove(&other);
             admitted.replaced = Some(other);
         }
-        let is_own = trust_domain_of(&declaration.name) == trust_domain_of(me);
-        let is_full = self.by_id.len() >= if is_own { REGISTERS_MAX } else { FOREIGN_REGISTERS_MAX };
-        if is_full && admitted.replaced.is_none() {
-            return Err(format!(
-                "this peer holds {} private registers, as many as it takes",
-                self.by_id.len()
-            ));
+        if admitted.replaced.is_none() {
+            self.check_room(&declaration.name, me)?;
         }
         self.insert(&Declarations::new(signed, provenance), me);
         Ok(admitted)

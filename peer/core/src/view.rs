@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::envelope::Envelope;
+use crate::participation::Participation;
 use crate::register::{Declaration, PendingRemovals, RegisterId, SignedDeclaration};
 use crate::types::{Address, LinkId, PeerId, TransportKind, TxId, WallTime};
 
@@ -159,6 +160,13 @@ pub struct RegisterView {
     pub offered: Vec<Arc<SignedDeclaration>>,
     /// Whether this peer is a member.
     pub is_member: bool,
+    /// Whether this peer takes part. If it has withdrawn, `is_member` is false.
+    pub participation: Participation,
+    /// Other members that say that they have left it.
+    pub left: Vec<PeerId>,
+    /// The transactions that all members lack which were compared since [`Input::CheckCopies`](crate::Input::CheckCopies); some may be of
+    /// other registers. `None`: no member was compared.
+    pub uncovered: Option<Vec<TxId>>,
     /// Other members to which there is a link.
     pub linked: Vec<PeerId>,
     /// Since its start this peer has been found to hold all that another member held, or there is no other member.

@@ -174,7 +174,7 @@ impl Store {
     /// Stores an erasure, and removes the bodies that it names in its register. Their headers and positions stay. No read finds such a body
     /// afterwards, and its bytes leave the disk with the next compaction. The reply is whether the store had any of them.
     pub fn erase(&self, erasure: Arc<SignedErasure>, received: WallTime, reply: Reply<bool>) {
-        self.shared.push(WriteOperation::Erase { erasure, received }, reply, |outcome| outcome.existed);
+        purge::erase(&self.shared, erasure, received, reply);
     }
 
     /// Replaces the confirmations of a register's erasures. After a crash they may be missing.
@@ -440,6 +440,11 @@ impl Store {
     /// The erasure that names a transaction of this private register. Does not block.
     pub fn erasure_of(&self, register: RegisterId, id: &TxId) -> Option<Arc<SignedErasure>> {
         self.shared.contents.lock().state.erasures.find(register, id).map(|stored| Arc::clone(&stored.signed))
+    }
+
+    /// Whether an erasure names the transaction, also one that the disk has refused. Does not block.
+    pub fn is_erased(&self, register: RegisterId, id: &TxId) -> bool {
+        self.shared.contents.lock().state.erasures.covers(register, id)
     }
 
     /// At most `limit` erasures in their order of arrival, after the first `skip`. Does not block.

@@ -1,11 +1,20 @@
-//! Removes every byte of erased bodies from the state directory.
+//! Removes every byte of erased bodies from the state directory, and the reasons of parked transactions that may quote them.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use sorcha_peer_core::erasure::{SignedErasure, StoredErasures};
 use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::types::{PeerId, WallTime};
 
+use crate::error::StoreError;
+use crate::log::change::Change;
+use crate::log::name::{FileName, SEGMENT};
+use crate::log::scan::{Scanned, scan};
+use crate::operation::{Reply, WriteOperation};
 use crate::recovery::findings::DAMAGED_DIRECTORY;
 use crate::salvage::{Salvager, salvage};
 use crate::shared::Shared;
@@ -13,11 +22,31 @@ use crate::shared::Shared;
 /// In the names of the files that an import has kept of a damaged store.
 const DAMAGED_STORE_MARK: &str = ".damaged-";
 
+/// Queues an erasure. If the disk refuses it, its transactions count as erased all the same while the core tries again.
+pub(crate) fn erase(
+    shared: &Arc<Shared>,
+    erasure: Arc<SignedErasure>,
+    received: WallTime,
+    reply: Reply<bool>,
+) {
+    let (store, signed) = (Arc::clone(shared), Arc::clone(&erasure));
+    let reply = Box::new(move |result: Result<bool, StoreFault>| {
+        if result.is_err() {
+            store.contents.lock().state.erasures.note_unsaved(&signed);
+        }
+        reply(result);
+    });
+    shared.push(WriteOperation::Erase { erasure, received }, reply, |outcome| outcome.existed);
+}
+
 /// Compacts the log, and deletes the copies of damaged segments, which cannot be searched. Fails if bytes may be left.
 pub(crate) fn purge(shared: &Shared) -> Result<(), StoreFault> {
     // The copies may have the last of other transactions.
     salvage(shared, Salvager::Peer);
+    // The compaction runs in any case, because it may make the room that this step has lacked.
+    let marked = mark_segments_with_reasons(shared);
     shared.tasks.run(|requests| requests.compacts_all = true)?;
+    marked.map_err(|error| error.to_fault())?;
     if shared.counters.is_compaction_blocked.load(Ordering::SeqCst) {
         return Err(StoreFault::Full("there is no room to rewrite a file of the store".to_owned()));
     }
@@ -30,6 +59,63 @@ pub(crate) fn purge(shared: &Shared) -> Result<(), StoreFault> {
         }
     }
     check_no_old_store(copies.parent().unwrap_or(Path::new(".")))
+}
+
+/// Has the next compaction rewrite every segment with the reason of a parked private transaction. A new snapshot keeps those that are not
+/// erased.
+fn mark_segments_with_reasons(shared: &Shared) -> Result<(), StoreError> {
+    if shared.contents.lock().state.reasons.has_any {
+        shared.write(WriteOperation::Seal)?;
+    }
+    let ((view, open), lengths) = (shared.view_and_open_segment(), shared.folder.list()?);
+    let mut segments: BTreeSet<FileName> = view.parts().iter().map(|part| part.segment.name).collect();
+    drop(view);
+    // A rewritten segment has no records of cursors.
+    let clean = shared.contents.lock().state.reasons.clean.clone();
+    segments.retain(|name| *name != open && name.revision == 0 && !clean.contains(name.number));
+    let mut to_rewrite = BTreeSet::new();
+    for name in segments {
+        if shared.tasks.is_closed() {
+            return Err(StoreError::Closed);
+        }
+        if lengths
+            .get(&name.with_extension(SEGMENT))
+            .is_none_or(|bytes| may_have_reason(shared, name, *bytes))
+        {
+            to_rewrite.insert(name);
+        } else {
+            shared.contents.lock().state.reasons.clean.insert(name.number);
+        }
+    }
+    shared.contents.lock().state.reasons.to_rewrite = to_rewrite;
+    Ok(())
+}
+
+/// What cannot be read counts as a reason.
+fn may_have_reason(shared: &Shared, segment: FileName, bytes: u64) -> bool {
+    let mut is_found = false;
+    let result = scan(&shared.folder, segment, bytes, |scanned| {
+        is_found |= match scanned {
+            Scanned::Change(Change::MergeReplica(record), _) => {
+                !sorcha_peer_wire::decode_replica(&record.update)
+                    .is_ok_and(|(_, update)| update.parked.with_private_reason().next().is_none())
+            }
+            Scanned::Damage(_) => true,
+            _ => false,
+        };
+    });
+    is_found || result.is_err()
+}
+
+/// Takes back what the peer `own` has confirmed in the registers whose erased reasons the start has found on the disk, where version 0.2.0
+/// leaves them. The core then purges again.
+pub(crate) fn retract_confirmations(shared: &Shared, own: PeerId, erasures: &mut StoredErasures) {
+    let registers = &shared.contents.lock().state.reasons.erased_in;
+    for saved in erasures.confirmations.iter_mut().filter(|saved| registers.contains(&saved.register)) {
+        for (_, confirmation) in saved.entries.iter_mut().filter(|(peer, _)| *peer == own) {
+            (confirmation.count, confirmation.sum) = (0, 0);
+        }
+    }
 }
 
 /// A damaged store of 0.1.0 may be the last copy of other transactions, so only the administrator deletes it.

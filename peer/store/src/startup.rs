@@ -21,6 +21,7 @@ use crate::log::record::Record;
 use crate::log::register_record::RegisterRecord;
 use crate::open::{Settings, open_folder};
 use crate::operation::WriteOperation;
+use crate::purge;
 use crate::recovery::findings::Findings;
 use crate::salvage::{Salvager, salvage};
 use crate::shared::Shared;
@@ -59,7 +60,8 @@ pub(crate) fn open_directory(
     salvage(&shared, Salvager::Peer);
     // A peer that is restarted often would otherwise never wait long enough for a compaction.
     shared.tasks.request(|requests| requests.compacts_all = true);
-    let recovered = read_recovered(&shared);
+    let mut recovered = read_recovered(&shared);
+    purge::retract_confirmations(&shared, options.own, &mut recovered.erasures);
     Ok((shared, recovered))
 }
 
@@ -137,7 +139,7 @@ fn read_recovered(shared: &Shared) -> RecoveredState {
     let saved = saved.map(|update| (update.id, update)).collect();
     // If the index cannot be read, the first request for those transactions reports it.
     let invalid = contents.view.find_invalid(&saved).unwrap_or_default();
-    for RegisterUpdate { id, declarations, bases, reports, .. } in saved.into_values() {
+    for RegisterUpdate { id, participation, declarations, bases, reports, .. } in saved.into_values() {
         shared.private_names.insert(&declarations);
         // Transactions that are set aside count too, because retention must reach them.
         registers.push(StoredRegister {
@@ -145,6 +147,7 @@ fn read_recovered(shared: &Shared) -> RecoveredState {
             bases,
             reports,
             has_transactions: !contents.private.get(id).is_empty(),
+            participation,
             has_invalid: invalid.contains(&id),
         });
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::{Basis, RegisterUpdate, Role};
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_node::handle::NodeHandle;
@@ -129,13 +130,14 @@ pub(crate) async fn export_transaction(store: &Store, id: TxId) -> Result<v1::Tr
 /// The registers whose names sort after `page`. `own` is this peer's URI.
 pub(crate) fn read_registers(store: &Store, own: &str, page: &str) -> Result<v1::BackupRecords, StoreFault> {
     let (mut records, mut bytes) = (v1::BackupRecords::default(), 0);
-    for RegisterUpdate { declarations, bases, .. } in store.registers_after(page, READ_MAX)? {
+    for RegisterUpdate { participation, declarations, bases, .. } in store.registers_after(page, READ_MAX)? {
         let Some(all) = Declarations::load(declarations, &bases, own) else { continue };
         let register = v1::BackedUpRegister {
             name: all.merged().name.clone(),
             declarations: all.kept().iter().map(|kept| declaration::to_proto(&kept.signed)).collect(),
             witnessed: all.kept().iter().map(|kept| kept.basis == Basis::Witnessed).collect(),
-            member: all.merged().has(own, Role::Member),
+            member: all.merged().has(own, Role::Member) && !participation.is_withdrawn(),
+            left_by: if participation == Participation::Left { own.to_owned() } else { String::new() },
         };
         bytes += register.encoded_len();
         records.next.clone_from(&register.name);

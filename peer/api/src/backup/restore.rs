@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use sorcha_peer_core::event::{RestoreOutcome, RestoredTransaction};
+use sorcha_peer_core::participation::ParticipationChange;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_node::handle::{Admission, NodeHandle};
 use sorcha_peer_wire::batch_envelopes;
@@ -113,8 +114,24 @@ async fn restore_erasure(
     }
 }
 
-/// Admits the declarations of one register. The inner error says why the latest is refused: the others may have been superseded.
+/// Restores a register, and that this peer had left it. A register that the peer knows already is not left: a restore discards nothing.
 async fn restore_register(
+    node: &NodeHandle,
+    register: &v1::BackedUpRegister,
+) -> Result<Result<(), String>, ApiError> {
+    let was_left = register.left_by == node.identity().uri;
+    if was_left && node.register(register.name.clone()).await?.is_some() {
+        return Ok(Ok(()));
+    }
+    let result = restore_declarations(node, register).await?;
+    if was_left && let Some(view) = node.register(register.name.clone()).await? {
+        return Ok(node.admit(Admission::Participation(view.id, ParticipationChange::Leave)).await?);
+    }
+    Ok(result)
+}
+
+/// Admits the declarations of one register. The inner error says why the latest is refused: the others may have been superseded.
+async fn restore_declarations(
     node: &NodeHandle,
     register: &v1::BackedUpRegister,
 ) -> Result<Result<(), String>, ApiError> {

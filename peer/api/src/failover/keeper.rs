@@ -193,9 +193,11 @@ impl Keeper {
         let private = Vec::from_iter(private);
         let views = if private.is_empty() { Vec::new() } else { self.node.registers(&private).await? };
         let is_member = |peer: &PeerId| {
-            views
-                .iter()
-                .all(|view| view.declaration.with_role(Role::Member).any(|uri| PeerId::of_uri(uri) == *peer))
+            views.iter().all(|view| {
+                let takes_part =
+                    if *peer == self.me { view.is_member } else { !view.refusing.contains(peer) };
+                takes_part && view.declaration.with_role(Role::Member).any(|uri| PeerId::of_uri(uri) == *peer)
+            })
         };
         let knows_members = views.len() == private.len() && is_member(&self.me);
         self.check_route(name, |exchange, claim, now| {

@@ -356,6 +356,22 @@ impl Node for NodeService {
         Ok(Response::new(registers::recover(&context, request.into_inner()).await?))
     }
 
+    async fn leave_register(
+        &self,
+        request: Request<v1::LeaveRegisterRequest>,
+    ) -> GrpcResult<v1::LeftRegister> {
+        let context = self.context(&request);
+        Ok(Response::new(registers::leave(&context, request.into_inner()).await?))
+    }
+
+    async fn rejoin_register(
+        &self,
+        request: Request<v1::RejoinRegisterRequest>,
+    ) -> GrpcResult<v1::RegisterInfo> {
+        let context = self.context(&request);
+        Ok(Response::new(registers::rejoin(&context, &request.into_inner().name).await?))
+    }
+
     async fn erase(&self, request: Request<v1::EraseRequest>) -> GrpcResult<v1::ErasureInfo> {
         let context = self.context(&request);
         Ok(Response::new(registers::erasures::erase(&context, request.into_inner()).await?))

@@ -52,6 +52,8 @@ const METHODS: &[(&str, Permission)] = &[
     ("RemoveFromRegister", Permission::Admin),
     ("SetRegisterRetention", Permission::Admin),
     ("RecoverRegister", Permission::Admin),
+    ("LeaveRegister", Permission::Admin),
+    ("RejoinRegister", Permission::Admin),
     ("Erase", Permission::Admin),
 ];
 

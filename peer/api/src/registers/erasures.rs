@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use sorcha_peer_core::erasure::{Erasure, MemberErasures, MemberPresence, SignedErasure};
+use sorcha_peer_core::register::StoredAs;
+use sorcha_peer_core::types::TxId;
 use sorcha_peer_node::handle::Admission;
 use sorcha_peer_node::registers::{ErasureRequest, prepare_erasure, sign_and_admit_erasure};
 use sorcha_proto::{erasure, v1};
@@ -11,11 +13,13 @@ use sorcha_registers::{full_name, trust_domain_of};
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::manage::outbox::parse_id;
+use crate::store_reads::read_store;
 
 /// Erasures in a list, unless the caller asks for another number.
 pub(crate) const LISTED_DEFAULT: u32 = 100;
 
-fn parse_name(context: &RequestContext, name: &str) -> Result<String, ApiError> {
+/// The full name of a register that a request names.
+pub(super) fn parse_name(context: &RequestContext, name: &str) -> Result<String, ApiError> {
     full_name(name, trust_domain_of(&context.node.identity().uri))
         .map_err(|error| ApiError::invalid("name", error.to_string()))
 }
@@ -39,15 +43,27 @@ pub(crate) async fn erase(
         let request = ErasureRequest { name: parse_name(context, &name)?, ids, reason, is_forced: force };
         let erasure = prepare_erasure(node, request).await?;
         if check_only || erasure.ids.is_empty() {
-            return Ok(describe_unsigned(&erasure));
+            return Ok(v1::ErasureInfo {
+                not_held: find_not_held(context, &erasure).await?,
+                ..describe_unsigned(&erasure)
+            });
         }
         sign_and_admit_erasure(node, erasure).await?
     };
     let members = node.erasures(signed.erasure.name.clone()).await?.unwrap_or_default().members;
     Ok(v1::ErasureInfo {
         unconfirmed: members.into_iter().map(|member| member.uri).collect(),
+        not_held: find_not_held(context, &signed.erasure).await?,
         ..describe(&signed)
     })
+}
+
+/// The ids in an erasure of which this peer has no transaction: they may be mistyped.
+async fn find_not_held(context: &RequestContext, erasure: &Erasure) -> Result<Vec<String>, ApiError> {
+    let ids: Vec<TxId> = erasure.ids.iter().copied().map(TxId::from_bytes).collect();
+    let presence = read_store(context.node.store(), move |store| store.presence(&ids)).await?;
+    let absent = erasure.ids.iter().zip(presence).filter(|(_, stored)| *stored == StoredAs::Absent);
+    Ok(absent.map(|(id, _)| hex::encode(id)).collect())
 }
 
 /// The latest `limit` erasures of a register, and how far each member is.
@@ -87,6 +103,7 @@ pub(crate) async fn list(context: &RequestContext, name: &str, limit: u32) -> Re
         count: count as u64,
         erasures: view.erasures.iter().enumerate().skip(skipped).map(with_members).collect(),
         members: view.members.iter().map(member).collect(),
+        former_members: view.former_members.clone(),
     })
 }
 

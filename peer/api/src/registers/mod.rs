@@ -8,11 +8,13 @@ pub(crate) mod warnings;
 
 use std::time::Duration;
 
+use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_node::registers::{
-    DECODED_MAX, RegisterChange, RegisterEditor, ShutOut, recover_register, resolve_short_names,
+    DECODED_MAX, RegisterChange, RegisterEditor, ShutOut, leave_register, recover_register, rejoin_register,
+    resolve_short_names,
 };
 use sorcha_proto::v1;
 use sorcha_registers::{Change, Declaration, RegisterId, Role, full_name, trust_domain_of};
@@ -141,6 +143,21 @@ pub(crate) async fn recover(
     describe_with_history(context, &view).await
 }
 
+/// Discards this peer's copy of a register.
+pub(crate) async fn leave(
+    context: &RequestContext,
+    request: v1::LeaveRegisterRequest,
+) -> Result<v1::LeftRegister, ApiError> {
+    let name = erasures::parse_name(context, &request.name)?;
+    Ok(leave_register(&context.node, v1::LeaveRegisterRequest { name, ..request }).await?)
+}
+
+/// Takes part again in a register that this peer has left or suspended.
+pub(crate) async fn rejoin(context: &RequestContext, name: &str) -> Result<v1::RegisterInfo, ApiError> {
+    rejoin_register(&context.node, &erasures::parse_name(context, name)?).await?;
+    get(context, name).await
+}
+
 fn check_peers(peers: &[String]) -> Result<(), ApiError> {
     if peers.is_empty() {
         return Err(ApiError::invalid(
@@ -204,6 +221,11 @@ fn describe(view: &RegisterView, transactions: u64, own: &str, shut_out: &ShutOu
         id: view.id.to_string(),
         number: declaration.number,
         is_member: view.is_member,
+        withdrawal: match view.participation {
+            Participation::Left => "left".to_owned(),
+            Participation::Suspended => "suspended".to_owned(),
+            Participation::Declared | Participation::Resumed => String::new(),
+        },
         writers: with_role(Role::Writer),
         owners: if declaration.is_of_operator() { vec![founder.clone()] } else { with_role(Role::Owner) },
         founder,

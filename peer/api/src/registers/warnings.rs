@@ -9,13 +9,16 @@ use sorcha_registers::{Role, trust_domain_of};
 
 /// All warnings about a register. `own`: the URI of this peer.
 pub(super) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -> Vec<String> {
+    if let Some(withdrawal) = view.participation.describe_withdrawal(&view.declaration.name) {
+        return vec![withdrawal];
+    }
     let mut warnings: Vec<String> = holder_warning(view).map(str::to_owned).into_iter().collect();
     warnings.extend(conflict_warning(view, own));
     let recovery = recovery_warning(view);
     let refusal = view.refusal.as_ref().filter(|_| recovery.is_none());
     warnings.extend(recovery);
     warnings.extend(refusal.map(|reason| {
-        format!("a change is refused: other members offer a declaration that this peer does not admit, because {}", printable(reason))
+        format!("a change is refused: other members offer a declaration or an erasure that this peer does not admit, because {}", printable(reason))
     }));
     if !view.is_member {
         return warnings;
@@ -30,7 +33,10 @@ pub(super) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
              its root to retired.crt, and write ban in place of revoke in the file `denied`"
         )
     }));
-    warnings.extend(named(&|peer| view.refusing.contains(peer)).map(|peers| {
+    warnings.extend(named(&|peer| view.left.contains(peer)).map(|peers| {
+        format!("a member has left: the register has no copy at {peers} any more; an owner ends this warning by removing that member")
+    }));
+    warnings.extend(named(&|peer| view.refusing.contains(peer) && !view.left.contains(peer)).map(|peers| {
         format!(
             "not shared: this peer's list of members is refused by {peers}, where transactions may not arrive, or go on to former members; \
              `sorcha-peer status` there says why"
@@ -94,7 +100,7 @@ fn absent_owner_warning(view: &RegisterView, own: &str, shut_out: &ShutOut) -> O
     (!view.is_owner_present).then(|| {
         format!(
             "no owner is online: the register cannot be changed without {owners}; if that peer is lost, start a new one under its name, or run \
-             `sorcha-peer register recover {name} --force` at {place}"
+             `sorcha-peer register recover {name} --force` at {place}; `sorcha-peer register leave {name}` discards the copy here"
         )
     })
 }

@@ -70,7 +70,12 @@ pub(crate) async fn list(context: &RequestContext, cursor: &str) -> Result<v1::P
                     .unwrap_or_default(),
                 attempts: entry.attempts,
                 since_unix_ms: entry.changed.as_unix_ms(),
-                reason: entry.reason.clone(),
+                reason: match entry.private {
+                    Some(register) if context.node.store().is_erased(register, id) => {
+                        "its body is erased".to_owned()
+                    }
+                    _ => entry.reason.clone(),
+                },
                 retrying: entry.state == ParkedState::Retrying,
                 held: stored.is_some(),
             }

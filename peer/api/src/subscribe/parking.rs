@@ -79,7 +79,9 @@ impl Parking {
                         return None;
                     }
                 };
-                tracing::warn!(cursor = cursor.name, %id, attempts, "a transaction keeps failing and is parked: {reason}");
+                // A reason may quote the body, and no erasure reaches a log.
+                let logged = if private.is_some() { "`sorcha-peer cursors parked` gives the reason" } else { &reason };
+                tracing::warn!(cursor = cursor.name, %id, attempts, "a transaction keeps failing and is parked: {logged}");
                 let (changed, state) = (wall_now(), ParkedState::Parked);
                 Some((*id, ParkedEntry { changed, state, attempts: *attempts, reason: reason.clone(), private }))
             });

@@ -63,7 +63,7 @@ impl LeasedEvent {
     }
 
     fn is_erased(&self, store: &Store) -> bool {
-        matches!(self, Self::Transaction { id, private: Some(register), .. } if store.erasure_of(*register, id).is_some())
+        matches!(self, Self::Transaction { id, private: Some(register), .. } if store.is_erased(*register, id))
     }
 
     fn positions(&self) -> Option<Run> {

@@ -123,6 +123,11 @@ pub(super) fn describe_event(event: &Event) -> EventText {
             "register.refused",
             format!("sent a declaration of register {register} that is refused: {reason}"),
         ),
+        Event::ParticipationChanged { register, participation } => {
+            let withdrawal = participation.describe_withdrawal(register);
+            let state = withdrawal.as_deref().unwrap_or("this peer has rejoined it");
+            own_event("register.changed", format!("register {register}: {state}"))
+        }
         Event::Erased { register, signer, count } => own_event(
             "register.erased",
             format!("{signer} has erased {count} transactions of register {register}"),

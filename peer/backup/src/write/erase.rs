@@ -1,16 +1,18 @@
-//! Drops erased bodies from a backup once their delay has passed: each pack that has one is replaced by a pack without it.
+//! Drops erased bodies from a backup once their delay has passed: each pack that has one is replaced by a pack without it. So is each
+//! checkpoint that has the reason for which an erased transaction was parked, because that may quote the body.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use sorcha_cli::Failure;
-use sorcha_proto::v1::BackupJournalEntry;
+use sorcha_peer_wire::{decode_replica, encode_replica};
+use sorcha_proto::v1::{BackupCheckpoint, BackupJournalEntry};
 
 use crate::catalog::{Series, list_series};
 use crate::journal::{ErasedIds, Journal, JournalErasure};
 use crate::location::{Deletion, Location};
-use crate::names::{ObjectName, PackName};
+use crate::names::{ObjectName, PackName, RecordKind, RecordName};
 use crate::objects::{ObjectFault, compute};
 use crate::pack::{IdPrefix, Pack, prefix_of, read_private_ids};
 
@@ -43,6 +45,9 @@ impl ErasureUpkeep {
         }
         let erased = ErasedIds::of(due.iter().map(|(_, erasure)| *erasure));
         let prefixes: BTreeSet<IdPrefix> = erased.ids().map(prefix_of).collect();
+        // A writer of version 0.2.0 has dropped bodies and left their reasons.
+        let dropped_before = journal.erasures.values().filter(|erasure| erasure.is_dropped);
+        let all_erased = ErasedIds::of(dropped_before.chain(due.iter().map(|(_, erasure)| *erasure)));
         let (mut locked, mut left) = (Vec::new(), BTreeSet::new());
         location.prepare_for_writing().await?;
         for mut series in list_series(location).await? {
@@ -55,6 +60,13 @@ impl ErasureUpkeep {
                     left.extend(found);
                 }
             }
+            for checkpoint in series.records(RecordKind::Checkpoint) {
+                let kept = drop_reasons(location, &mut series, checkpoint, &all_erased).await?;
+                if !kept.is_empty() && locked.len() < LOCKED_NAMED_MAX {
+                    locked.push(series.name.path_of(&ObjectName::Record(checkpoint)));
+                }
+                left.extend(kept);
+            }
             if series.name == own.name {
                 *own = series;
             }
@@ -66,6 +78,34 @@ impl ErasureUpkeep {
         *self = Self { tried: due.iter().map(|(mark, _)| **mark).collect(), locked };
         journal.append(location, own, BackupJournalEntry { dropped, ..BackupJournalEntry::default() }).await
     }
+}
+
+/// Replaces one checkpoint if it has reasons of erased transactions. Returns those transactions if the location refuses to delete it.
+async fn drop_reasons(
+    location: &Location,
+    series: &mut Series,
+    name: RecordName,
+    erased: &ErasedIds,
+) -> Result<Vec<IdPrefix>, Failure> {
+    let mut checkpoint: BackupCheckpoint = series.read_record(location, name).await?.unwrap_or_default();
+    let mut found = Vec::new();
+    for encoded in &mut checkpoint.cursors {
+        let Ok((cursor, mut replica)) = decode_replica(encoded) else { continue };
+        let quoted = replica
+            .parked
+            .with_private_reason()
+            .filter(|(register, id)| erased.contains(*register, id.as_bytes()));
+        found.extend(quoted.map(|(_, id)| prefix_of(id.as_bytes())));
+        replica.parked.erase_reasons(|register, id| erased.contains(register, id.as_bytes()));
+        *encoded = encode_replica(&cursor, &replica).into();
+    }
+    if !found.is_empty() {
+        series.write_numbered_record(location, name.kind, name.number, &checkpoint).await?;
+        if series.delete(location, ObjectName::Record(name)).await? == Deletion::Deleted {
+            found.clear();
+        }
+    }
+    Ok(found)
 }
 
 /// The packs that list any of these ids, damaged ones too, each with those that it lists.

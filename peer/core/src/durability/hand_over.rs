@@ -36,9 +36,12 @@ pub(crate) struct HandOver {
     pub(crate) questions: Vec<TxId>,
 }
 
-/// Whether the remote peer stays, stores durably, and is a member of the register.
+/// Whether the remote peer stays, stores durably, and is a member of the register that has not left it.
 fn takes_over(session: &Session, register: RegisterId, drain: &Drain, ctx: &Context) -> bool {
-    session.capabilities.keeps && drain.counts(&session.peer.id) && session.may_know(Some(register), ctx)
+    session.capabilities.keeps
+        && drain.counts(&session.peer.id)
+        && session.may_know(Some(register), ctx)
+        && !ctx.erasures.confirmation_of(&register, &session.peer.id).has_left()
 }
 
 /// Advances a drain, which begins once no `submissions` are still being stored. Returns whether it is done and the other peers must now

@@ -187,6 +187,11 @@ impl Outbox {
         self.by_register.get(&None).map_or(0, |ids| ids.len() as u64)
     }
 
+    /// The tracked transactions of a private register.
+    pub(crate) fn ids_in(&self, register: RegisterId) -> Vec<TxId> {
+        self.by_register.get(&Some(register)).into_iter().flatten().map(|(_, id)| *id).collect()
+    }
+
     /// Adds a transaction of this peer that is durable and in the store's list.
     pub(crate) fn accepted(&mut self, key: SyncKey, private: Option<RegisterId>, now: Time) {
         if !self.follow(OutboxItem { key, private, is_returned: false }, now) {

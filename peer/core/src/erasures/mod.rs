@@ -121,6 +121,9 @@ impl Erasures {
                     let register = signed.erasure.register;
                     if exchange::shares(link, register, links, ctx)
                         && !ctx.erasures.has(&register, signed.mark())
+                        && links
+                            .get(link)
+                            .is_some_and(|session| self.operations.len() < session.share_of(PENDING_MAX, ctx))
                     {
                         self.verify(signed, ErasureSource::Peer(from), ctx);
                     }
@@ -148,25 +151,40 @@ impl Erasures {
         ctx.output(Output::Verify { op, item: Verifiable::Erasure(signed, check) });
     }
 
-    /// Admits an erasure whose signature is right. It applies at once, before it is durable.
-    pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, ctx: &mut Context) {
-        let Some(ErasureOperation::Verify(signed, source)) = self.operations.end(op) else { return };
+    /// Admits an erasure whose signature is right. It applies at once, before it is durable. Returns its register if this peer has no
+    /// room for an erasure that other members follow, and must therefore suspend the register.
+    pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, ctx: &mut Context) -> Option<RegisterId> {
+        let Some(ErasureOperation::Verify(signed, source)) = self.operations.end(op) else { return None };
         if let (Verdict::Forged(detail), ErasureSource::Peer(from)) = (&verdict, source) {
             ctx.report(from, EvidenceKind::BadSignature, detail.clone());
+        }
+        if let (Verdict::Untrusted(reason), ErasureSource::Peer(_)) = (&verdict, source) {
+            // This suspends nothing, because any member could make up such an erasure.
+            ctx.refusals.record(
+                &signed.erasure.name,
+                &format!("an erasure cannot be verified: {reason}"),
+                ctx.now.time,
+            );
         }
         let is_known = ctx.erasures.has(&signed.erasure.register, signed.mark());
         let checked = match verdict {
             Verdict::Valid if is_known => Ok(()),
             // Its signer may have been removed during the verification.
-            Verdict::Valid => {
-                check_authority(&signed, source, ctx).and_then(|()| ctx.erasures.check_room(&signed))
-            }
+            Verdict::Valid => check_authority(&signed, source, ctx).and_then(|()| match source {
+                ErasureSource::Caller(_) => ctx.erasures.check_register_room(&signed),
+                ErasureSource::Backup(_) | ErasureSource::Peer(_) => Ok(()),
+            }),
             Verdict::Forged(reason) | Verdict::Untrusted(reason) => Err(reason),
         };
         if let Err(reason) = checked {
-            return self.refuse(&signed, source, reason, ctx);
+            self.refuse(&signed, source, reason, ctx);
+            return None;
         }
         if !is_known {
+            if let Err(reason) = ctx.erasures.check_domain_room(&signed, &ctx.registers) {
+                self.refuse(&signed, source, reason, ctx);
+                return (!matches!(source, ErasureSource::Caller(_))).then_some(signed.erasure.register);
+            }
             ctx.erasures.insert(signed.clone());
             ctx.signal(Signal::Erased(signed.clone()));
             let erasure = &signed.erasure;
@@ -181,6 +199,7 @@ impl Erasures {
         if !is_known || source.token().is_some() {
             self.save(signed, source.token(), ctx);
         }
+        None
     }
 
     fn save(&mut self, erasure: Arc<SignedErasure>, token: Option<u64>, ctx: &mut Context) {

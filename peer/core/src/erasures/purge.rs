@@ -8,6 +8,7 @@ use crate::context::{Context, Operations};
 use crate::erasure::{Confirmation, Confirmations, ErasureMessage};
 use crate::event::Output;
 use crate::links::Links;
+use crate::participation::Participation;
 use crate::register::RegisterId;
 use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId, Time};
@@ -32,8 +33,8 @@ pub(crate) struct Purges {
 }
 
 impl Purges {
-    /// Notes that the store has a new erasure of this register.
-    pub(super) fn request(&mut self, register: RegisterId, ctx: &mut Context) {
+    /// Notes that the store has a new erasure of this register, or has deleted all its transactions.
+    pub(crate) fn request(&mut self, register: RegisterId, ctx: &mut Context) {
         self.due.insert(register);
         ctx.wake_at(Timer::Purge, self.not_before.max(ctx.now.time + PURGE_DELAY));
     }
@@ -48,18 +49,20 @@ impl Purges {
         }
         // The others are requested again when their last erasure is saved.
         let saved = std::mem::take(&mut self.due).into_iter().filter(is_saved);
-        let covered: Vec<_> =
-            saved.filter_map(|id| Some((id, ctx.erasures.get(&id)?.full_confirmation(0)))).collect();
+        let covered: Vec<_> = saved.filter_map(|id| Some((id, next_confirmation(id, ctx)?))).collect();
         if !covered.is_empty() {
             let op = self.operations.begin(covered, ctx);
             ctx.output(Output::Purge { op });
         }
     }
 
-    /// Handles the store's answer to [`Output::Purge`].
-    pub(crate) fn finish(&mut self, op: OpId, is_done: bool, ctx: &mut Context) {
+    /// Handles the store's answer to [`Output::Purge`]. Returns the registers that this peer has left, and of which its disk now has no body.
+    pub(crate) fn finish(&mut self, op: OpId, is_done: bool, ctx: &mut Context) -> Vec<RegisterId> {
+        let mut left = Vec::new();
         for (register, covered) in self.operations.end(op).unwrap_or_default() {
-            if is_done {
+            // This peer may have left or rejoined the register during the purge.
+            if is_done && covered.has_left() == is_discarded(register, ctx) {
+                left.extend(covered.has_left().then_some(register));
                 let version = own_confirmation(register, ctx).version.saturating_add(1);
                 self.replace(register, ctx.me, Confirmation { version, ..covered }, ctx);
             } else {
@@ -68,6 +71,17 @@ impl Purges {
         }
         self.not_before = ctx.now.time + PURGE_PAUSE;
         ctx.wake_at(Timer::Purge, (!self.due.is_empty()).then_some(self.not_before));
+        left
+    }
+
+    /// Takes back the statement that this peer has left a register, if it has made one.
+    pub(crate) fn retract_leaving(&mut self, register: RegisterId, ctx: &mut Context) {
+        let stated = own_confirmation(register, ctx);
+        if stated.has_left() {
+            let version = stated.version.saturating_add(1);
+            self.replace(register, ctx.me, Confirmation { version, ..Confirmation::default() }, ctx);
+            self.request(register, ctx);
+        }
     }
 
     /// Handles confirmations from another member.
@@ -122,9 +136,20 @@ impl Purges {
 }
 
 fn own_confirmation(register: RegisterId, ctx: &Context) -> Confirmation {
-    ctx.erasures
-        .get(&register)
-        .and_then(|known| known.confirmations.get(&ctx.me))
-        .copied()
-        .unwrap_or_default()
+    ctx.erasures.confirmation_of(&register, &ctx.me)
+}
+
+/// Whether this peer has left a register, and the store has deleted its transactions.
+fn is_discarded(id: RegisterId, ctx: &Context) -> bool {
+    ctx.registers.participation(&id) == Participation::Left
+        && ctx.registers.get(&id).is_some_and(|register| !register.has_transactions)
+}
+
+/// What this peer may state after a purge that starts now.
+fn next_confirmation(id: RegisterId, ctx: &Context) -> Option<Confirmation> {
+    if is_discarded(id, ctx) {
+        Some(Confirmation::LEFT)
+    } else {
+        Some(ctx.erasures.get(&id)?.full_confirmation(0))
+    }
 }

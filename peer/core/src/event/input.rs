@@ -15,6 +15,7 @@ use crate::envelope::{Envelope, SignedRecord, SyncKey};
 use crate::erasure::SignedErasure;
 use crate::failure_domain::FailureDomain;
 use crate::message::{Fingerprint, Frame, LinkPeer, SyncBound};
+use crate::participation::ParticipationChange;
 use crate::payload::Payload;
 use crate::register::{RegisterId, SignedDeclaration, StoredAs, TransactionNumber};
 use crate::shared_key::SharedKey;
@@ -108,6 +109,22 @@ pub enum Input {
     AcceptExpired {
         /// Comes back in [`Output::DeclareReply`].
         token: u64,
+    },
+    /// Leave a private register, or take part in it again.
+    ChangeParticipation {
+        /// Comes back in [`Output::DeclareReply`].
+        token: u64,
+        /// The register.
+        register: RegisterId,
+        /// What the administrator asks for.
+        change: ParticipationChange,
+    },
+    /// Compare a private register with all linked members, for [`RegisterView::uncovered`](crate::view::RegisterView::uncovered).
+    CheckCopies {
+        /// The register.
+        register: RegisterId,
+        /// Forget what earlier comparisons have shown.
+        is_new: bool,
     },
     /// This peer has a new certificate: its record is signed again, so that other peers learn of it.
     CertificateChanged,

@@ -3,6 +3,7 @@
 use super::{DialError, StoreFault};
 use crate::ban::Ban;
 use crate::message::LinkPeer;
+use crate::participation::Participation;
 use crate::types::{Address, LinkId, PeerId, TxId, WallTime};
 use crate::view::State;
 
@@ -203,6 +204,13 @@ pub enum Event {
         from: PeerId,
         /// Human-readable reason.
         reason: String,
+    },
+    /// This peer has left, suspended or rejoined a private register.
+    ParticipationChanged {
+        /// Its full name.
+        register: String,
+        /// How this peer takes part now.
+        participation: Participation,
     },
     /// An erasure was admitted.
     Erased {

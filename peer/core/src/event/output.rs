@@ -420,6 +420,9 @@ pub enum SubmitRefused {
         /// Its full name.
         register: String,
     },
+    /// This peer has left or suspended the private register. The text says which, and what to do.
+    #[error("{0}")]
+    Withdrawn(String),
     /// This peer is partial, and the open register is not among its own.
     #[error(
         "this peer does not hold register '{register}': submit at another peer, or add it to registers.hold"

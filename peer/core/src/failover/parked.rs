@@ -65,6 +65,23 @@ impl ParkedSet {
         ParkedEntry { changed: entry.changed.max(WallTime::from_unix_ms(after)), ..entry }
     }
 
+    /// The private transactions that have a reason, which may quote their bodies.
+    pub fn with_private_reason(&self) -> impl Iterator<Item = (RegisterId, &TxId)> {
+        self.iter()
+            .filter(|(_, entry)| !entry.reason.is_empty())
+            .filter_map(|(id, entry)| Some((entry.private?, id)))
+    }
+
+    /// Removes the reasons of erased transactions. Each changed entry wins against the one before, also at the other keepers.
+    pub fn erase_reasons(&mut self, is_erased: impl Fn(RegisterId, &TxId) -> bool) {
+        for (id, entry) in &mut self.0 {
+            if !entry.reason.is_empty() && entry.private.is_some_and(|register| is_erased(register, id)) {
+                entry.reason = String::new();
+                entry.changed = WallTime::from_unix_ms(entry.changed.as_unix_ms().saturating_add(1));
+            }
+        }
+    }
+
     /// Keeps the greater entry of each transaction. No parked transaction is forgotten, also beyond [`PARKED_MAX`].
     pub fn merge(&mut self, other: &Self) {
         self.extend(other.iter().map(|(id, entry)| (*id, entry.clone())));

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
+use sorcha_registers::trust_domain_of;
 
 pub(crate) use self::acks::AckTiming;
 use self::acks::Acks;
@@ -178,6 +179,11 @@ impl Session {
     pub(crate) fn may_know(&self, private: Option<RegisterId>, ctx: &Context) -> bool {
         private.is_none()
             || self.capabilities.knows_registers && ctx.registers.may_disclose(private, &self.peer.id)
+    }
+
+    /// How far the remote peer may fill a queue of `max` entries. Partners leave a quarter to this peer's own trust domain.
+    pub(crate) fn share_of(&self, max: usize, ctx: &Context) -> usize {
+        if trust_domain_of(&self.peer.uri) == trust_domain_of(&ctx.uri) { max } else { max / 4 * 3 }
     }
 
     /// The private registers to compare with the remote peer, by id.

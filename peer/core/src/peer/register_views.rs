@@ -46,7 +46,7 @@ impl<'a> RegisterViews<'a> {
             })
             .collect();
         let mut counts = RegisterCounts { not_shared: not_shared.len(), ..RegisterCounts::default() };
-        for (id, register) in table.iter() {
+        for (id, register) in table.iter().filter(|(id, _)| !table.participation(id).is_withdrawn()) {
             let is_alone = register.members.len() == 1;
             counts.conflicts += usize::from(register.conflict.is_some());
             counts.to_recover += usize::from(!register.has_owner || !register.claims.is_empty());
@@ -82,9 +82,15 @@ impl<'a> RegisterViews<'a> {
             };
             MemberErasures { uri: uri.to_owned(), confirmed: known.count_confirmed(&peer, &marks), presence }
         };
+        let declaration = register.declaration();
+        let may_keep_bodies = |uri: &&str| {
+            declaration.changes(uri, Role::Member).last().is_some_and(|change| !change.is_grant)
+                && known.count_confirmed(&PeerId::of_uri(uri), &marks) < marks.len()
+        };
         ErasuresView {
             erasures: marks.iter().map(|mark| known.by_mark[mark].clone()).collect(),
-            members: register.declaration().with_role(Role::Member).map(member).collect(),
+            members: declaration.with_role(Role::Member).map(member).collect(),
+            former_members: declaration.peers().filter(may_keep_bodies).map(str::to_owned).collect(),
         }
     }
 
@@ -105,6 +111,14 @@ impl<'a> RegisterViews<'a> {
             needs_signature: declarations.needs_signature(),
             offered: register.offers().cloned().collect(),
             is_member: register.is_member,
+            participation: ctx.registers.participation(&id),
+            left: register
+                .members
+                .iter()
+                .copied()
+                .filter(|peer| *peer != ctx.me && ctx.erasures.confirmation_of(&id, peer).has_left())
+                .collect(),
+            uncovered: ctx.copy_checks.uncovered(&id),
             linked: linked_with(&|_| true),
             is_caught_up: register.is_caught_up || register.members.len() == 1,
             conflict: register.conflict.as_ref().map(|conflict| conflict.signer.clone()),

@@ -70,6 +70,9 @@ impl<'a> Rounds<'a> {
                 let Round { peer, began, floor, scope, .. } = *round;
                 let (uncovered, registers) = (&round.uncovered[..], &round.registers[..]);
                 durability.covered(&Coverage { peer, began, floor, uncovered, scope, registers }, links, ctx);
+                if round.is_private() && links.active_link_to(&peer).is_some_and(|it| it.capabilities.keeps) {
+                    ctx.copy_checks.note_round(began, registers, uncovered);
+                }
             }
             sync.note_caught_up(round, links, ctx);
             let is_compared = round.is_private() && round.is_caught_up() && ctx.store.fault.is_none();

@@ -168,7 +168,7 @@ impl Views<'_> {
             self.peer.context.reputation.size(),
             self.peer.trust.bans.size(),
             self.peer.context.registers.size(),
-            self.peer.context.erasures.size(),
+            self.peer.context.erasures.size(&self.peer.context.registers),
             self.peer.erasures.size(),
             self.peer.heartbeats.size(),
             Size { name: "submissions under way", len: submissions, max: config.submissions_max },

@@ -1,10 +1,11 @@
 //! The way of a transaction into the store: a submission is accepted or refused, and the result of each write goes to the subsystem that
 //! requested it.
 
-use super::Peer;
+use super::{Peer, participation};
 use crate::durability::SubmissionQueue;
 use crate::envelope::SyncKey;
 use crate::event::{Event, Privacy, StoreFault, Submit};
+use crate::registers::withdrawal;
 use crate::submission::refuse_as_busy;
 use crate::types::OpId;
 
@@ -30,7 +31,10 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
     } = local;
     if local.erasures.purges.operations.contains(op) {
         // A store without room to rewrite a segment may still accept transactions.
-        return local.erasures.purges.finish(op, result.is_ok(), ctx);
+        for left in local.erasures.purges.finish(op, result.is_ok(), ctx) {
+            withdrawal::notify_members(left, links, ctx);
+        }
+        return;
     }
     ctx.note_written(&result);
     if local.erasures.operations.contains(op) {
@@ -42,6 +46,7 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
     } else if registers.operations.contains(op) {
         if let Some(id) = registers.saved(op, result, links, ctx) {
             durability.register_saved(id, ctx);
+            participation::register_saved(local, id);
         }
     } else if submissions.waiting.contains(op) {
         if let Err(fault) = result {

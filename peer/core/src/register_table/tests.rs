@@ -2,6 +2,7 @@
 
 use sorcha_registers::{Edit, Roles};
 
+use super::participation::FOREIGN_REGISTERS_MAX;
 use super::*;
 
 const ME: &str = "spiffe://example.org/net/me";
@@ -46,6 +47,7 @@ fn loaded_registers_of_one_signer_share_its_certificate() {
         declarations: vec![next(&founded(name, ALICE), &[ME])],
         bases: Vec::new(),
         has_transactions: false,
+        participation: Participation::Declared,
         has_invalid: false,
     });
     let table = RegisterTable::load(stored.to_vec(), ME);
@@ -78,19 +80,33 @@ fn another_register_takes_the_name_from_a_removed_member_only_if_it_holds_nothin
 }
 
 #[test]
-fn a_full_table_takes_a_register_that_replaces_another() {
+fn a_full_trust_domain_takes_no_room_from_others_and_may_replace_a_register() {
     const FOREIGNER: &str = "spiffe://other.org/net/me";
     let (mut table, first) = (RegisterTable::default(), next(&founded("orders", ALICE), &[FOREIGNER]));
     table.admit(first.clone(), Provenance::Peer, FOREIGNER).unwrap();
     table.admit(next(&first.declaration, &[]), Provenance::Peer, FOREIGNER).unwrap();
-    for number in 0..FOREIGN_REGISTERS_MAX {
-        let own = Declaration::founded("net", &format!("other.org/r{number}"), FOREIGNER, [7; 16]);
-        table.admit(next(&own, &[]), Provenance::Peer, FOREIGNER).unwrap();
+    for number in 1..FOREIGN_REGISTERS_MAX {
+        table
+            .admit(next(&founded(&format!("r{number}"), ALICE), &[FOREIGNER]), Provenance::Peer, FOREIGNER)
+            .unwrap();
     }
     table.admit(next(&founded("invoices", BOB), &[FOREIGNER]), Provenance::Peer, FOREIGNER).unwrap_err();
     let admitted =
         table.admit(next(&founded("orders", BOB), &[FOREIGNER]), Provenance::Peer, FOREIGNER).unwrap();
     assert_eq!(admitted.unwrap().replaced, Some(first.declaration.id()));
+
+    for domain in ["other.org", "example.org.uk", "example.or"] {
+        let other = Declaration::founded(
+            "net",
+            &format!("{domain}/orders"),
+            &format!("spiffe://{domain}/net/carol"),
+            [7; 16],
+        );
+        table.admit(next(&other, &[FOREIGNER]), Provenance::Peer, FOREIGNER).unwrap();
+    }
+    table.set_participation(founded("r1", ALICE).id(), Participation::Left, FOREIGNER);
+    table.admit(next(&founded("r1", BOB), &[FOREIGNER]), Provenance::Peer, FOREIGNER).unwrap_err();
+    table.admit(next(&founded("invoices", BOB), &[FOREIGNER]), Provenance::Peer, FOREIGNER).unwrap();
 }
 
 #[test]

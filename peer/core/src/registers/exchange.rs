@@ -38,7 +38,9 @@ pub(super) struct Outgoing {
 
 /// A register whose declarations may be sent now.
 fn sendable<'a>(id: &RegisterId, ctx: &'a Context) -> Option<&'a Register> {
-    ctx.registers.get(id).filter(|register| !register.is_held_back)
+    ctx.registers
+        .get(id)
+        .filter(|register| !register.is_held_back && !ctx.registers.participation(id).is_withdrawn())
 }
 
 /// Those of `chosen` that a remote peer can use. `reads_witnessed`: the remote peer has announced that in its hello.

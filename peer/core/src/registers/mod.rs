@@ -7,6 +7,7 @@
 
 mod exchange;
 mod reports;
+pub(crate) mod withdrawal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -154,6 +155,11 @@ impl Registers {
         ctx: &mut Context,
     ) {
         let (declaration, id) = (&signed.declaration, signed.declaration.id());
+        if let DeclarationSource::Link { link, .. } = source
+            && ctx.registers.check_takes_part(&declaration.name).is_err()
+        {
+            return withdrawal::send_refusal(link, id, links, ctx);
+        }
         let is_reserved = ctx.config.is_declared_by_operator
             && trust_domain_of(&declaration.name) == trust_domain_of(&ctx.uri)
             && !declaration.is_of_operator();
@@ -181,7 +187,10 @@ impl Registers {
                     exchange::correct_membership(link, declaration, links, ctx);
                 }
             }
-            DeclarationSource::Link { .. } if self.operations.len() >= PENDING_MAX => {}
+            DeclarationSource::Link { link, .. }
+                if links
+                    .get(link)
+                    .is_none_or(|session| self.operations.len() >= session.share_of(PENDING_MAX, ctx)) => {}
             DeclarationSource::Caller(token) | DeclarationSource::Backup { token, .. }
                 if self.operations.len() >= PENDING_MAX =>
             {
@@ -249,7 +258,7 @@ impl Registers {
 
     /// Tells linked members of a change, and removed ones of their removal. `is_urgent`: members get the declarations at once,
     /// without comparing first.
-    fn spread(
+    pub(crate) fn spread(
         &mut self,
         id: RegisterId,
         is_urgent: bool,
@@ -279,7 +288,7 @@ impl Registers {
         plan_follow_up(ctx);
     }
 
-    fn save(&mut self, id: RegisterId, token: Option<u64>, ctx: &mut Context) {
+    pub(crate) fn save(&mut self, id: RegisterId, token: Option<u64>, ctx: &mut Context) {
         self.unsaved.remove(&id);
         self.reading.remove(&id);
         let op = self.operations.begin(DeclarationOperation::Save { id, token }, ctx);
@@ -313,7 +322,11 @@ impl Registers {
             ctx.wake_in(Timer::Registers, SAVE_RETRY_DELAY);
         }
         let saved = (is_last && result.is_ok()).then_some(id);
-        if saved.is_some() && ctx.registers.get(&id).is_some_and(|register| register.needs_report(&ctx.uri)) {
+        // The store of a suspended register hides its transactions, so the report waits until this peer has rejoined.
+        if saved.is_some()
+            && !ctx.registers.participation(&id).is_withdrawn()
+            && ctx.registers.get(&id).is_some_and(|register| register.needs_report(&ctx.uri))
+        {
             let op = self.operations.begin(DeclarationOperation::ReadLastNumbers(id), ctx);
             self.reading.insert(id, op);
             ctx.output(Output::ReadLastNumbers { op, register: id });

@@ -118,6 +118,11 @@ impl Submissions {
         ctx.config.trust_domains = domains;
     }
 
+    /// Whether a submission to the register of this name is under way.
+    pub(crate) fn has_any_for(&self, register: &str) -> bool {
+        self.waiting.has_any(|submission| submission.submit.register == register)
+    }
+
     /// How long flow control delays submissions at present.
     pub(crate) fn longest_delay(&self, ctx: &Context) -> Duration {
         self.flow_control.longest_delay(ctx.now.time)

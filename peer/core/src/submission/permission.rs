@@ -41,6 +41,7 @@ impl Permissions {
             let is_held = ctx.config.holds.contains(&submit.register);
             return if is_held { Ok(None) } else { Err(SubmitRefused::NotHeld { register: register() }) };
         };
+        ctx.registers.check_takes_part(&submit.register).map_err(SubmitRefused::Withdrawn)?;
         if !private.is_writer(&ctx.me) {
             return Err(SubmitRefused::NotAWriter { register: register() });
         }

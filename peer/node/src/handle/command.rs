@@ -10,6 +10,7 @@ use sorcha_peer_core::erasure::{ErasuresView, SignedErasure};
 use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
 use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::failure_domain::FailureDomain;
+use sorcha_peer_core::participation::ParticipationChange;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId};
@@ -38,6 +39,8 @@ pub enum Admission {
         /// Whether the peer that was backed up had witnessed it.
         is_witnessed: bool,
     },
+    /// See [`Input::ChangeParticipation`].
+    Participation(RegisterId, ParticipationChange),
     /// A new erasure.
     Erasure(Arc<SignedErasure>),
     /// An erasure from a backup.
@@ -54,6 +57,7 @@ impl Admission {
             Self::RestoredDeclaration { declaration, is_witnessed } => {
                 Input::RestoreDeclaration { token, declaration, is_witnessed }
             }
+            Self::Participation(register, change) => Input::ChangeParticipation { token, register, change },
             Self::Erasure(erasure) => Input::Erase { token, erasure, is_restored: false },
             Self::RestoredErasure(erasure) => Input::Erase { token, erasure, is_restored: true },
             Self::ExpiredTransactions => Input::AcceptExpired { token },

@@ -366,6 +366,11 @@ impl NodeHandle {
         self.history.removal_reported.notified().await;
     }
 
+    /// See [`Input::CheckCopies`].
+    pub(crate) async fn check_copies(&self, register: RegisterId, is_new: bool) -> Result<(), Stopped> {
+        self.handle(Input::CheckCopies { register, is_new }).await
+    }
+
     /// Whether this peer is or was a member of any private register.
     pub(crate) async fn has_private_registers(&self) -> Result<bool, Stopped> {
         let counts = self.status().await?.registers;

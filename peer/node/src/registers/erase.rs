@@ -35,6 +35,9 @@ pub async fn prepare_erasure(node: &NodeHandle, request: ErasureRequest) -> Resu
             "this peer knows no private register {name}, and open registers have no erasure: see `sorcha-peer register list`"
         ))
     })?;
+    if let Some(withdrawal) = view.participation.describe_withdrawal(&name) {
+        return Err(RegisterError::NotAllowed(withdrawal));
+    }
     let (declaration, own) = (&view.declaration, &node.identity().uri);
     if !view.is_member || !declaration.is_of_operator() && !declaration.has(own, Role::Owner) {
         return Err(RegisterError::NotAllowed(format!(

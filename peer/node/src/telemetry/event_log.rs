@@ -91,6 +91,13 @@ pub(crate) fn log_event(event: &Event) {
         Event::DeclarationRefused { register, from, reason } => {
             tracing::warn!(register, %from, reason, "refused a declaration of a private register");
         }
+        Event::ParticipationChanged { register, participation } => {
+            if let Some(withdrawal) = participation.describe_withdrawal(register) {
+                tracing::warn!(register, "{withdrawal}");
+            } else {
+                tracing::info!(register, "this peer has rejoined a private register");
+            }
+        }
         Event::Erased { register, signer, count } => {
             tracing::info!(register, signer, count, "admitted an erasure");
         }

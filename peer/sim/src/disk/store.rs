@@ -294,6 +294,7 @@ impl Store {
                 bases,
                 reports: saved.update.reports.clone(),
                 has_transactions,
+                participation: saved.update.participation,
                 has_invalid,
             }
         };

@@ -251,6 +251,16 @@ impl View {
         Ok((invalid, valid))
     }
 
+    /// All transactions of a private register, also those that are set aside.
+    pub(crate) fn entries_of_private(&self, register: RegisterId) -> Result<Vec<Entry>, StoreError> {
+        let mut entries = Vec::new();
+        for part in self.parts() {
+            let labels = part.labels_of(RegisterKey::private(register))?;
+            entries.extend(read_register(part, &labels, |position| part.keeps(position))?);
+        }
+        Ok(entries)
+    }
+
     /// The registers of which a transaction is held that their saved update does not allow.
     pub(crate) fn find_invalid(
         &self,

@@ -242,6 +242,9 @@ pub(crate) struct Summary {
     pub(crate) removed_numbers: Vec<RemovedNumber>,
     #[prost(message, optional, tag = "19")]
     pub(crate) losses: Option<LossRecord>,
+    /// The numbers of the segments that have no reason of a parked private transaction. Version 0.2.0 writes none.
+    #[prost(message, optional, tag = "24")]
+    pub(crate) without_reasons: Option<PositionSet>,
 }
 
 /// Adds to the state's `Losses`, whose fields it has, or settles some.

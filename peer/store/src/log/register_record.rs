@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::{Basis, RegisterId, RegisterUpdate, TransactionNumber, last_valid_by};
 use sorcha_peer_core::types::PeerId;
 use sorcha_proto::{declaration, v1};
@@ -38,6 +39,9 @@ pub(crate) struct RegisterRecord {
     /// See [`RegisterUpdate::reports`]. Versions before 0.3.0 ignore it, and write none.
     #[prost(bytes = "vec", tag = "8")]
     reports: Vec<u8>,
+    /// A [`Participation`]. Version 0.2.0 ignores it, and takes part again.
+    #[prost(uint32, tag = "18")]
+    participation: u32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -70,8 +74,13 @@ impl RegisterRecord {
             name: first.map(|first| first.declaration.name.clone()).unwrap_or_default(),
             revision: 0,
             reports: update.reports.to_vec(),
+            participation: update.participation as u32,
             bases: update.bases.iter().map(|basis| *basis as u8).collect(),
         }
+    }
+
+    pub(crate) fn participation(&self) -> Participation {
+        Participation::ALL.get(self.participation as usize).copied().unwrap_or_default()
     }
 
     /// `None` where a part cannot be read.
@@ -87,6 +96,7 @@ impl RegisterRecord {
         });
         Some(RegisterUpdate {
             id: RegisterId(self.id[..].try_into().ok()?),
+            participation: self.participation(),
             last_valid: if self.follows_first {
                 last_valid_by(&declarations.first()?.declaration)
             } else {

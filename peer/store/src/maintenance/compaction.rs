@@ -114,6 +114,11 @@ impl Compactor {
         let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
         let mut segments: Vec<Usage> = segments.map(|parts| Usage::of(parts, keys_from)).collect();
         drop(view);
+        // The reason of a parked transaction that a purge has found counts as a removed byte.
+        let with_reasons = shared.contents.lock().state.reasons.to_rewrite.clone();
+        for usage in &mut segments {
+            usage.removed_bytes += u64::from(usage.names.iter().any(|name| with_reasons.contains(name)));
+        }
         for unneeded in
             segments.extract_if(.., |usage| usage.entries == 0 && usage.number() < snapshot_segment)
         {

@@ -5,11 +5,13 @@
 //! progress in sequence numbers.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::failover::{CursorReplica, Replicas};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::TxId;
 
 use crate::filter::CursorFilter;
 use crate::log::change::{Change, CursorRecord, ReplicaRecord};
@@ -98,25 +100,44 @@ impl Cursors {
         }
     }
 
-    pub(super) fn merge_replica(&mut self, record: &ReplicaRecord) {
-        let Ok((name, update)) = sorcha_peer_wire::decode_replica(&record.update) else { return };
+    pub(super) fn merge_replica(&mut self, name: String, update: &CursorReplica, exported_to: u64) {
         match self.replica(&name).map(|present| present.identity.cmp(&update.identity)) {
             Some(Ordering::Greater) => return,
             Some(Ordering::Less) => self.delete(&name),
             Some(Ordering::Equal) | None => {}
         }
-        self.exported_to.insert(name.clone(), self.exported_to(&name).max(record.exported_to));
+        self.exported_to.insert(name.clone(), self.exported_to(&name).max(exported_to));
         let replica =
             self.replicas.entry(name).or_insert_with(|| Arc::new(CursorReplica::empty(update.identity)));
         // Always a new allocation, by which readers notice the change.
         let mut merged = CursorReplica::clone(replica);
-        merged.merge(&update);
+        merged.merge(update);
         *replica = Arc::new(merged);
         if self.replicas.len() > REPLICAS_MAX
             && let Some((name, _)) = self.replicas.iter().find(|(_, replica)| replica.identity.is_deleted())
         {
             self.delete(&name.clone());
         }
+    }
+
+    /// Removes the reasons of the parked transactions that are erased. Returns the registers that had any.
+    pub(super) fn erase_reasons(
+        &mut self,
+        is_erased: impl Fn(RegisterId, &TxId) -> bool,
+    ) -> BTreeSet<RegisterId> {
+        let mut registers = BTreeSet::new();
+        for replica in self.replicas.values_mut() {
+            let erased =
+                replica.parked.with_private_reason().filter(|(register, id)| is_erased(*register, id));
+            let found: Vec<RegisterId> = erased.map(|(register, _)| register).collect();
+            if !found.is_empty() {
+                let mut changed = CursorReplica::clone(replica);
+                changed.parked.erase_reasons(&is_erased);
+                *replica = Arc::new(changed);
+                registers.extend(found);
+            }
+        }
+        registers
     }
 
     pub(super) fn delete(&mut self, name: &str) {

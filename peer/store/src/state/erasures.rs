@@ -20,6 +20,8 @@ pub(crate) struct Erasures {
     /// For each erased transaction, the index of the first erasure that names it.
     by_id: BTreeMap<RegisterId, BTreeMap<TxId, u32>>,
     confirmations: BTreeMap<RegisterId, Confirmations>,
+    /// The transactions of the erasures that the disk has refused so far. No snapshot has them.
+    unsaved: BTreeSet<(RegisterId, TxId)>,
 }
 
 pub(crate) fn to_change(signed: &SignedErasure, received: WallTime) -> Change {
@@ -42,6 +44,7 @@ impl Erasures {
         };
         let by_id = self.by_id.entry(signed.erasure.register).or_default();
         for id in erased_ids(&signed) {
+            self.unsaved.remove(&(signed.erasure.register, id));
             by_id.entry(id).or_insert(self.all.len() as u32);
         }
         self.all.push(StoredErasure {
@@ -55,6 +58,15 @@ impl Erasures {
         if let Some(saved) = decoded.and_then(|it| sorcha_peer_wire::confirmations_from_proto(&it).ok()) {
             self.confirmations.insert(saved.register, saved);
         }
+    }
+
+    pub(crate) fn note_unsaved(&mut self, signed: &SignedErasure) {
+        self.unsaved.extend(erased_ids(signed).map(|id| (signed.erasure.register, id)));
+    }
+
+    /// Whether an erasure names a transaction of this register, also one that could not be saved.
+    pub(crate) fn covers(&self, register: RegisterId, id: &TxId) -> bool {
+        self.find(register, id).is_some() || self.unsaved.contains(&(register, *id))
     }
 
     pub(crate) fn has(&self, signed: &SignedErasure) -> bool {

@@ -5,6 +5,7 @@ pub(crate) mod cursors;
 pub(crate) mod erasures;
 pub(crate) mod losses;
 pub(crate) mod positions;
+mod reasons;
 pub(crate) mod registers;
 pub(crate) mod removed;
 pub(crate) mod snapshot;
@@ -15,16 +16,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roaring::RoaringTreemap;
 use sorcha_peer_core::envelope::SignedRecord;
-use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_core::participation::Participation;
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
 use self::cursors::Cursors;
 use self::erasures::Erasures;
 use self::losses::Losses;
 use self::positions::Positions;
+use self::reasons::ReasonFiles;
 use self::registers::Registers;
 use self::removed::Removed;
 use crate::filter::CursorFilter;
-use crate::log::change::{Change, PeerRecord, PositionSet, RegisterChange, Summary};
+use crate::log::change::{Change, PeerRecord, PositionSet, RegisterChange, ReplicaRecord, Summary};
 use crate::log::record::Placement;
 
 #[derive(Default)]
@@ -47,6 +51,7 @@ pub(crate) struct State {
     pub(crate) cursors: Cursors,
     pub(crate) registers: Registers,
     pub(crate) erasures: Erasures,
+    pub(crate) reasons: ReasonFiles,
     pub(crate) removed: Removed,
     pub(crate) losses: Losses,
     /// Encoded records of other peers. With them a peer finds its network after a restart without its bootstrap addresses.
@@ -99,7 +104,7 @@ impl State {
                 }
                 self.cursors.save(record);
             }
-            Change::MergeReplica(record) => self.cursors.merge_replica(record),
+            Change::MergeReplica(record) => self.merge_replica(record),
             Change::DeleteCursor(name) => self.cursors.delete(name),
             Change::SavePeer(PeerRecord { peer, record }) => {
                 self.peers
@@ -112,8 +117,14 @@ impl State {
                 self.registers.save(&change.register);
                 self.positions.move_aside(&change.set_aside.decode_positions());
                 self.outbox |= change.returned.decode_positions() & &self.positions.set_aside;
+                if change.register.participation() == Participation::Left {
+                    self.erase_reasons();
+                }
             }
-            Change::SaveErasure(record) => self.erasures.save(record),
+            Change::SaveErasure(record) => {
+                self.erasures.save(record);
+                self.erase_reasons();
+            }
             Change::SaveConfirmations(encoded) => self.erasures.save_confirmations(encoded),
             Change::AcceptExpired(unix_ms) => {
                 (self.floor, self.is_floor_unrecorded) = (WallTime::default(), false);
@@ -121,6 +132,30 @@ impl State {
             }
             Change::Restore(summary) => self.restore(summary),
         }
+    }
+
+    /// Whether nothing of a transaction's body may be kept: it is erased, or this peer has left its register.
+    pub(crate) fn forbids_body(&self, register: RegisterId, id: &TxId) -> bool {
+        self.erasures.find(register, id).is_some() || self.registers.is_left(register)
+    }
+
+    fn merge_replica(&mut self, record: &ReplicaRecord) {
+        let Ok((name, update)) = sorcha_peer_wire::decode_replica(&record.update) else { return };
+        self.cursors.merge_replica(name, &update, record.exported_to);
+        if update.parked.with_private_reason().next().is_some() {
+            self.reasons.note_reason();
+        }
+        // Version 0.2.0 has kept the reasons of erased transactions.
+        if update.parked.with_private_reason().any(|(register, id)| self.forbids_body(register, id)) {
+            self.erase_reasons();
+        }
+    }
+
+    fn erase_reasons(&mut self) {
+        let mut cursors = std::mem::take(&mut self.cursors);
+        let registers = cursors.erase_reasons(|register, id| self.forbids_body(register, id));
+        self.cursors = cursors;
+        self.reasons.erased_in.extend(registers);
     }
 
     /// Takes transactions out of the store.
@@ -145,6 +180,8 @@ impl State {
         if let Some(losses) = &summary.losses {
             self.losses.apply(losses);
         }
+        self.reasons.clean |=
+            summary.without_reasons.as_ref().map(PositionSet::decode_positions).unwrap_or_default();
         self.outbox |= summary.outbox.decode_positions();
         self.is_outbox_lost |= summary.is_outbox_lost;
         self.floor = self.floor.max(WallTime::from_unix_ms(summary.floor_unix_ms));
@@ -163,6 +200,7 @@ impl State {
             is_outbox_lost: self.is_outbox_lost,
             removed_labels: self.removed.labels(),
             removed_numbers: self.removed.numbers(),
+            without_reasons: Some((&self.reasons.clean).into()),
             ..self.positions.to_summary()
         };
         let peer = |(peer, record): (&PeerId, &Bytes)| {

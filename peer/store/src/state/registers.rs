@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate};
 
 use crate::log::register_record::RegisterRecord;
@@ -36,6 +37,11 @@ impl Registers {
     /// The private register with this full name.
     pub(crate) fn id_of(&self, name: &str) -> Option<RegisterId> {
         self.ids.get(name).copied()
+    }
+
+    /// Whether this peer has left the register.
+    pub(crate) fn is_left(&self, id: RegisterId) -> bool {
+        self.records.get(&id).is_some_and(|record| record.participation() == Participation::Left)
     }
 
     pub(crate) fn last_update(&self, id: RegisterId) -> Option<RegisterUpdate> {

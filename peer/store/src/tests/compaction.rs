@@ -11,7 +11,7 @@ fn secret(number: u64) -> Transaction {
     transaction(number, number, SECRET.repeat(if number.is_multiple_of(10) { 1000 } else { 1 }))
 }
 
-fn is_on_disk(directory: &Path, text: &str) -> bool {
+pub(super) fn is_on_disk(directory: &Path, text: &str) -> bool {
     read_files(directory)
         .values()
         .any(|bytes| bytes.windows(text.len()).any(|window| window == text.as_bytes()))

@@ -15,6 +15,7 @@ mod outbox;
 mod passing_faults;
 mod positions;
 mod power;
+mod purge;
 mod queue;
 mod ranges;
 mod read;
@@ -32,6 +33,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use sorcha_peer_core::envelope::{Envelope, Header, Record, SignedRecord};
 use sorcha_peer_core::event::{OutboxItem, RetentionLimits, StoreFault};
+use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::{
     Basis, Declaration, RegisterId, RegisterUpdate, SignedDeclaration, StoredAs, TransactionNumber,
 };
@@ -285,6 +287,7 @@ fn update(name: &str, last_valid: &[(&str, u64)]) -> RegisterUpdate {
     last_valid.sort_unstable();
     RegisterUpdate {
         id: id_of(name),
+        participation: Participation::Declared,
         declarations: vec![Arc::new(signed)],
         bases: vec![Basis::Own],
         reports: Bytes::new(),

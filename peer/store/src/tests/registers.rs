@@ -69,6 +69,7 @@ fn transactions_of_a_removed_writer_are_set_aside_and_restored_as_new_arrivals()
                 declarations,
                 bases: vec![Basis::Own],
                 has_transactions: true,
+                participation: Participation::Declared,
                 has_invalid: false
             }]
         );
@@ -109,6 +110,7 @@ fn a_forgotten_register_sets_all_aside_also_two_transactions_of_one_number() {
         &store,
         RegisterUpdate {
             id: id_of(ORDERS),
+            participation: Participation::Declared,
             declarations: Vec::new(),
             bases: Vec::new(),
             reports: bytes::Bytes::new(),

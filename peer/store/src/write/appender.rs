@@ -175,6 +175,7 @@ impl Appender {
         let mut contents = shared.contents.lock();
         contents.view.last_entries(&segment, shared.limits.part_entries).change_bytes += writer.len();
         contents.open_segment = segment;
+        contents.state.reasons.note_sealed(self.name.number);
         let snapshot = Snapshot::new(name, &contents.state);
         drop(contents);
         (self.name, self.writer, self.maker) = (name, writer, EntryMaker::default());

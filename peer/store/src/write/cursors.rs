@@ -120,6 +120,11 @@ impl CursorPlanner<'_> {
         {
             return Arc::clone(present);
         }
+        // A consumer, another keeper or a backup may bring a reason after the erasure of its transaction.
+        let update = &mut update.clone();
+        update
+            .parked
+            .erase_reasons(|register, id| self.shared.contents.lock().state.forbids_body(register, id));
         let mut merged = present.as_deref().cloned().unwrap_or_else(|| CursorReplica::empty(update.identity));
         merged.merge(update);
         let merged = Arc::new(merged);

@@ -11,6 +11,7 @@ use roaring::RoaringTreemap;
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::erasure::{SignedErasure, erased_ids};
 use sorcha_peer_core::event::{OutboxItem, OutboxList, StoreFault};
+use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::RegisterUpdate;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::KNOWN_MEMBERS_MAX;
@@ -22,7 +23,7 @@ use super::{retention, returns};
 use crate::error::StoreError;
 use crate::index::entry::Entry;
 use crate::index::view::View;
-use crate::log::change::{Change, PeerRecord, RegisterChange};
+use crate::log::change::{Change, PeerRecord, PositionSet, RegisterChange};
 use crate::log::record::{
     IdempotencyKey, KeyDigest, Placement, Record, StoredBody, Transaction, digest_key, key_accepted_at,
 };
@@ -75,7 +76,12 @@ impl Planner<'_> {
                 outcome.retention = retention::plan_step(self.shared, self.group, limits, private)?;
             }
             WriteOperation::SaveRegister { update, own } => {
-                self.save_register(update, *own)?;
+                match update.participation {
+                    Participation::Left => self.discard_register(update)?,
+                    // This peer's own transactions stay valid, and so do not return to the outbox.
+                    Participation::Suspended => self.save_register(update, None)?,
+                    Participation::Declared | Participation::Resumed => self.save_register(update, *own)?,
+                }
                 outcome.position = self.group.head;
             }
             WriteOperation::DeleteCursor(name) => outcome.existed = self.cursors().delete(name),
@@ -272,6 +278,25 @@ impl Planner<'_> {
         self.group.set_aside.extend(invalid);
         self.group.registers.insert(update.id);
         self.group.saved_registers.insert(update.id);
+        Ok(())
+    }
+
+    /// Deletes all transactions of a register that this peer leaves. They are set aside first, so that subscribers see no gap.
+    fn discard_register(&mut self, update: &RegisterUpdate) -> Result<(), StoreError> {
+        let entries = self.shared.view().entries_of_private(update.id)?;
+        let positions =
+            PositionSet::from(&entries.iter().map(|entry| entry.row.position).collect::<RoaringTreemap>());
+        let saved = Change::SaveRegister(Box::new(RegisterChange {
+            register: RegisterRecord::new(update),
+            set_aside: positions.clone(),
+            returned: PositionSet::default(),
+        }));
+        // Twice, so that one changed bit does not make this peer a member again.
+        self.group.add_change(saved.clone());
+        self.group.add_change(saved);
+        self.group.add_change(Change::LeaveOutbox(positions));
+        self.group.unindexed.extend(entries);
+        self.group.is_closed = true;
         Ok(())
     }
 

@@ -4,7 +4,6 @@ use axum::Json;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use sorcha_proto::v1;
-use sorcha_registers::REGISTERS_MAX;
 use sorcha_text::{bare_number_warning, parse_duration};
 
 use crate::auth::access::Permission;
@@ -21,9 +20,8 @@ const DOMAIN: Parameter = Parameter::path("domain", TEXT).description("Trust dom
 const NAME: Parameter =
     Parameter::path("name", TEXT).description("Name of the register within its trust domain");
 const REGISTER_NAME: &[Parameter] = &[DOMAIN, NAME];
-const LIMIT: Parameter =
-    Parameter::query("limit", number(1, REGISTERS_MAX as u64, Some(REGISTERS_MAX as u64)))
-        .description("Maximum number of registers");
+const LIMIT: Parameter = Parameter::query("limit", number(1, u32::MAX as u64, Some(u32::MAX as u64)))
+    .description("Maximum number of registers");
 
 const ERASURES_LIMIT: Parameter =
     Parameter::query("limit", number(1, u32::MAX as u64, Some(erasures::LISTED_DEFAULT as u64)))
@@ -83,6 +81,21 @@ pub(super) fn routes() -> Vec<Route> {
             .parameters(REGISTER_NAME)
             .errors(&[404, 408, 409])
             .example(r#"curl --json '{"owner": "berlin-0"}' http://HOST/v1/registers/example.org/orders/recover"#),
+        Route::post("/v1/registers/{domain}/{name}/leave", "leaveRegister", Permission::Admin, leave_register)
+            .summary("Discard this peer's copy of a private register, and refuse the register from now on")
+            .description("The body is JSON: {force, dryRun}. Without `force` the peer refuses if it may hold the only copy of a transaction, is the only owner, or is a member by its own manifest.")
+            .json_body::<LeaveBody>()
+            .schema::<v1::LeftRegister>()
+            .parameters(REGISTER_NAME)
+            .errors(&[404, 408, 409])
+            .example(r#"curl --json '{"dryRun": true}' http://HOST/v1/registers/example.org/orders/leave"#),
+        Route::post("/v1/registers/{domain}/{name}/rejoin", "rejoinRegister", Permission::Admin, rejoin_register)
+            .summary("Take part again in a private register that this peer has left or suspended")
+            .description("The peer fetches the transactions from the members, if the register still lists it.")
+            .schema::<v1::RegisterInfo>()
+            .parameters(REGISTER_NAME)
+            .errors(&[404, 409])
+            .example("curl --request POST http://HOST/v1/registers/example.org/orders/rejoin"),
         Route::post("/v1/registers/{domain}/{name}/erase", "erase", Permission::Admin, erase)
             .summary("Erase the bodies of transactions of a private register at all its members")
             .description("The body is JSON: {ids, reason, force}. Headers stay. This peer must be an owner. Transactions that were erased before are left out; if all were, the response has no id.")
@@ -235,6 +248,33 @@ async fn recover_register(
     }
     let request = v1::RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force };
     Ok(Json(registers::recover(&context, request).await?))
+}
+
+/// How to leave a register.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct LeaveBody {
+    /// Leave although transactions may be lost, or other members need this peer.
+    #[serde(default)]
+    force: bool,
+    /// Only report what leaving would discard.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+async fn leave_register(
+    context: RequestContext,
+    RegisterName(name): RegisterName,
+    JsonBody(LeaveBody { force, dry_run }): JsonBody<LeaveBody>,
+) -> JsonResult<v1::LeftRegister> {
+    Ok(Json(registers::leave(&context, v1::LeaveRegisterRequest { name, force, dry_run }).await?))
+}
+
+async fn rejoin_register(
+    context: RequestContext,
+    RegisterName(name): RegisterName,
+) -> JsonResult<v1::RegisterInfo> {
+    Ok(Json(registers::rejoin(&context, &name).await?))
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

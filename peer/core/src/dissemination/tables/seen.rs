@@ -177,6 +177,13 @@ impl RecentTransactions {
         }
     }
 
+    /// Forgets all stored transactions that may be private, so that the store is asked about them: it has deleted those of one register.
+    pub(crate) fn forget_private(&mut self) {
+        self.states.retain(|entry| entry.is_received_open || !matches!(entry.state, State::Held(_)));
+        self.complete_since = self.latest_published.into_iter().fold(self.complete_since, WallTime::max);
+        self.short.clear();
+    }
+
     /// Marks a transaction as relayed to this peer's row. Returns `true` if it is in the cache and was not relayed before.
     pub(crate) fn relay(&mut self, id: &TxId) -> bool {
         self.states.get_mut(id).is_some_and(|entry| !std::mem::replace(&mut entry.relayed, true))

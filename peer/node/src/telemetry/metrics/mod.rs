@@ -278,7 +278,7 @@ impl Metrics {
             | SubmitRefused::NearPrivate { .. }
             | SubmitRefused::MayBePrivate { .. }
             | SubmitRefused::NotListed { .. } => "undeclared",
-            SubmitRefused::NotAWriter { .. } => "not_a_writer",
+            SubmitRefused::NotAWriter { .. } | SubmitRefused::Withdrawn(_) => "not_a_writer",
             SubmitRefused::TooFewHolders { .. } => "too_few_holders",
             SubmitRefused::NotHeld { .. } => "not_held",
         };

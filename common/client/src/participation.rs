@@ -1,0 +1,79 @@
+//! The commands `register leave` and `register rejoin`.
+
+use clap::Subcommand;
+use sorcha_cli::{Console, Failure, Format, escape};
+use sorcha_proto::v1::{LeaveRegisterRequest, RejoinRegisterRequest};
+
+use crate::client::Ask;
+
+/// The subcommands of `register` by which a member decides for itself.
+#[derive(Debug, Subcommand)]
+pub enum ParticipationVerb {
+    /// Discard this peer's copy of a register, and refuse the register from now on
+    Leave {
+        /// The register: its full name, or its name in the peer's trust domain
+        name: String,
+        /// Leave although this peer may hold the only copy of transactions, is the only owner, or is a member by its own manifest
+        #[arg(long)]
+        force: bool,
+        /// Only say what leaving would discard
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Take part again in a register that this peer has left or suspended
+    Rejoin {
+        /// The register: its full name, or its name in the peer's trust domain
+        name: String,
+    },
+}
+
+/// `register leave` and `register rejoin`.
+pub async fn run(ask: &impl Ask, verb: &ParticipationVerb, console: &mut Console<'_>) -> Result<(), Failure> {
+    match verb {
+        ParticipationVerb::Leave { name, force, dry_run } => {
+            leave(ask, LeaveRegisterRequest { name: name.clone(), force: *force, dry_run: *dry_run }, console)
+                .await
+        }
+        ParticipationVerb::Rejoin { name } => rejoin(ask, name.clone(), console).await,
+    }
+}
+
+async fn leave(
+    ask: &impl Ask,
+    request: LeaveRegisterRequest,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let (client, is_dry_run) = (ask.connect().await?, request.dry_run);
+    let left = client.answer(client.node().leave_register(request)).await?;
+    if ask.output() != Format::Table {
+        return console.value(ask.output(), &left);
+    }
+    let name = escape::text(&left.name);
+    let transactions =
+        format!("{} transaction{}", left.transactions, if left.transactions == 1 { "" } else { "s" });
+    if is_dry_run {
+        writeln!(console.out, "This peer would discard {transactions} of register {name}.")?;
+        for risk in &left.risks {
+            writeln!(console.out, "It needs --force, because {}.", escape::text(risk))?;
+        }
+        return Ok(());
+    }
+    writeln!(console.out, "This peer has left register {name}, and has discarded {transactions}.")?;
+    let rejoin = console.verb(&ask.options(), &format!("register rejoin {name}"));
+    Ok(writeln!(console.out, "To take part again: {rejoin}")?)
+}
+
+async fn rejoin(ask: &impl Ask, name: String, console: &mut Console<'_>) -> Result<(), Failure> {
+    let client = ask.connect().await?;
+    let register = client.answer(client.node().rejoin_register(RejoinRegisterRequest { name })).await?;
+    if ask.output() != Format::Table {
+        return console.value(ask.output(), &register);
+    }
+    let name = escape::text(&register.name);
+    writeln!(
+        console.out,
+        "This peer accepts register {name}, and fetches it from the members if they list this peer."
+    )?;
+    let show = console.verb(&ask.options(), &format!("register show {name}"));
+    Ok(writeln!(console.out, "See how far it is: {show}")?)
+}

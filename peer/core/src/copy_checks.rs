@@ -1,0 +1,48 @@
+//! Finds the transactions of a private register that only this peer holds, before it leaves the register. Each round of reconciliation
+//! with a member shows what that member lacks, and what all of them lack has no other known copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::register::RegisterId;
+use crate::types::{Time, TxId};
+
+/// Checks that are remembered; a further one replaces the oldest. Guess: more than an administrator runs at a time.
+const CHECKS_MAX: usize = 16;
+
+#[derive(Debug)]
+struct CopyCheck {
+    since: Time,
+    /// `None` until a round has ended. One round bounds it.
+    uncovered: Option<BTreeSet<TxId>>,
+}
+
+/// The latest check of some registers.
+#[derive(Debug, Default)]
+pub(crate) struct CopyChecks(BTreeMap<RegisterId, CopyCheck>);
+
+impl CopyChecks {
+    /// Begins a check. Earlier rounds do not count, because their members may have left since.
+    pub(crate) fn begin(&mut self, register: RegisterId, now: Time) {
+        let oldest = self.0.iter().min_by_key(|(_, check)| check.since).map(|(id, _)| *id);
+        if let Some(oldest) = oldest.filter(|_| self.0.len() >= CHECKS_MAX) {
+            self.0.remove(&oldest);
+        }
+        self.0.insert(register, CopyCheck { since: now, uncovered: None });
+    }
+
+    /// Records that a member holds all that was stored here of these sorted registers when a round `began`, except `uncovered`.
+    pub(crate) fn note_round(&mut self, began: Time, registers: &[RegisterId], uncovered: &[TxId]) {
+        for (id, check) in &mut self.0 {
+            if began >= check.since && registers.binary_search(id).is_ok() {
+                let is_still_uncovered =
+                    |id: &TxId| check.uncovered.as_ref().is_none_or(|earlier| earlier.contains(id));
+                check.uncovered = Some(uncovered.iter().copied().filter(is_still_uncovered).collect());
+            }
+        }
+    }
+
+    /// See [`RegisterView::uncovered`](crate::view::RegisterView::uncovered).
+    pub(crate) fn uncovered(&self, register: &RegisterId) -> Option<Vec<TxId>> {
+        Some(self.0.get(register)?.uncovered.as_ref()?.iter().copied().collect())
+    }
+}

@@ -1,0 +1,52 @@
+//! Whether a peer takes part in a private register. The owners decide who may be a member; this is the peer's own decision, which no
+//! declaration overrides (docs/internals/registers.md).
+
+/// How this peer takes part in one private register. Stores keep the numbers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Participation {
+    /// As the declarations say.
+    #[default]
+    Declared = 0,
+    /// The administrator has had the register's transactions discarded.
+    Left = 1,
+    /// This peer had no room for an erasure. The store has set all transactions aside, because any of them may be erased.
+    Suspended = 2,
+    /// The administrator has ended a suspension. The register's erasures now count apart from those of its trust domain.
+    Resumed = 3,
+}
+
+impl Participation {
+    /// All values, by their number.
+    pub const ALL: [Self; 4] = [Self::Declared, Self::Left, Self::Suspended, Self::Resumed];
+
+    /// Whether this peer refuses the register, and serves nothing of it.
+    pub fn is_withdrawn(self) -> bool {
+        matches!(self, Self::Left | Self::Suspended)
+    }
+
+    /// Why this peer refuses the register with this full name, and what to do; `None` if it does not.
+    pub fn describe_withdrawal(self, name: &str) -> Option<String> {
+        match self {
+            Self::Declared | Self::Resumed => None,
+            Self::Left => Some(format!(
+                "this peer has left the register: `sorcha-peer register rejoin {name}` fetches it from the members again"
+            )),
+            Self::Suspended => Some(format!(
+                "suspended: this peer cannot follow an erasure, because the register's trust domain has reached its limit of erasures, and so \
+                 serves nothing of the register; make room with `sorcha-peer register rejoin {name}`, or discard it with `sorcha-peer \
+                 register leave {name} --force`"
+            )),
+        }
+    }
+}
+
+/// What an administrator asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ParticipationChange {
+    /// Leave, unless a submission to the register has not reached another member.
+    Leave,
+    /// Leave in any case.
+    ForceLeave,
+    /// Take part again after leaving, or after a suspension.
+    Rejoin,
+}

@@ -1,0 +1,100 @@
+//! This peer leaves, suspends or rejoins a private register. The change applies at once, and is saved with the register's declarations.
+
+use super::Peer;
+use crate::context::Signal;
+use crate::event::{Event, Output};
+use crate::participation::{Participation, ParticipationChange};
+use crate::register::RegisterId;
+use crate::registers::withdrawal;
+
+/// Completes the changes that the end of the last run has interrupted.
+pub(super) fn start(local: &mut Peer) {
+    let Peer { context: ctx, registers, erasures, .. } = local;
+    let all: Vec<(RegisterId, bool)> =
+        ctx.registers.iter().map(|(id, it)| (*id, it.has_transactions)).collect();
+    for (id, has_transactions) in all {
+        if ctx.registers.participation(&id) != Participation::Left {
+            erasures.purges.retract_leaving(id, ctx);
+        } else if has_transactions || !ctx.erasures.confirmation_of(&id, &ctx.me).has_left() {
+            registers.save(id, None, ctx);
+        }
+    }
+}
+
+/// Handles [`Input::CheckCopies`](crate::Input::CheckCopies).
+pub(super) fn check_copies(local: &mut Peer, id: RegisterId, is_new: bool) {
+    let Peer { context: ctx, links, sync, .. } = local;
+    let Some(members) = ctx.registers.get(&id).map(|register| register.members.clone()) else { return };
+    if is_new {
+        ctx.copy_checks.begin(id, ctx.now.time);
+    }
+    for peer in members.iter().filter(|peer| links.is_linked(peer)) {
+        sync.enqueue_private(*peer, ctx);
+    }
+}
+
+/// Handles a request of the administrator, who is answered once it is durable.
+pub(super) fn change(local: &mut Peer, token: u64, id: RegisterId, change: ParticipationChange) {
+    match decide(local, id, change) {
+        Ok(participation) => apply(local, id, participation, Some(token)),
+        Err(reason) => local.context.output(Output::DeclareReply { token, result: Err(reason) }),
+    }
+}
+
+fn decide(local: &Peer, id: RegisterId, change: ParticipationChange) -> Result<Participation, String> {
+    let table = &local.context.registers;
+    let name = &table.get(&id).ok_or("another register has just taken its name: try again")?.name;
+    match (change, table.participation(&id)) {
+        (ParticipationChange::Rejoin, Participation::Left | Participation::Declared) => {
+            Ok(Participation::Declared)
+        }
+        (ParticipationChange::Rejoin, Participation::Suspended | Participation::Resumed) => {
+            Ok(Participation::Resumed)
+        }
+        (ParticipationChange::Leave, _)
+            if local.submissions.has_any_for(name) || !local.durability.outbox.ids_in(id).is_empty() =>
+        {
+            Err(format!(
+                "a submission to register {name} has not reached another member yet: stop the applications that submit to it, and try again"
+            ))
+        }
+        (ParticipationChange::Leave | ParticipationChange::ForceLeave, _) => Ok(Participation::Left),
+    }
+}
+
+/// Stops serving a register in which this peer cannot follow an erasure.
+pub(super) fn suspend(local: &mut Peer, id: RegisterId) {
+    apply(local, id, Participation::Suspended, None);
+}
+
+fn apply(local: &mut Peer, id: RegisterId, participation: Participation, token: Option<u64>) {
+    let Peer { context: ctx, links, registers, erasures, dissemination, .. } = local;
+    let is_new = ctx.registers.participation(&id) != participation;
+    ctx.registers.set_participation(id, participation, &ctx.uri);
+    // Also if nothing has changed, because an earlier write may have failed.
+    registers.save(id, token, ctx);
+    let Some(register) = ctx.registers.get(&id).filter(|_| is_new) else { return };
+    ctx.event(Event::ParticipationChanged { register: register.name.to_string(), participation });
+    ctx.signal(Signal::RegisterChanged { id, removed: Vec::new() });
+    if participation.is_withdrawn() {
+        withdrawal::notify_members(id, links, ctx);
+    } else {
+        dissemination.seen.forget_private();
+        erasures.purges.retract_leaving(id, ctx);
+        // A member that gets the declarations forgets that this peer has refused them.
+        registers.spread(id, true, &[], links, ctx);
+    }
+}
+
+/// Handles a stored change of a register. If this peer has left it, the store has now deleted its transactions.
+pub(super) fn register_saved(local: &mut Peer, id: RegisterId) {
+    let Peer { context: ctx, durability, erasures, .. } = local;
+    if ctx.registers.participation(&id) == Participation::Left
+        && let Some(register) = ctx.registers.get_mut(&id)
+    {
+        register.has_transactions = false;
+        durability.outbox.list_again(id);
+        durability.discard_outbox(&durability.outbox.ids_in(id), ctx);
+        erasures.purges.request(id, ctx);
+    }
+}

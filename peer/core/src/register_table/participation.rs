@@ -1,0 +1,100 @@
+//! The registers that this peer does not take, whatever their declarations say: those from which it has withdrawn, and those beyond the
+//! limit of their trust domain.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use sorcha_registers::{REGISTERS_MAX, trust_domain_of};
+
+use super::RegisterTable;
+use crate::participation::Participation;
+use crate::register::{RegisterId, Role};
+use crate::view::Size;
+
+/// Registers of each other trust domain. The roots that this peer trusts bound the number of trust domains.
+pub(super) const FOREIGN_REGISTERS_MAX: usize = REGISTERS_MAX / 4 * 3;
+
+/// The entries whose full names are of this trust domain. `0` is the character after `/`.
+fn in_domain<'a, V>(
+    by_name: &'a BTreeMap<Arc<str>, V>,
+    domain: &str,
+) -> impl Iterator<Item = (&'a Arc<str>, &'a V)> + use<'a, V> {
+    let (first, end) = (format!("{domain}/"), format!("{domain}0"));
+    by_name.range::<str, _>((Bound::Included(first.as_str()), Bound::Excluded(end.as_str())))
+}
+
+impl RegisterTable {
+    pub(crate) fn size(&self) -> Size {
+        let next_domain = |name: &&Arc<str>| {
+            let end: Arc<str> = format!("{}0", trust_domain_of(name)).into();
+            self.by_name.range(end..).next().map(|(name, _)| name)
+        };
+        let domains = std::iter::successors(self.by_name.keys().next(), next_domain).count().max(1);
+        Size {
+            name: "private registers",
+            len: self.by_id.len(),
+            max: domains * REGISTERS_MAX + self.participations.len(),
+        }
+    }
+
+    /// Fails with a sentence if the trust domain of this name has no room for a further register. Those that this peer has left take none.
+    pub(super) fn check_room(&self, name: &str, me: &str) -> Result<(), String> {
+        let domain = trust_domain_of(name);
+        let max = if domain == trust_domain_of(me) { REGISTERS_MAX } else { FOREIGN_REGISTERS_MAX };
+        if self.by_id.len() < max {
+            return Ok(());
+        }
+        let left = in_domain(&self.participations, domain).filter(|(_, it)| **it == Participation::Left);
+        if in_domain(&self.by_name, domain).count() < max + left.count() {
+            return Ok(());
+        }
+        Err(format!(
+            "this peer holds {max} private registers of {domain}, as many as it takes: `sorcha-peer register leave` makes room"
+        ))
+    }
+
+    pub(crate) fn participation(&self, id: &RegisterId) -> Participation {
+        self.get(id).and_then(|register| self.participations.get(&register.name)).copied().unwrap_or_default()
+    }
+
+    /// Fails with a sentence if this peer has withdrawn from the register of this name. That also keeps out a new register of the name.
+    pub(crate) fn check_takes_part(&self, name: &str) -> Result<(), String> {
+        self.participations.get(name).and_then(|it| it.describe_withdrawal(name)).map_or(Ok(()), Err)
+    }
+
+    /// The names of the suspended registers.
+    pub(crate) fn suspended(&self) -> impl Iterator<Item = &str> {
+        self.participations.iter().filter(|(_, it)| **it == Participation::Suspended).map(|(name, _)| &**name)
+    }
+
+    /// The registers of a trust domain whose erasures the administrator has taken out of its limit, by leaving or resuming them.
+    pub(crate) fn counted_apart(&self, domain: &str) -> impl Iterator<Item = &RegisterId> {
+        let apart =
+            in_domain(&self.participations, domain).filter(|(_, it)| **it != Participation::Suspended);
+        apart.filter_map(|(name, _)| self.by_name.get(name))
+    }
+
+    /// A peer that has withdrawn is neither a member nor an owner for the other subsystems.
+    pub(crate) fn set_participation(&mut self, id: RegisterId, participation: Participation, me: &str) {
+        if participation == self.participation(&id) {
+            return;
+        }
+        let Some(mut register) = self.remove(&id) else { return };
+        let declaration = register.declaration();
+        let has_role = |role| !participation.is_withdrawn() && declaration.has(me, role);
+        (register.is_member, register.is_owner) = (has_role(Role::Member), has_role(Role::Owner));
+        (register.is_caught_up, register.conflict) = (false, None);
+        if register.is_member {
+            self.sets.entry(register.members.clone()).or_default().insert(id);
+        }
+        if participation == Participation::Declared {
+            self.participations.remove(&register.name);
+        } else {
+            self.participations.insert(register.name.clone(), participation);
+        }
+        self.by_name.insert(register.name.clone(), id);
+        self.by_id.insert(id, register);
+        self.version += 1;
+    }
+}

@@ -1,0 +1,37 @@
+//! Tells other members that this peer has left or suspended a private register. They then treat it like any peer that refuses the register.
+
+use super::exchange::Outgoing;
+use crate::context::Context;
+use crate::erasure::{Confirmations, ErasureMessage};
+use crate::event::SendPriority;
+use crate::links::Links;
+use crate::message::Message;
+use crate::register::RegisterId;
+use crate::types::LinkId;
+
+/// Tells all linked members.
+pub(crate) fn notify_members(id: RegisterId, links: &mut Links, ctx: &mut Context) {
+    let members = ctx.registers.get(&id).into_iter().flat_map(|register| register.members.iter());
+    let sessions = members.filter_map(|peer| links.active_link_to(peer));
+    let linked: Vec<LinkId> =
+        sessions.filter(|it| it.capabilities.knows_registers).map(|it| it.link).collect();
+    for link in linked {
+        send_refusal(link, id, links, ctx);
+    }
+}
+
+/// Refuses a register on one link. A member is also told once the bodies have left this disk, so that no erasure waits for this peer.
+pub(super) fn send_refusal(link: LinkId, id: RegisterId, links: &mut Links, ctx: &mut Context) {
+    Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
+    let confirmation = ctx.erasures.confirmation_of(&id, &ctx.me);
+    let may_learn = links.get(link).zip(ctx.registers.get(&id)).is_some_and(|(session, register)| {
+        session.capabilities.reads_erasures && register.members.contains(&session.peer.id)
+    });
+    if may_learn && confirmation.has_left() {
+        let message = ErasureMessage::Confirmations(Confirmations {
+            register: id,
+            entries: vec![(ctx.me, confirmation)],
+        });
+        links.send(link, SendPriority::Push, Message::Erasures(message), ctx);
+    }
+}
