@@ -71,19 +71,8 @@ pub struct Peer {
 impl Peer {
     /// A peer that has just started; its first outputs wait in `poll_output`.
     pub fn new(config: ProtocolConfig, identity: Identity, start: Start, now: Now) -> Self {
-        let Start {
-            incarnation,
-            seed,
-            known,
-            held,
-            outbox,
-            floor,
-            bans,
-            registers,
-            erasures,
-            accepts_expired_before,
-        } = start;
-        let store = StoreStatus::new(held, floor);
+        let Start { incarnation, seed, known, outbox, bans, registers, erasures, .. } = start;
+        let store = StoreStatus::new(start.held, start.floor);
         let mut peer = Self {
             links: Links::default(),
             heartbeats: Heartbeats::default(),
@@ -102,7 +91,7 @@ impl Peer {
         };
         let ctx = &mut peer.context;
         peer.registers.start(registers, ctx);
-        ctx.registers.accept_expired(accepts_expired_before);
+        ctx.registers.accept_expired(start.accepts_expired_before);
         ctx.erasures = ErasureTable::load(erasures);
         peer.erasures.start(ctx);
         peer.trust.start(bans, ctx);
