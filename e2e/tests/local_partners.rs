@@ -111,3 +111,26 @@ fn two_sites_without_a_link_count_as_linked_through_a_third() -> anyhow::Result<
     let id = us.submit("peers-0", "through uk")?;
     sg.await_held("peers-0", &[id], SOON)
 }
+
+#[test]
+fn new_peers_at_both_sites_get_the_history_of_a_site_that_was_rebuilt() -> anyhow::Result<()> {
+    let (lost, uk) = (start("us")?, start("uk")?);
+    std::fs::write(lost.manifest_file(), manifest("us", &entry(&uk)?))?;
+    std::fs::write(uk.manifest_file(), manifest("uk", &entry(&lost)?))?;
+    let ids = [lost.submit("peers-0", "before the loss")?];
+    uk.await_held("peers-0", &ids, SOON)?;
+    drop(lost);
+
+    let rebuilt = start("us")?;
+    std::fs::write(
+        uk.manifest_file(),
+        manifest("uk", &entry(&rebuilt)?).replace("replicas: 2", "replicas: 3"),
+    )?;
+    uk.await_held("peers-2", &ids, SOON)?;
+    let former = std::fs::read_to_string(uk.path().join("state/solo/replaced-roots.crt"))?;
+    let own = json!({ "trustDomain": "us.example", "retiredRoots": [former] });
+    std::fs::write(rebuilt.manifest_file(), manifest("us", &format!("{}- {own}", entry(&uk)?)))?;
+    rebuilt.await_held("peers-1", &ids, SOON)?;
+    ensure!(!entry(&rebuilt)?.contains("retiredRoots: []"), "later partners need the former root too");
+    Ok(())
+}

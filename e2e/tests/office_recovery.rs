@@ -431,3 +431,138 @@ fn a_member_of_the_release_gives_a_restored_issuer_its_removal_back() -> anyhow:
     shop.await_state("oslo", "removed")?;
     shop.await_state("laptop", "removed")
 }
+
+/// Runs each line `on MACHINE: sorcha-peer ...` of a message on that machine.
+fn follow(advice: &str, offices: &[&Office]) -> anyhow::Result<()> {
+    for (name, command) in
+        advice.lines().filter_map(|line| line.strip_prefix("  on ")?.split_once(": sorcha-peer "))
+    {
+        let office = offices.iter().find(|office| office.name == name).context("a member")?;
+        let arguments: Vec<&str> = command.split(' ').collect();
+        // A consent is refused until the claim has arrived.
+        wait::until(command, SOON, || office.cli(&arguments).ok()?.ok().ok())
+            .with_context(|| format!("{:?}", office.cli(&arguments)))?;
+    }
+    Ok(())
+}
+
+fn await_warning(office: &Office, register: &str, expected: &str) -> anyhow::Result<String> {
+    wait::until(&format!("a submission at {} says '{expected}'", office.name), SOON, || {
+        let output = office.cli(&["submit", "--text", "sale", "--register", register]).ok()?.ok().ok()?;
+        output.err.contains(expected).then(|| output.text().trim().to_owned())
+    })
+}
+
+#[test]
+fn a_removal_names_the_roles_that_it_ends_and_the_commands_of_readmit_bring_them_back() -> anyhow::Result<()>
+{
+    let lab = lab!("office_recovery::readmit");
+    let office = Office::start("office", lab.public.host()?, &INIT)?;
+    let (berlin, shop) =
+        (office.admit("berlin", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
+    let all = [&office, &berlin, &shop];
+    await_mesh(&all)?;
+    shop.cli(&["register", "create", "orders", "--members", "office", "--owners", "berlin"])?.ok()?;
+    berlin.cli(&["register", "create", "staff", "--members", "office,shop"])?.ok()?;
+    berlin.cli(&["register", "create", "pair", "--members", "office"])?.ok()?;
+    for (founder, register) in [(&shop, "acme/orders"), (&berlin, "acme/staff"), (&berlin, "acme/pair")] {
+        office.await_held(&founder.submit(&["--register", register])?)?;
+    }
+    shop.await_held(&office.submit(&["--register", "acme/staff"])?)?;
+
+    let planned = office.manage(&["remove", "berlin", "--dry-run"])?.ok()?.text();
+    for said in [planned, office.manage(&["remove", "berlin"])?.ok()?.err] {
+        ensure!(said.contains("berlin stops being a member, writer and owner of acme/orders"), "{said}");
+        ensure!(
+            said.contains("only owner of acme/staff") && !said.contains("only owner of acme/orders"),
+            "{said}"
+        );
+    }
+    await_warning(&berlin, "news", "reaches no other peer")?;
+    let for_berlin = await_warning(&office, "acme/pair", "their roles ended")?;
+    shop.await_state("berlin", "removed")?;
+    let advice = office.manage(&["readmit", "berlin"])?.ok()?.err;
+    await_mesh(&all)?;
+    let from_berlin = await_warning(&berlin, "acme/staff", "this peer's roles ended")?;
+
+    follow(&advice, &all)?;
+    shop.await_held(&from_berlin)?;
+    berlin.await_held(&for_berlin)?;
+    berlin.await_held(&office.submit(&["--register", "acme/orders"])?)?;
+    for register in ["acme/orders", "acme/staff", "acme/pair"] {
+        let submitted = berlin.cli(&["submit", "--text", "sale", "--register", register])?.ok()?;
+        ensure!(submitted.err.is_empty(), "{submitted:?}");
+        office.await_held(submitted.text().trim())?;
+        berlin.cli(&["register", "set", register, "--retention-age", "30d"])?.ok()?;
+    }
+    let left = office.manage(&["readmit", "berlin"])?.ok()?.err;
+    ensure!(!left.contains("  on "), "{left}");
+    Ok(())
+}
+
+/// The issuers `office` and `paris`, the member `shop`, and the file with the recovery code.
+fn two_issuers(lab: &Lab) -> anyhow::Result<([Office; 3], String)> {
+    let office = Office::start("office", lab.public.host()?, &INIT)?;
+    let (paris, shop) =
+        (office.admit("paris", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
+    let code = office.recovery_code()?;
+    paris.manage(&["promote", "--code-file", &code])?.ok()?;
+    wait::until("the office knows the issuer", SOON, || {
+        (office.member("paris")?["issuer"] == true).then_some(())
+    })?;
+    await_mesh(&[&office, &paris, &shop])?;
+    Ok(([office, paris, shop], code))
+}
+
+#[test]
+fn inviting_a_connected_name_warns_and_what_the_false_machine_signed_is_listed() -> anyhow::Result<()> {
+    let lab = lab!("office_recovery::false_machine");
+    let ([office, paris, mut shop], code) = two_issuers(&lab)?;
+    office.await_held(&paris.submit(&[])?)?;
+    let since = jiff::Timestamp::now().to_string();
+    let honest = shop.submit(&[])?;
+    office.await_held(&honest)?;
+    paris.await_state("shop", "connected")?;
+    let invited = paris.manage(&["invite", "shop"])?.ok()?;
+    ensure!(invited.err.contains("Warning: shop is connected now"), "{invited:?}");
+    shop.stop()?;
+    paris.await_state("shop", "away")?;
+    ensure!(!paris.manage(&["invite", "shop"])?.ok()?.err.contains("Warning"));
+
+    let false_shop = paris.admit("shop", lab.public.host()?)?;
+    let forged = false_shop.submit(&[])?;
+    office.await_held(&forged)?;
+    await_mesh(&[&office, &paris, &false_shop])?;
+    let remove = ["remove", "paris", "--since", &since, "--code-file", &code];
+    let said = office.manage(&[&remove[..], &["--dry-run"]].concat())?.ok()?.text();
+    ensure!(said.contains("loses that name") && said.contains(&forged) && !said.contains(&honest), "{said}");
+    office.manage(&remove)?.ok()?;
+    let audit = office.manage(&["audit", "--since", &since, "-o", "json"])?.ok()?.json()?;
+    let first = &audit["transactions"][0];
+    ensure!(
+        audit["transactionCount"] == 1 && first["id"] == forged && first["signedAs"] == "shop",
+        "{audit}"
+    );
+    Ok(())
+}
+
+#[test]
+fn readmit_lists_the_removals_that_the_member_has_from_a_removed_issuer() -> anyhow::Result<()> {
+    let lab = lab!("office_recovery::brought_removals");
+    let ([mut office, mut paris, mut shop], code) = two_issuers(&lab)?;
+    drop(office.admit("laptop", lab.public.host()?)?);
+    paris.await_state("laptop", "away")?;
+    office.stop()?;
+    paris.manage(&["remove", "laptop"])?.ok()?;
+    shop.await_state("laptop", "removed")?;
+    paris.stop()?;
+    office.manage(&["remove", "shop"])?.ok()?;
+    office.manage(&["remove", "paris", "--code-file", &code])?.ok()?;
+    office.restart()?;
+    shop.restart()?;
+    office.await_state("laptop", "away")?;
+
+    let said = office.manage(&["readmit", "shop"])?.ok()?.err;
+    ensure!(said.contains("laptop is out of the network") && said.contains("readmit laptop"), "{said}");
+    office.await_state("laptop", "removed")
+}

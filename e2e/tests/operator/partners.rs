@@ -9,7 +9,7 @@ use sorcha_e2e::wait;
 
 use crate::peers::{await_all_held, status, submit};
 use crate::plugin::command;
-use sorcha_e2e::space::{SOON, Space, condition_message, on_two_servers};
+use sorcha_e2e::space::{SOON, Space, condition_message, on_newest_server, on_two_servers};
 
 const FIRST: &str = "a-peers-0";
 
@@ -200,4 +200,39 @@ fn one_manifest_in_two_clusters_is_reported_with_what_to_change() -> anyhow::Res
         })
         .map(drop)
     })
+}
+
+#[test]
+fn a_site_with_a_new_authority_and_its_partner_keep_the_former_root() -> anyhow::Result<()> {
+    on_newest_server("peers_partner_kept", |uk| {
+        on_newest_server("peers_partner_lost", |lost| {
+            on_newest_server("peers_partner_rebuilt", |rebuilt| rebuild_site(uk, lost, rebuilt))
+        })
+    })
+}
+
+fn rebuild_site(uk: &Space<'_>, lost: &Space<'_>, rebuilt: &Space<'_>) -> anyhow::Result<()> {
+    let _operators = (uk.operator()?, lost.operator()?, rebuilt.operator()?);
+    join(lost, uk)?;
+    let ids = [cross(lost, uk, "before the loss")?];
+    let former = own_entry(lost)?["roots"].take();
+    lost.change("a", &json!({ "replicas": 0 }))?;
+    rebuilt.network("a", &json!({ "replicas": 1, "site": "us", "tls": { "trustDomain": "us.example" } }))?;
+    rebuilt.await_ready("a")?;
+
+    let added = introduce(rebuilt, uk)?.ok()?;
+    ensure!(added.err.contains("partner show --of us.example"), "{added:?}");
+    ensure!(introduce(rebuilt, uk)?.ok()?.text().contains("is unchanged"));
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, plugin(uk, &["partner", "show", "--of", "us.example"])?.ok()?.text())?;
+    plugin(
+        rebuilt,
+        &["partner", "add", "--own-old-roots", "-f", file.path().to_str().context("a UTF-8 path")?],
+    )?
+    .ok()?;
+    ensure!(own_entry(rebuilt)?["retiredRoots"] == former);
+    introduce(uk, rebuilt)?.ok()?;
+    uk.change("a", &json!({ "replicas": 3 }))?;
+    await_all_held(uk, "a-peers-2", &ids)?;
+    await_all_held(rebuilt, FIRST, &ids)
 }
