@@ -7,6 +7,7 @@ mod convergence;
 mod delivery;
 mod erasure_spread;
 pub(crate) mod erasures;
+pub(crate) mod history;
 mod liveness;
 pub(crate) mod registers;
 mod removed_writers;

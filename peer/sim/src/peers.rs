@@ -103,6 +103,8 @@ pub struct Machine {
     pub is_exposed: bool,
     /// If set, it receives transactions but relays none.
     pub withholds: Option<Withholding>,
+    /// The origins whose transactions it does not trust.
+    pub distrusted: Vec<PeerId>,
     /// The open registers that it holds.
     pub holds: OpenRegisters,
     /// It acts as an older version, which lacks private registers, partial holding of open registers, and relays.

@@ -57,6 +57,10 @@ pub enum Property {
     NothingLost,
     /// all stores are equal after convergence
     StoresEqual,
+    /// a peer gets all history that it trusts, however much it refuses
+    TrustedHistoryArrives,
+    /// a new peer says that it has caught up when it holds all history that it trusts, and not before
+    CaughtUpIsTrue,
     /// every outbox empties after healing
     OutboxEmpties,
     /// a remaining peer holds every transaction of a drained peer

@@ -2,14 +2,14 @@
 //! machine) asks for I/O, such as a send, a dial or a write. `execute` performs it and schedules the answer as a later `Input`.
 
 use sorcha_peer_core::envelope::Envelope;
-use sorcha_peer_core::event::{Input, Output, StoreFault};
+use sorcha_peer_core::event::{Input, Output, StoreFault, Verdict, Verifiable};
 use sorcha_peer_core::register::StoredAs;
 
 use super::state::State;
 use super::{frames, observations, power, storage, transport};
 use crate::check::ErasureChecker;
 use crate::disk::Write;
-use crate::peers::Moment;
+use crate::peers::{Machine, Moment};
 use crate::queue::Micros;
 use crate::seal;
 
@@ -39,7 +39,8 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             after_signature(state, peer, Input::RecordSigned { op, result: Ok(record) });
         }
         Output::Verify { op, item } => {
-            after_signature(state, peer, Input::Verified { op, verdict: seal::verdict(&item) });
+            let verdict = verify(&state.machines[peer], &item);
+            after_signature(state, peer, Input::Verified { op, verdict });
         }
         Output::SignAgain { op, envelope, at } => {
             let envelope = seal::again(&envelope, at, &state.machines[peer].certificate);
@@ -140,6 +141,15 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             }
         }
         Output::Event(event) => observations::record_event(state, peer, &event),
+    }
+}
+
+fn verify(machine: &Machine, item: &Verifiable) -> Verdict {
+    match item {
+        Verifiable::Envelope(envelope) if machine.distrusted.contains(&envelope.header().origin) => {
+            Verdict::Untrusted("the certificate is revoked".into())
+        }
+        _ => seal::verdict(item),
     }
 }
 

@@ -6,6 +6,7 @@
 mod client;
 mod erasures;
 pub mod mix;
+mod newcomers;
 mod plan;
 mod play;
 mod recovery;
@@ -61,7 +62,7 @@ pub struct Soak {
     /// As --registers, and owners erase transactions; some peers act as a version that cannot
     #[arg(long, conflicts_with_all = ["mix", "malicious"])]
     pub erasures: bool,
-    /// Put the peers into sites, of which some only dial out, are lost for a while, or are claimed falsely
+    /// Put the peers into sites, of which some only dial out, are lost for a while, or are claimed falsely; then let empty peers join a history that they refuse in part
     #[arg(long, conflicts_with = "mix")]
     pub sites: bool,
     /// How long faults are injected, virtual seconds (1 to 86400)
@@ -150,9 +151,17 @@ impl Soak {
         let file = self.trace.as_ref().map(File::create).transpose()?;
         let mut world = World::new(settings);
         world.state.trace = Trace::remembering(file);
-        let played = catch_unwind(AssertUnwindSafe(|| play::play(&mut world, &mix, seed, &plan)));
+        let mut of_newcomers = Vec::new();
+        let played = catch_unwind(AssertUnwindSafe(|| {
+            let times = play::play(&mut world, &mix, seed, &plan);
+            if mix.sites.is_some() {
+                of_newcomers = newcomers::play(&self.settings, seed, mix.registers.is_some());
+            }
+            times
+        }));
         let checker = world.state.checker.take().unwrap_or_default();
         let mut violations = checker.violations;
+        violations.extend(of_newcomers);
         let (healed, converged) = played.unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
