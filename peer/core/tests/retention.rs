@@ -128,12 +128,14 @@ fn a_holder_of_the_earlier_publication_accepts_the_new_one() {
 fn a_transaction_refused_by_a_peer_whose_clock_was_ahead_is_published_again_with_backoff() {
     let mut network = with_five_that_are_too_old();
     network.nodes[0].disk.floor = WallTime::from_unix_ms(network.now().wall.as_unix_ms() + 3_600_000);
+    network.nodes[0].clock_offset_ms = 4_200_000;
     network.kill(0);
     network.start(0);
     network.run_for(9 * MINUTE);
     assert_eq!(held(&network), [0, 5]);
     let again = network.nodes[1].count(|event| matches!(event, Event::PublishedAgain { .. }));
     assert!((5..=25).contains(&again), "{again}");
+    network.nodes[0].clock_offset_ms = 0;
     network.run_until(20 * MINUTE, "its floor has moved back", |network| held(network) == [5, 5]);
 }
 
