@@ -10,7 +10,9 @@ use sorcha_e2e::peer::{Running, Solo};
 use sorcha_e2e::plain::Connection;
 use sorcha_e2e::{figure, wait};
 
-use crate::harness::{ORDERS, SOON, bootstrap, create, get, metric_sum, network, noise, start_linked};
+use crate::harness::{
+    ORDERS, SOON, await_answer, bootstrap, create, get, metric_sum, network, noise, start_linked, submit,
+};
 use crate::search::files_below;
 
 /// Requests under way at a time: enough to share commits.
@@ -112,6 +114,23 @@ fn peak_memory_bytes(peer: &Running<'_>) -> anyhow::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid()))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
     Ok(line.trim_end_matches("kB").trim().parse::<u64>()? * 1024)
+}
+
+#[test]
+fn a_peer_that_catches_up_on_the_largest_bodies_stays_within_its_documented_memory() -> anyhow::Result<()> {
+    let [holder, newcomer] = &network(["holder", "newcomer"])?;
+    let _holder_runs = holder.start()?;
+    // A chunk that compresses by a quarter is kept in both forms.
+    let chunk: Vec<u8> = (0..16).flat_map(|seed| [noise(seed, 768), vec![0; 256]].concat()).collect();
+    let lengths_mib = [64, 64, 16, 16, 16, 16];
+    for mib in lengths_mib {
+        submit(holder, "films", &chunk.repeat(64 * mib))?;
+    }
+    let running = newcomer.start()?;
+    await_answer(newcomer, "/v1/status", 4 * SOON, |status| status["transactions"] == lengths_mib.len())?;
+    let peak_mib = peak_memory_bytes(&running)? / MIB;
+    ensure!(peak_mib <= 256, "the peer took {peak_mib} MiB");
+    figure("large bodies", &format!("the receiving peer took {peak_mib} MiB"))
 }
 
 #[test]

@@ -45,7 +45,8 @@ pub struct ProtocolConfig {
     /// Overrides the row count of the grid (the groups of peers through which transactions spread), which otherwise follows from the number
     /// of members; a power of two. For tests and simulations of peers whose views differ.
     pub rows: Option<u32>,
-    /// Bodies being fetched may take this much memory together; further ones wait.
+    /// The total length of the bodies that are being fetched or wait for the disk; further ones wait. With their compressed forms they
+    /// take up to twice as much memory.
     pub fetch_bytes_max: u64,
     /// Transactions published longer ago are removed; `None`: no age limit.
     pub retention_age: Option<Duration>,
@@ -100,7 +101,7 @@ impl Default for ProtocolConfig {
             links_max: number("limits.linksMax") as usize,
             submissions_max: number("limits.submissionsMax") as usize,
             rows: None,
-            fetch_bytes_max: 128 * 1024 * 1024,
+            fetch_bytes_max: 72 * 1024 * 1024,
             retention_age: None,
             retention_bytes: None,
             durable: true,

@@ -94,10 +94,9 @@ impl Payload {
         self.plain.len() + self.packed.as_ref().map_or(0, |(_, bytes)| bytes.len())
     }
 
-    /// Replaces the buffer of the plain bytes. The caller guarantees that the contents are equal.
+    /// Replaces the buffer of the plain bytes. The caller guarantees that they are the same bytes again before the payload is used.
     #[must_use]
     pub(crate) fn kept_in(self, plain: Bytes) -> Self {
-        debug_assert_eq!(plain.len(), self.plain.len());
         Self { plain, ..self }
     }
 

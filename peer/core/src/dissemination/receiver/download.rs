@@ -149,7 +149,7 @@ pub(super) fn complete(
     tables: &mut Tables<'_>,
     net: &mut Network<'_>,
 ) {
-    let Some(incoming) = tables.intake.get_mut(&id) else { return };
+    let Some(incoming) = tables.intake.get_mut(&id) else { return tables.release_body(&id, net.ctx) };
     // A declaration may have removed the origin as a writer while the body arrived. The store sets aside only the transactions that it
     // was given before that declaration.
     if !net.ctx.registers.is_valid(incoming.push.envelope.header()) {

@@ -199,6 +199,7 @@ impl Receiver {
         net: &mut Network<'_>,
     ) -> Option<Incoming> {
         let incoming = tables.intake.remove(&id);
+        tables.release_body(&id, net.ctx);
         if !is_durable {
             // Not stored, so not acknowledged: the sender or reconciliation delivers it again.
             tables.seen.release(&id);
@@ -273,7 +274,10 @@ impl Receiver {
         for incoming in tables.intake.release(until) {
             let SyncKey { published, id } = incoming.key();
             let known = tables.seen.known(&id, published, now.time);
-            if matches!(known, TransactionStatus::New | TransactionStatus::MaybeHeld) {
+            // The floor may have risen with the clock.
+            if matches!(known, TransactionStatus::New | TransactionStatus::MaybeHeld)
+                && published >= ctx.floor_of(incoming.push.envelope.header())
+            {
                 self.admit(incoming, known == TransactionStatus::MaybeHeld, tables, links, ctx);
             }
         }

@@ -40,6 +40,8 @@ pub(crate) enum ChunkOutcome {
 #[derive(Debug)]
 pub(crate) struct Bodies {
     transfers: BTreeMap<TxId, Transfer>,
+    /// The lengths of complete bodies that wait for the disk. They still count in `bytes`.
+    unwritten: BTreeMap<TxId, u64>,
     bytes: u64,
     bytes_max: u64,
 }
@@ -51,7 +53,7 @@ impl Bodies {
     }
 
     pub(crate) fn new(bytes_max: u64) -> Self {
-        Self { transfers: BTreeMap::new(), bytes: 0, bytes_max }
+        Self { transfers: BTreeMap::new(), unwritten: BTreeMap::new(), bytes: 0, bytes_max }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -109,7 +111,7 @@ impl Bodies {
 
     /// A received chunk of an incomplete body.
     pub(crate) fn piece(&self, id: &TxId, index: u32) -> Option<VerifiedChunk> {
-        self.transfers.get(id)?.piece(index).cloned()
+        self.transfers.get(id)?.copy_piece(index)
     }
 
     /// Registers a link's request for a chunk. Returns `true` if the chunk is still expected; it is then sent there when it arrives.
@@ -169,6 +171,15 @@ impl Bodies {
         }
     }
 
+    /// Frees the memory of a complete body that is written or dropped. Returns whether that has started a waiting transfer.
+    pub(crate) fn release(&mut self, id: &TxId, now: Time) -> bool {
+        let Some(length) = self.unwritten.remove(id) else { return false };
+        self.bytes -= length;
+        let reserved = self.bytes;
+        self.activate(now);
+        self.bytes > reserved
+    }
+
     fn remove(&mut self, id: &TxId, now: Time) -> Option<Transfer> {
         let transfer = self.transfers.remove(id)?;
         if transfer.active {
@@ -203,7 +214,9 @@ impl Bodies {
         if !transfer.is_whole() {
             return ChunkOutcome::Progress(waiting);
         }
-        let (body, pieces) = self.remove(id, now).expect("it was there a moment ago").into_body();
+        let transfer = self.transfers.remove(id).expect("it was there a moment ago");
+        *self.unwritten.entry(*id).or_default() += transfer.length;
+        let (body, pieces) = transfer.into_body();
         ChunkOutcome::Whole(body, pieces, waiting)
     }
 
@@ -282,6 +295,8 @@ mod tests {
                         && let ChunkOutcome::Whole(whole, ..) = bodies.chunk(&id, &good, index, piece, now)
                     {
                         assert_eq!(*whole, body);
+                        assert_eq!(bodies.bytes, of.0, "it waits for the disk");
+                        bodies.release(&id, now);
                         assert_eq!(bodies.bytes, 0);
                         return;
                     }
@@ -290,6 +305,28 @@ mod tests {
             now = now + Duration::from_millis(500);
         }
         panic!("the body never came");
+    }
+
+    #[test]
+    fn a_long_body_is_relayed_while_it_arrives_and_keeps_its_memory_until_it_is_written() {
+        let (holder, body) = (PeerId::of_uri("holder"), body(1024 * CHUNK_BYTES + 5));
+        let (id, next) = (TxId::from_bytes([1; 32]), TxId::from_bytes([2; 32]));
+        let of = (body.bytes().len() as u64, body.root());
+        let mut bodies = Bodies::new(of.0);
+        bodies.start(id, of, &holder, &[holder], Time::ZERO);
+        bodies.start(next, of, &holder, &[holder], Time::ZERO);
+        for index in (1..=1024).rev() {
+            let sent = piece(&body, index);
+            bodies.chunk(&id, &holder, index, sent.clone(), Time::ZERO);
+            assert_eq!(bodies.piece(&id, index).map(|piece| piece.data), Some(sent.data));
+        }
+        let last = bodies.chunk(&id, &holder, 0, piece(&body, 0), Time::ZERO);
+        assert!(
+            matches!(last, ChunkOutcome::Whole(whole, pieces, _) if *whole == body && pieces[1024].data.len() == 5)
+        );
+        assert!(bodies.requests(Time::ZERO, link).is_empty());
+        assert!(bodies.release(&id, Time::ZERO));
+        assert_eq!(bodies.requests(Time::ZERO, link)[0].id, next);
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::context::{Context, Operations, Signal};
 use crate::event::Loaded;
 use crate::links::budget::Item;
 use crate::site::SiteId;
+use crate::timers::Timer;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 
@@ -62,8 +63,16 @@ impl Tables<'_> {
     /// Drops an arriving transaction so that it can be received again, and tells the subsystems that wait for it.
     pub(crate) fn give_up(&mut self, id: TxId, ctx: &mut Context) {
         self.intake.remove(&id);
+        self.release_body(&id, ctx);
         self.seen.release(&id);
         ctx.signal(Signal::Arrived { id, is_kept: false });
+    }
+
+    /// Passes the memory of a large body that is written or dropped on to the transfers that wait for it.
+    pub(crate) fn release_body(&mut self, id: &TxId, ctx: &mut Context) {
+        if self.bodies.release(id, ctx.now.time) {
+            ctx.wake_at(Timer::Bodies, ctx.now.time);
+        }
     }
 
     /// Returns a chunk, with its proof, that is verified and not yet on the disk.

@@ -21,6 +21,9 @@ pub(super) const SOURCES_MAX: usize = 16;
 /// Other peers' requests that wait for chunks of one body; further ones are answered with `Unavailable`. Enough for the 128 peers of a row
 /// (the group that this peer relays to), each with a full window.
 pub(super) const WAITING_FOR_CHUNKS_MAX: usize = 4096;
+/// The chunks of a longer body are copied to their place as they arrive, so that the body is never in memory twice. A shorter one is
+/// assembled at the end, which saves a copy of each relayed chunk. Guess.
+const ASSEMBLED_AT_END_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// A verified chunk, in the form in which it was received.
 #[derive(Debug, Clone)]
@@ -53,6 +56,8 @@ pub(super) struct Transfer {
     root: Hash,
     count: u32,
     pieces: Vec<Option<(Hash, VerifiedChunk)>>,
+    /// The plain bytes of a long body, which `pieces` then lack; otherwise empty.
+    buffer: Vec<u8>,
     received: u32,
     /// Links that have requested a chunk that has not arrived, by chunk index.
     waiting: BTreeMap<u32, Vec<LinkId>>,
@@ -129,7 +134,16 @@ impl Transfer {
         }
     }
 
-    pub(super) fn piece(&self, index: u32) -> Option<&VerifiedChunk> {
+    /// A chunk that has arrived.
+    pub(super) fn copy_piece(&self, index: u32) -> Option<VerifiedChunk> {
+        let mut piece = self.piece(index)?.clone();
+        if let Some(plain) = self.buffer.chunks(CHUNK_BYTES).nth(index as usize) {
+            piece.data = piece.data.kept_in(Bytes::copy_from_slice(plain));
+        }
+        Some(piece)
+    }
+
+    fn piece(&self, index: u32) -> Option<&VerifiedChunk> {
         self.pieces.get(index as usize)?.as_ref().map(|(_, piece)| piece)
     }
 
@@ -162,7 +176,7 @@ impl Transfer {
 
     /// Stores a chunk and returns the links that wait for it; `None` if it does not match the root. Memory grows with the chunks received,
     /// not with the size that a header claims.
-    pub(super) fn put(&mut self, index: u32, piece: VerifiedChunk, now: Time) -> Option<Vec<LinkId>> {
+    pub(super) fn put(&mut self, index: u32, mut piece: VerifiedChunk, now: Time) -> Option<Vec<LinkId>> {
         let leaf = tree::leaf(piece.data.plain());
         let (at, count) = (index.into(), self.count.into());
         if piece.data.len() != self.chunk_bytes(index)
@@ -172,6 +186,15 @@ impl Transfer {
         }
         if self.pieces.len() <= index as usize {
             self.pieces.resize(index as usize + 1, None);
+        }
+        if self.length > ASSEMBLED_AT_END_BYTES_MAX {
+            if self.buffer.is_empty() {
+                // The system provides zeroed pages only when they are written.
+                self.buffer = vec![0; self.length as usize];
+            }
+            self.buffer[index as usize * CHUNK_BYTES..][..piece.data.len()]
+                .copy_from_slice(piece.data.plain());
+            piece.data = piece.data.kept_in(Bytes::new());
         }
         self.pieces[index as usize] = Some((leaf, piece));
         self.received += 1;
@@ -190,16 +213,16 @@ impl Transfer {
     /// Assembles the body. Also returns the chunks as received, whose plain bytes now share the body's buffer.
     pub(super) fn into_body(self) -> (Arc<Body>, Vec<VerifiedChunk>) {
         let (leaves, mut pieces): (_, Vec<VerifiedChunk>) = self.pieces.into_iter().flatten().unzip();
-        let mut bytes = Vec::with_capacity(self.length as usize);
-        for piece in &pieces {
-            bytes.extend_from_slice(piece.data.plain());
+        let mut bytes = self.buffer;
+        if bytes.is_empty() {
+            bytes.reserve_exact(self.length as usize);
+            for piece in &pieces {
+                bytes.extend_from_slice(piece.data.plain());
+            }
         }
         let bytes = Bytes::from(bytes);
-        let mut start = 0;
-        for piece in &mut pieces {
-            let end = start + piece.data.len();
-            piece.data = std::mem::take(&mut piece.data).kept_in(bytes.slice(start..end));
-            start = end;
+        for (piece, plain) in pieces.iter_mut().zip(bytes.chunks(CHUNK_BYTES)) {
+            piece.data = std::mem::take(&mut piece.data).kept_in(bytes.slice_ref(plain));
         }
         (Arc::new(Body::from_verified(bytes, leaves)), pieces)
     }
