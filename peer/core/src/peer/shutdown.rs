@@ -62,11 +62,9 @@ pub(super) fn shut_down(local: &mut Peer, leaving: bool) {
 pub(super) fn disconnect(local: &mut Peer) {
     let Peer { context: ctx, links, dissemination, durability, .. } = local;
     ctx.lifecycle.phase = Phase::Disconnected;
-    if !ctx.registers.is_empty() {
-        // Take delivered transactions out of the stored outbox now. If this peer is removed from a private register while it is
-        // stopped, no member will confirm later that it holds them.
-        durability.notify_delivered(ctx);
-    }
+    // Take delivered transactions out of the stored outbox now. After the next start their holders may be away, or this peer may have been
+    // removed from their register.
+    durability.notify_delivered(ctx);
     dissemination.send_announcements(links, ctx);
     handshake::close_all(links, ctx);
 }
