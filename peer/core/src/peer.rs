@@ -106,6 +106,7 @@ impl Peer {
     /// Changes the state once; drain `poll_output` afterwards.
     pub fn handle(&mut self, now: Now, input: Input) {
         self.context.now = now;
+        self.durability.retention.follow_clock(&mut self.context);
         self.dispatch_input(input);
         self.deliver_signals();
         for evidence in std::mem::take(&mut self.context.evidence) {
@@ -197,6 +198,8 @@ impl Peer {
             Input::Damaged { ids } => Rounds::of(self).replace_damaged(&ids),
             Input::TrustChanged => {
                 registers::request_untrusted(links, ctx);
+                dissemination.trust_changed();
+                sync.sweeps.forget_all();
                 self.release_quarantine();
             }
             Input::CertificateChanged => membership.sign_record(SignReason::Update, ctx),
@@ -310,7 +313,7 @@ impl Peer {
         } = self;
         match timer {
             Timer::Dial => {
-                membership.connector.dial(sync.is_caught_up, &mut membership.directory, links, ctx);
+                membership.connector.dial(sync.catch_up.is_caught_up, &mut membership.directory, links, ctx);
             }
             Timer::Liveness => {
                 for link in self.heartbeats.check(due, membership.directory.checksum(), links, ctx) {
@@ -321,7 +324,7 @@ impl Peer {
                 }
             }
             Timer::News => membership.gossip.send_batch(&membership.directory, links, ctx),
-            Timer::Exchange => membership.exchange_records(sync.is_caught_up, links, ctx),
+            Timer::Exchange => membership.exchange_records(sync.catch_up.is_caught_up, links, ctx),
             Timer::Acks => links.send_acks(ctx.now.time, ctx),
             Timer::Resend => dissemination.resend(&mut membership.network(links, ctx)),
             Timer::Announce => dissemination.send_announcements(links, ctx),
@@ -389,6 +392,8 @@ impl Peer {
                 Signal::RegisterChanged { id, removed } => {
                     dissemination.register_changed(id, &removed, links, ctx);
                     durability.register_changed(id, ctx);
+                    sync.sweeps.forget_register(id);
+                    sync.catch_up.register_changed(id, links, ctx);
                     membership::register_changed(ctx);
                 }
             }

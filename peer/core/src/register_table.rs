@@ -103,7 +103,7 @@ pub(crate) struct Register {
     /// Since this start this peer was a writer under an earlier declaration.
     pub(crate) was_writer: bool,
     pub(crate) has_transactions: bool,
-    /// Since this start a round of reconciliation has shown that this peer holds all that another member held.
+    /// Reconciliation has shown that this peer holds what the linked members hold, and has found no backlog since.
     pub(crate) is_caught_up: bool,
     pub(crate) conflict: Option<Box<NameConflict>>,
     /// Declarations by which other peers claim the register, and to which the administrator has not consented.

@@ -169,7 +169,7 @@ pub struct RegisterView {
     pub uncovered: Option<Vec<TxId>>,
     /// Other members to which there is a link.
     pub linked: Vec<PeerId>,
-    /// Since its start this peer has been found to hold all that another member held, or there is no other member.
+    /// This peer has been found to hold what the linked members hold, or there is no other member.
     pub is_caught_up: bool,
     /// The signer of another register of this name that lists this peer.
     pub conflict: Option<Arc<str>>,

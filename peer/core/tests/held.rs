@@ -163,6 +163,33 @@ fn a_peer_is_caught_up_when_it_has_the_transactions_from_before_its_start() {
 }
 
 #[test]
+fn an_orderly_stop_right_after_a_confirmation_leaves_the_outbox_empty() {
+    let mut network = linked(2);
+    network.submit(0, 1, b"an order".to_vec());
+    network.run_until(SECOND, "it is confirmed", |network| outbox(network, 0) == 0);
+    network.input(0, Input::Shutdown { leaving: false });
+    network.kill(0);
+    network.start(0);
+    assert_eq!(outbox(&network, 0), 0);
+}
+
+#[test]
+fn a_peer_that_finds_a_backlog_after_a_partition_is_not_caught_up_until_it_has_it() {
+    let mut network = linked(2);
+    network.cut.insert((0, 1));
+    network.break_all();
+    network.run_for(SECOND);
+    for token in 0..1500 {
+        network.submit(0, token, vec![1]);
+    }
+    network.cut.clear();
+    let caught_up = |network: &Network| network.nodes[1].peer().view().status().caught_up;
+    network.run_until(60 * SECOND, "it notices the backlog", |network| !caught_up(network));
+    network.run_until(10 * SECOND, "it has caught up", caught_up);
+    assert_eq!(network.nodes[1].disk.held.len(), 1500);
+}
+
+#[test]
 fn a_peer_alone_is_caught_up() {
     let network = Network::new(1);
     assert!(network.nodes[0].peer().view().status().caught_up);

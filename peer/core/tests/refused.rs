@@ -1,4 +1,4 @@
-//! A refused transaction is not acknowledged, so its origin keeps looking for a holder.
+//! A refused transaction is not acknowledged, so its origin keeps looking for a holder. It holds up no other transaction.
 
 mod network;
 
@@ -9,8 +9,8 @@ use bytes::Bytes;
 use network::Network;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header};
-use sorcha_peer_core::event::{Event, EvidenceKind};
-use sorcha_peer_core::message::{Message, Push};
+use sorcha_peer_core::event::{Event, EvidenceKind, Verdict, Verifiable};
+use sorcha_peer_core::message::{Message, Push, SyncContent, SyncRange};
 use sorcha_peer_core::payload::{Coding, Payload};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -133,4 +133,67 @@ fn a_frame_that_is_not_understood_is_not_acknowledged() {
     network.submit(0, 1, b"a body".to_vec());
     network.run_for(SECOND / 4);
     assert!(!acknowledged.get());
+}
+
+/// The first peer holds `count` transactions of one byte and then 20 of two bytes. The second one is empty and stopped.
+fn with_history(count: u64) -> Network {
+    let mut network = Network::new(2);
+    network.kill(1);
+    for token in 0..count + 20 {
+        network.submit(0, token, vec![0; if token < count { 1 } else { 2 }]);
+        network.run_for(SECOND / 1000);
+    }
+    // Only reconciliation spreads them.
+    network.kill(0);
+    network.nodes[0].disk.outbox.clear();
+    network.start(0);
+    network
+}
+
+#[test]
+fn untrusted_transactions_hold_up_no_others_and_are_not_listed_again_and_again() {
+    let mut network = with_history(4_000);
+    network.verdict = |item| match item {
+        Verifiable::Envelope(envelope) if envelope.header().body_bytes == 1 => {
+            Verdict::Untrusted("revoked".into())
+        }
+        _ => Verdict::Valid,
+    };
+    network.start(1);
+    let caught_up = |network: &Network| network.nodes[1].peer().view().status().caught_up;
+    network.run_until(10 * SECOND, "it has caught up", caught_up);
+    assert_eq!(network.nodes[1].disk.held.len(), 20);
+
+    network.trace.clear();
+    network.run_for(60 * SECOND);
+    let refused = network.accepted(0, 2_500);
+    let is_listed =
+        |range: &SyncRange| matches!(&range.content, SyncContent::Ids(ids) if ids.contains(&refused));
+    assert!(
+        !network
+            .trace
+            .iter()
+            .any(|(.., sent)| matches!(sent, Message::Sync(sync) if sync.ranges.iter().any(is_listed)))
+    );
+
+    let until = network.time + 700 * SECOND;
+    network.run_until(701 * SECOND, "the refusals have expired", |network| {
+        assert!(caught_up(network));
+        network.time >= until
+    });
+}
+
+#[test]
+fn transactions_that_are_listed_and_never_delivered_hold_up_no_others() {
+    let mut network = with_history(1_500);
+    let delivered: Vec<_> = (1_500..1_520).map(|token| network.accepted(0, token)).collect();
+    network.tamper = Some(Box::new(move |_, _, frame| {
+        if let Message::Sync(sync) = &mut frame.message {
+            sync.want.retain(|id| delivered.contains(id));
+        }
+        !matches!(frame.message, Message::Fetch { .. })
+    }));
+    network.start(1);
+    network.run_until(120 * SECOND, "the others arrive", |network| network.nodes[1].disk.held.len() == 20);
+    assert!(!network.nodes[1].peer().view().status().caught_up);
 }

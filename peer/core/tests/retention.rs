@@ -230,3 +230,46 @@ fn a_drain_hands_over_own_transactions_that_are_too_old_for_other_peers() {
     network.run_until(MINUTE, "it is drained", is_drained);
     assert_eq!(held(&network), [5, 5]);
 }
+
+const DAY_MS: i64 = 86_400_000;
+
+#[test]
+fn a_peer_whose_clock_was_weeks_ahead_works_as_soon_as_the_clock_is_set() {
+    // It keeps running, restarts, or restarts without retention.
+    for restart in [None, Some(Some(60 * MINUTE)), Some(None)] {
+        let mut network = keeping(2, &[(0, 60 * MINUTE)]);
+        network.nodes[0].clock_offset_ms = 20 * DAY_MS;
+        network.run_for(11 * MINUTE);
+        network.submit(1, 0, b"refused as too old".to_vec());
+        network.run_for(MINUTE);
+        assert_eq!(held(&network), [0, 1]);
+        network.nodes[0].clock_offset_ms = 0;
+        if let Some(age) = restart {
+            network.nodes[0].config.retention_age = age;
+            network.kill(0);
+            network.start(0);
+        }
+        network.submit(0, 1, b"its own".to_vec());
+        network.submit(1, 1, b"of the other".to_vec());
+        let ids = [network.accepted(0, 1), network.accepted(1, 1)];
+        for pause in [5 * SECOND, 3 * MINUTE, 10 * MINUTE] {
+            network.run_for(pause);
+            assert_eq!(ids.map(|id| network.holders(&id)), [2, 2], "{restart:?}");
+        }
+        assert_eq!(held(&network), [3, 3], "{restart:?}");
+        assert!(network.nodes[0].disk.floor < network.now().wall);
+    }
+}
+
+#[test]
+fn a_clock_that_is_behind_for_minutes_brings_no_expired_transaction_back() {
+    let mut network = keeping(2, &[(0, 10 * MINUTE)]);
+    submit_every_second(&mut network, 1, 0..5);
+    network.run_for(15 * MINUTE);
+    network.nodes[0].clock_offset_ms = -20 * DAY_MS;
+    network.run_for(2 * MINUTE);
+    network.submit(0, 1, b"dated too early".to_vec());
+    network.nodes[0].clock_offset_ms = 0;
+    network.run_for(3 * MINUTE);
+    assert_eq!(held(&network), [1, 6]);
+}

@@ -50,6 +50,7 @@ use crate::timers::Timer;
 use crate::types::{LinkId, Now, OpId, PeerId, TxId};
 use crate::view::Size;
 
+pub(crate) use self::receiver::verification::REFUSED_FOR;
 pub(crate) use self::receiver::{fetch_lost, refuse};
 pub use self::salts::salt;
 pub(crate) use self::sender::{push_again, replace_link};
@@ -154,6 +155,12 @@ impl Dissemination {
                 ctx.wake_at(Timer::Bodies, ctx.now.time);
             }
         }
+    }
+
+    /// Lets refused transactions be received again, also those whose check is under way.
+    pub(crate) fn trust_changed(&mut self) {
+        self.seen.forget_refusals();
+        self.intake.trust_changes += 1;
     }
 
     /// Processes a quarantined transaction again.

@@ -227,9 +227,22 @@ impl Durability {
             }
             ctx.wake_at(Timer::Drain, ctx.now.time);
         }
-        let floor =
-            if scope == Scope::Private { self.renew_before } else { coverage.floor.max(ctx.store.floor) };
-        self.publish_again(floor, ctx);
+        self.note_floor(&peer, scope, coverage.floor, links, ctx);
+    }
+
+    /// Republishes the outbox transactions that a comparison with `peer` has left out, because they lie below its `floor`.
+    pub(crate) fn note_floor(
+        &mut self,
+        peer: &PeerId,
+        scope: Scope,
+        floor: WallTime,
+        links: &Links,
+        ctx: &mut Context,
+    ) {
+        if as_holder(peer, links).is_some() {
+            let floor = if scope == Scope::Private { self.renew_before } else { floor.max(ctx.store.floor) };
+            self.publish_again(floor, ctx);
+        }
     }
 
     /// Starts or updates a drain. `leaving`: other peers that leave too. `leave`: the other peers are told to forget this one afterwards.
@@ -510,8 +523,7 @@ impl Durability {
                 Some(Loaded::Envelope { envelope, body } | Loaded::Untrusted { envelope, body }),
             ) => {
                 let op = self.operations.begin(DurabilityOperation::Sign(id, body), ctx);
-                let floor = if envelope.header().private.is_some() { ctx.now.wall } else { ctx.store.floor };
-                let at = ctx.now.wall.max(floor).max(envelope.key().published);
+                let at = ctx.now.wall.max(envelope.key().published);
                 ctx.output(Output::SignAgain { op, envelope, at });
             }
             (DurabilityOperation::Read(id), _) => self.renewed(id, None, ctx),

@@ -3,6 +3,9 @@
 //!
 //! The store removes the oldest first. It skips transactions that no other peer is known to hold, regardless of age and disk usage; a full
 //! disk refuses new transactions instead. Nothing is removed by age while the clock is not trusted (`CLOCK_STABLE_FOR`).
+//!
+//! If the floor lies in the future, either the clock was ahead or it is behind now. The peer then works with a provisional floor, and
+//! leaves the stored one and the open transactions alone until the clock is trusted or is set forward again.
 
 use std::time::Duration;
 
@@ -29,12 +32,21 @@ const CLOCK_DRIFT_MS_MAX: u64 = 10_000;
 /// Later than any deadline.
 const NEVER: Time = Time::from_micros(u64::MAX);
 
+/// A stored floor that is not applied, because it lay in the future.
+#[derive(Debug, Clone, Copy)]
+struct SuspendedFloor {
+    floor: WallTime,
+    since: Now,
+}
+
 /// When retention last ran, and since when the wall clock has kept pace with the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct Retention {
     checked_at: Now,
     stable_since: Time,
-    pub(crate) operations: Operations<()>,
+    suspended: Option<SuspendedFloor>,
+    /// Runs of the store, each with whether it replaces a suspended floor.
+    pub(crate) operations: Operations<bool>,
     /// Requests to accept expired transactions, each with its token and its time.
     pub(crate) acceptances: Operations<(u64, WallTime)>,
 }
@@ -44,11 +56,26 @@ impl Retention {
         Self { checked_at: now, stable_since: now.time, ..Self::default() }
     }
 
+    /// Keeps the floor from lying in the future, where it would refuse every new transaction. Runs before each input.
+    pub(crate) fn follow_clock(&mut self, ctx: &mut Context) {
+        let now = ctx.now;
+        let is_set_forward =
+            |suspended: &mut SuspendedFloor| suspended.floor <= now.wall && has_jumped(suspended.since, now);
+        if let Some(suspended) = self.suspended.take_if(is_set_forward) {
+            ctx.store.floor = suspended.floor;
+        }
+        if ctx.store.floor > now.wall {
+            self.suspended.get_or_insert(SuspendedFloor { floor: ctx.store.floor, since: now });
+            ctx.store.removed_before = ctx.store.removed_before.max(ctx.store.floor);
+            ctx.store.floor = before(now.wall, stable_time_needed(ctx).max(RETAINED_AGE_MIN));
+            ctx.store.open_changes += 1;
+            plan(ctx);
+        }
+    }
+
     /// Returns how long the wall clock has run without a jump.
     fn check_clock(&mut self, now: Now) -> Duration {
-        let passed = u64::try_from(now.time.since(self.checked_at.time).as_millis()).unwrap_or(u64::MAX);
-        let expected = self.checked_at.wall.as_unix_ms().saturating_add(passed);
-        if expected.abs_diff(now.wall.as_unix_ms()) > CLOCK_DRIFT_MS_MAX {
+        if has_jumped(self.checked_at, now) {
             self.stable_since = now.time;
         }
         self.checked_at = now;
@@ -59,7 +86,7 @@ impl Retention {
     pub(crate) fn expire(&mut self, links: &mut Links, ctx: &mut Context) {
         let (age, wall) = (ctx.config.retention_age, ctx.now.wall);
         let stable_for = self.check_clock(ctx.now);
-        let is_trusted = stable_for >= age.unwrap_or(CLOCK_STABLE_FOR).min(CLOCK_STABLE_FOR);
+        let is_trusted = stable_for >= stable_time_needed(ctx);
         let floor_of = |(id, register): (&RegisterId, &Register)| {
             let (age, floor) = (
                 register.retention_age_ms.map_or(Duration::MAX, Duration::from_millis),
@@ -78,17 +105,21 @@ impl Retention {
         };
         if is_trusted {
             limits.before = age.map_or(limits.before, |age| before(wall, age));
-            limits.floor_max = wall;
+            if self.suspended.is_some() {
+                // What the wrong clock has removed or refused too early comes back from other peers.
+                limits.floor_max = if age.is_some() { limits.before } else { ctx.store.floor };
+            }
+        } else if self.suspended.is_some() {
+            limits.keep_from = WallTime::default();
         }
         // A removed transaction must not be acknowledged afterwards. So send pending acknowledgements now, and raise the floor before the
         // store answers.
         links.send_acks(NEVER, ctx);
-        // A clock that was ahead may have left the floor in the future; this is the only place that lowers it.
         let floor = ctx.store.floor.min(limits.floor_max);
         ctx.store.floor = floor.max(limits.floor(floor));
         let floors = private.iter().map(|(_, floor)| *floor).chain([ctx.store.floor]);
         ctx.store.removed_before = floors.fold(ctx.store.removed_before, WallTime::max);
-        let op = self.operations.begin((), ctx);
+        let op = self.operations.begin(is_trusted && self.suspended.is_some(), ctx);
         ctx.output(Output::Expire { op, limits, private });
     }
 
@@ -103,7 +134,7 @@ impl Retention {
     pub(crate) fn expired_accepted(&mut self, op: OpId, result: Result<(), StoreFault>, ctx: &mut Context) {
         let Some((token, at)) = self.acceptances.end(op) else { return };
         if result.is_ok() {
-            ctx.store.floor = WallTime::default();
+            (ctx.store.floor, self.suspended) = (WallTime::default(), None);
             ctx.store.open_changes += 1;
             ctx.registers.accept_expired(at);
             ctx.wake_at(Timer::Retention, ctx.now.time);
@@ -113,9 +144,13 @@ impl Retention {
 
     /// Handles the store's result, and schedules the next run: at once if there is more to remove.
     pub(crate) fn expired(&mut self, op: OpId, result: Option<RetentionStep>, ctx: &mut Context) {
-        self.operations.end(op);
+        if self.operations.end(op) == Some(true) && result.is_some() {
+            self.suspended = None;
+        }
         let RetentionStep { floor, removed, more } = result.unwrap_or_default();
-        ctx.store.floor = ctx.store.floor.max(floor);
+        if self.suspended.is_none() {
+            ctx.store.floor = ctx.store.floor.max(floor);
+        }
         ctx.store.held = ctx.store.held.saturating_sub(removed);
         if removed > 0 {
             ctx.event(Event::Expired { removed, floor });
@@ -145,4 +180,15 @@ pub(super) fn plan(ctx: &mut Context) {
 fn before(wall: WallTime, age: Duration) -> WallTime {
     let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
     WallTime::from_unix_ms(wall.as_unix_ms().saturating_sub(age))
+}
+
+/// How long the wall clock must run without a jump before it is trusted.
+fn stable_time_needed(ctx: &Context) -> Duration {
+    ctx.config.retention_age.map_or(CLOCK_STABLE_FOR, |age| age.min(CLOCK_STABLE_FOR))
+}
+
+/// Whether the wall clock has not kept pace with the monotonic clock.
+fn has_jumped(earlier: Now, now: Now) -> bool {
+    let passed = u64::try_from(now.time.since(earlier.time).as_millis()).unwrap_or(u64::MAX);
+    earlier.wall.as_unix_ms().saturating_add(passed).abs_diff(now.wall.as_unix_ms()) > CLOCK_DRIFT_MS_MAX
 }

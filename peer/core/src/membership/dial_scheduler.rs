@@ -33,6 +33,8 @@ const CANDIDATES_TTL: Duration = Duration::from_secs(10);
 /// Delay from a new link until the candidates are recomputed. The link may have been the last one missing, and the reported state depends
 /// on that. Guess.
 const RECHECK_AFTER_LINK: Duration = Duration::from_secs(1);
+/// How long after its start a peer waits for its dials before it counts as caught up. Guess: a handshake around the world.
+const FIRST_DIALS_WAIT: Duration = Duration::from_secs(3);
 
 /// What a dial is for.
 #[derive(Debug)]
@@ -390,6 +392,12 @@ impl DialScheduler {
         // Links that the grid wants but that may not be dialled (members without address) do not count.
         let is_missing = is_missing.unwrap_or_else(|| self.candidates(directory, links, ctx).2);
         if is_missing { State::Degraded } else { State::Online }
+    }
+
+    /// Whether this peer has just started, and a dial may yet lead to a link.
+    pub(crate) fn is_connecting(&self, links: &Links, ctx: &Context) -> bool {
+        ctx.now.time < ctx.began.time + FIRST_DIALS_WAIT
+            && self.dialling + links.count_dialled_awaiting_hello() > 0
     }
 
     /// Whether no other peer is known or configured.

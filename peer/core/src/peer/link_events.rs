@@ -54,7 +54,7 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     membership.link_ready(link, hello, links, ctx);
     local.submissions.domain_knowledge().note_link(ctx.now.time);
     registers::link_ready(link, &peer, links, ctx);
-    sync.link_ready(peer, ctx);
+    sync.link_ready(peer, links, ctx);
     durability.wake_for_outbox(ctx);
     dissemination.link_ready(ctx);
 }

@@ -387,7 +387,7 @@ fn a_held_back_transaction_is_not_requested_in_every_round() {
     let mut peer = linked_to("other", ProtocolConfig::default(), now);
     receive(&mut peer, 0, 2, Push { hops: 0, ..testing::push(1, 10) }.into(), now);
     assert_eq!(
-        peer.dissemination.intake.held_back().into_iter().collect::<Vec<_>>(),
+        peer.dissemination.intake.held_back.keys().map(|(_, id)| *id).collect::<Vec<_>>(),
         [testing::envelope(1, 10).id()]
     );
     outputs(&mut peer);

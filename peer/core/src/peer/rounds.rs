@@ -6,6 +6,7 @@ use crate::context::Context;
 use crate::dissemination::{self, Dissemination};
 use crate::durability::{Coverage, Durability};
 use crate::links::Links;
+use crate::membership::Membership;
 use crate::register::RegisterId;
 use crate::registers;
 use crate::sync::{self, Reconciliation, Round, Side};
@@ -17,25 +18,28 @@ pub(super) struct Rounds<'a> {
     sync: &'a mut Reconciliation,
     dissemination: &'a mut Dissemination,
     durability: &'a mut Durability,
+    membership: &'a Membership,
     links: &'a mut Links,
     ctx: &'a mut Context,
 }
 
 impl<'a> Rounds<'a> {
     pub(super) fn of(peer: &'a mut Peer) -> Self {
-        let Peer { sync, dissemination, durability, links, context: ctx, .. } = peer;
-        Self { sync, dissemination, durability, links, ctx }
+        let Peer { sync, dissemination, durability, membership, links, context: ctx, .. } = peer;
+        Self { sync, dissemination, durability, membership, links, ctx }
     }
 
     /// Queues the periodic rounds, and schedules the next ones.
     pub(super) fn start_periodic(&mut self) {
-        let Self { sync, dissemination, durability, links, ctx } = self;
+        let Self { sync, dissemination, durability, links, ctx, .. } = self;
         // Equal digests in pongs let a round of reconciliation be skipped. But only a round shows that this peer has caught up, or
         // that another peer holds the transactions in the outbox.
-        let is_needed = !sync.is_caught_up || durability.outbox.len() > 0 || sync.crossing.is_deferring();
+        let is_needed =
+            !sync.catch_up.is_caught_up || durability.outbox.len() > 0 || sync.crossing.is_deferring();
         if !sync.agreement.skip_round(&ctx.store) || is_needed {
             sync.enqueue_random(links, ctx);
         }
+        sync.enqueue_awaited(links, ctx);
         for peer in sync.enqueue_co_members(links, ctx) {
             registers::send_digest(&peer, links, ctx);
         }
@@ -48,7 +52,7 @@ impl<'a> Rounds<'a> {
     /// Ends rounds of reconciliation that are over, and opens the next.
     pub(super) fn advance(&mut self) {
         self.sync.fill_gap(self.dissemination, self.links, self.ctx);
-        for (side, round) in self.sync.schedule.finished(self.ctx.now.time) {
+        for (side, round) in self.sync.end_rounds(self.dissemination, self.ctx) {
             self.apply_result(side, &round);
             let has_outbox = self.durability.outbox.len() > 0;
             let Self { ctx, links, dissemination, sync, .. } = self;
@@ -63,7 +67,7 @@ impl<'a> Rounds<'a> {
 
     /// Applies what an ended round has shown about the transactions of both peers.
     fn apply_result(&mut self, side: Side, round: &Round) {
-        let Self { ctx, links, sync, durability, .. } = self;
+        let Self { ctx, links, sync, durability, membership, .. } = self;
         sync::report_ended(round, ctx);
         if side == Side::Own {
             if round.is_complete() {
@@ -73,8 +77,11 @@ impl<'a> Rounds<'a> {
                 if round.is_private() && links.active_link_to(&peer).is_some_and(|it| it.capabilities.keeps) {
                     ctx.copy_checks.note_round(began, registers, uncovered);
                 }
+            } else if round.sweep_result.is_some() {
+                durability.note_floor(&round.peer, round.scope, round.floor, links, ctx);
             }
-            sync.note_caught_up(round, links, ctx);
+            let is_connecting = membership.connector.dial_scheduler.is_connecting(links, ctx);
+            sync.catch_up.round_ended(round, is_connecting, links, ctx);
             let is_compared = round.is_private() && round.is_caught_up() && ctx.store.fault.is_none();
             if let Some(session) = links.active_link_to_mut(&round.peer).filter(|_| is_compared) {
                 session.registers.compared_at = Some(ctx.now.time);
@@ -95,7 +102,8 @@ impl<'a> Rounds<'a> {
 
     /// Forgets transactions that were corrupted on disk, and requests them from other peers at once.
     pub(super) fn replace_damaged(&mut self, ids: &[TxId]) {
-        let Self { ctx, links, dissemination, sync, durability } = self;
+        let Self { ctx, links, dissemination, sync, durability, .. } = self;
+        sync.sweeps.forget_all();
         dissemination.forget(ids, ctx);
         // If this was the only copy, it can no longer be delivered.
         durability.discard_outbox(ids, ctx);

@@ -8,6 +8,7 @@ use crate::ban::Ban;
 use crate::dissemination::PENDING_MAX;
 use crate::erasure::ErasuresView;
 use crate::event::TransportKind;
+use crate::failure_domain::FailureDomain;
 use crate::links::budget::LOADS_MAX;
 use crate::register::RegisterId;
 use crate::types::{Now, PeerId, TxId};
@@ -31,6 +32,9 @@ impl Views<'_> {
         } = self.peer;
         let (directory, grid) = (&membership.directory, &membership.directory.wanted_grid);
         let peers_known = directory.network_size() - 1;
+        let is_alone = peers_known == 0
+            && links.linked() == 0
+            && !membership.connector.dial_scheduler.is_connecting(links, ctx);
         StatusView {
             state: membership.connector.dial_scheduler.state(None, directory, links, ctx),
             peers_known,
@@ -44,7 +48,7 @@ impl Views<'_> {
             store_fault: ctx.store.fault.as_ref().map(ToString::to_string),
             outbox: durability.outbox.len(),
             outbox_open: durability.outbox.len_open(),
-            caught_up: sync.is_caught_up || peers_known == 0 && links.linked() == 0,
+            caught_up: sync.catch_up.is_caught_up || is_alone,
             drain: durability.drain_view(links, ctx),
             quarantined: trust.quarantine.len(),
             bans: trust.bans.len(),
@@ -73,6 +77,19 @@ impl Views<'_> {
     /// Whether a peer may learn of a private register, because both are its members.
     pub fn may_disclose(&self, register: RegisterId, peer: &PeerId) -> bool {
         self.peer.context.registers.may_disclose(Some(register), peer)
+    }
+
+    /// Whether no member of a private register can be a holder outside this peer's failure domain. A member that has no link may return
+    /// with another label, so it can.
+    pub fn is_confined(&self, register: &str, domain: FailureDomain) -> bool {
+        let Peer { context: ctx, links, membership, .. } = self.peer;
+        // The labels come with the record.
+        let is_inside = |peer: &PeerId| {
+            *peer == ctx.me
+                || links.active_link_to(peer).is_some_and(|session| !session.apart.contains(domain))
+                    && membership.directory.uri_of(peer).is_some()
+        };
+        ctx.registers.named(register).is_some_and(|(_, register)| register.members.iter().all(is_inside))
     }
 
     /// The full names of the private registers that this peer owns.
@@ -157,6 +174,7 @@ impl Views<'_> {
         let (config, links) = (&self.peer.context.config, &self.peer.links);
         let mut sizes = self.peer.dissemination.sizes();
         sizes.extend(self.peer.sync.schedule.sizes());
+        sizes.extend([self.peer.sync.sweeps.size(), self.peer.sync.catch_up.size()]);
         sizes.extend(self.peer.durability.outbox.sizes());
         sizes.extend(self.peer.membership.sizes(&self.peer.context));
         sizes.extend(self.peer.registers.sizes());

@@ -43,6 +43,7 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
         local.restores.persisted(op, result, dissemination, ctx);
     } else if durability.retention.acceptances.contains(op) {
         durability.retention.expired_accepted(op, result, ctx);
+        sync.sweeps.forget_all();
     } else if registers.operations.contains(op) {
         if let Some(id) = registers.saved(op, result, links, ctx) {
             durability.register_saved(id, ctx);

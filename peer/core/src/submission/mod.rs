@@ -251,8 +251,7 @@ impl Submissions {
             register: register.clone(),
             private,
             register_sequence: numbers.register_sequence,
-            // A clock that was set back must not produce a transaction that is already older than retention allows (the floor).
-            published: if private.is_some() { ctx.now.wall } else { ctx.now.wall.max(ctx.store.floor) },
+            published: ctx.now.wall,
             body_bytes: body.bytes().len() as u64,
             body_root: body.root(),
             shared_key: shared_key.clone(),

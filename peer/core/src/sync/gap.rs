@@ -1,5 +1,5 @@
 //! Fills a long gap in this peer's transactions, as after a day offline: from its start and from one remote peer, pipelining id lists and
-//! requests. `Schedule` holds the `Gap`, and `sync/mod.rs` sends its requests.
+//! requests. `Schedule` holds the `Gap`, and `gap_messages.rs` sends its requests.
 //!
 //! A reconciliation round (one comparison with a remote peer) finds the start of the gap and requests one message's worth of transactions.
 //! This peer holds nothing from there up to the transactions that have arrived since it came back online, so no comparison is needed: the

@@ -1,40 +1,47 @@
 //! Set reconciliation: two peers compare what they store and request what they lack. It guarantees that no transaction is lost when pushes
 //! and announcements fail, and is not the fast path. `peer.rs` passes in the `Sync` messages, timers and store results.
 //!
-//! One comparison is a round. Rounds are opened on new links and periodically. For each message, `hear` takes the remote peer's ranges,
+//! One comparison is a round. Rounds are opened on new links and periodically. For each message, `receive` takes the remote peer's ranges,
 //! `compare` asks the store about them, and `inspected` sends the answer.
 //!
 //! A round compares either open or private registers (its scope), and only transactions published since the floor, before which retention
-//! keeps nothing. A gap is a long run of missing transactions, as after time offline.
+//! keeps nothing. A gap is a long run of missing transactions, as after time offline. A sweep takes over where refused transactions
+//! keep rounds from getting further.
 
 mod agreement;
+mod catch_up;
 mod crossing;
 mod floor;
 mod gap;
+mod gap_messages;
 mod ranges;
+mod requests;
+mod round;
 mod schedule;
 mod scope;
+mod sweeps;
+mod tiles;
 
 use rand::Rng;
 
 use self::agreement::Agreement;
+use self::catch_up::CatchUp;
 use self::crossing::{LOCAL_ROUND_INTERVAL, Partner, PrivateCrossing, SiteCrossing};
 use self::ranges::{ListedRange, Step};
+use self::requests::send_step;
 use self::schedule::Schedule;
+use self::sweeps::{StepRequests, Sweeps};
 use crate::context::{Context, Operations, Signal};
 use crate::dissemination::{Dissemination, TransactionStatus};
-use crate::event::{Event, Output, RangeDetail, RangeQuery, RangeView, SendPriority};
+use crate::event::{Event, Output, RangeQuery, RangeView, SendPriority};
 use crate::links::Links;
-use crate::message::{Message, Sync, SyncBound, SyncContent, SyncRange};
-use crate::register::{OpenRegisters, Scope};
+use crate::message::{Message, Sync, SyncBound, SyncRange};
+use crate::register::Scope;
 use crate::timers::Timer;
-use crate::types::bounds::SYNC_LISTS_MAX;
+use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_LISTS_MAX};
 use crate::types::{LinkId, OpId, PeerId, TxId};
 
-pub(crate) use self::schedule::{Round, Side};
-
-/// Delay before a peer that has not caught up since its start tries a round with another peer. Guess.
-const CATCH_UP_AFTER: std::time::Duration = std::time::Duration::from_millis(300);
+pub(crate) use self::round::{Round, Side};
 
 /// The purpose of a pending store query.
 #[derive(Debug)]
@@ -49,6 +56,8 @@ pub(crate) enum SyncOperation {
     /// Finds the end of a gap.
     MeasureGap(LinkId),
     Compare(Comparison),
+    /// Compares the answer to a step of a sweep.
+    Sweep(LinkId, Sync),
 }
 
 /// Ranges of the other side, to be compared with what the store holds.
@@ -71,16 +80,19 @@ pub(crate) struct Reconciliation {
     pub(crate) agreement: Agreement,
     pub(crate) crossing: SiteCrossing,
     private_crossing: PrivateCrossing,
-    /// A round has shown that this peer holds everything that another peer held.
-    pub(crate) is_caught_up: bool,
+    pub(crate) catch_up: CatchUp,
+    pub(crate) sweeps: Sweeps,
     pub(crate) operations: Operations<SyncOperation>,
 }
 
 impl Reconciliation {
     /// Handles a newly established link to `peer`.
-    pub(crate) fn link_ready(&mut self, peer: PeerId, ctx: &mut Context) {
-        // The peer with the lower id opens the round. A peer that has not caught up since its start always opens one.
-        if ctx.me < peer || !self.is_caught_up {
+    pub(crate) fn link_ready(&mut self, peer: PeerId, links: &Links, ctx: &mut Context) {
+        if let Some(session) = links.active_link_to(&peer) {
+            self.catch_up.link_ready(session, ctx);
+        }
+        // The peer with the lower id opens the round. A peer that has not caught up always opens one.
+        if ctx.me < peer || !self.catch_up.is_caught_up {
             self.schedule.enqueue(peer, false);
             ctx.wake_at(Timer::SyncRound, ctx.now.time);
         }
@@ -107,6 +119,9 @@ impl Reconciliation {
     /// Ends the rounds of a closed link.
     pub(crate) fn link_ended(&mut self, link: LinkId, ctx: &mut Context) {
         for round in self.schedule.unlinked(link) {
+            if round.is_sweep {
+                self.sweeps.abandon(&round);
+            }
             report_ended(&round, ctx);
         }
     }
@@ -126,30 +141,33 @@ impl Reconciliation {
     pub(crate) fn follow_round(&mut self, ctx: &mut Context) -> Option<(LinkId, Round)> {
         let link = self.schedule.nearly_over()?;
         let number = ctx.rng.random();
-        Some((link, self.schedule.follow(link, number, ctx.now.time)?))
+        let last = self.schedule.follow(link, number, ctx.now.time)?;
+        self.catch_up.note_progress(&last, ctx.now.time);
+        Some((link, last))
     }
 
-    /// Checks whether this peer has caught up, after a round that it opened has ended.
-    pub(crate) fn note_caught_up(&mut self, round: &Round, links: &Links, ctx: &mut Context) {
-        let is_caught_up = round.is_caught_up() && ctx.store.fault.is_none();
-        if round.is_private() {
-            for id in &round.registers {
-                if let Some(register) = ctx.registers.get_mut(id) {
-                    register.is_caught_up |= is_caught_up;
-                }
+    /// Removes and returns the rounds that are done or have timed out.
+    pub(crate) fn end_rounds(
+        &mut self,
+        transactions: &Dissemination,
+        ctx: &mut Context,
+    ) -> Vec<(Side, Round)> {
+        for round in self.schedule.rounds_mut() {
+            self.catch_up.check_backlog(round, transactions.seen.has_refused(), ctx);
+        }
+        let mut ended = self.schedule.finished(ctx.now.time);
+        for (side, round) in &mut ended {
+            let has_settled = *side == Side::Own && self.sweeps.round_ended(round, transactions, ctx);
+            if has_settled || round.has_brought_many() || round.has_worked_long() {
+                self.catch_up.note_progress(round, ctx.now.time);
             }
-            return;
         }
-        if self.is_caught_up {
-            return;
-        }
-        if is_caught_up
-            && links.active_link_to(&round.peer).is_none_or(|session| scope::is_best_partner(session, links))
-        {
-            self.is_caught_up = true;
-        } else {
-            ctx.wake_in(Timer::SyncPeriodic, CATCH_UP_AFTER);
-        }
+        ended
+    }
+
+    /// Queues rounds with the peers that this peer must compare with before it has caught up.
+    pub(crate) fn enqueue_awaited(&mut self, links: &Links, ctx: &Context) {
+        self.catch_up.enqueue_awaited(&mut self.schedule, self.crossing.is_deferring(), links, ctx.now.time);
     }
 
     /// Chooses the peer for the next round after one has ended. `has_outbox`: there are transactions that no other peer is known to hold.
@@ -178,9 +196,9 @@ impl Reconciliation {
         // If the round received transactions, there may be more. Transactions sent are no reason for another round: the remote peer may be
         // unable to store them, and otherwise asks again itself. Nor are transactions whose push was in flight: under load every round
         // finds some.
-        let has_brought = round.received > if self.is_caught_up { round.pushed } else { 0 };
+        let has_brought = round.received > if self.catch_up.is_caught_up { round.pushed } else { 0 };
         if !round.is_private() {
-            let is_complete = side == Side::Own && round.is_complete();
+            let is_complete = side == Side::Own && (round.is_complete() || round.sweep_result.is_some());
             self.crossing.round_ended(&round.peer, has_brought, is_complete, links, ctx);
         } else if side == Side::Own
             && let Some(foreign) = self.private_crossing.round_ended(&round.peer, has_brought, links, ctx)
@@ -190,7 +208,9 @@ impl Reconciliation {
         if self.crossing.is_deferring() {
             ctx.wake_in(Timer::SyncPeriodic, LOCAL_ROUND_INTERVAL);
         }
-        if has_brought {
+        if round.is_sweep {
+            // The sweep goes on by itself.
+        } else if has_brought {
             self.schedule.enqueue(round.peer, round.is_private());
         } else if side == Side::Own && round.has_timed_out() && round.is_private() {
             self.enqueue_co_members(links, ctx);
@@ -203,15 +223,14 @@ impl Reconciliation {
     }
 
     /// Opens the rounds that are due.
-    pub(crate) fn open_rounds(&mut self, links: &Links, ctx: &mut Context) {
+    pub(crate) fn open_rounds(&mut self, links: &mut Links, ctx: &mut Context) {
+        if self.sweeps.have_turn(ctx.now.time) {
+            self.sweeps.open_step(&mut self.schedule, links, ctx);
+        }
         while let Some((peer, is_private)) = self.schedule.next() {
             let Some(session) = links.active_link_to(&peer) else { continue };
             let Some(compared) = scope::of(session, is_private, ctx) else {
-                // This peer has nothing to catch up with if no linked peer can hold any of its open registers.
-                let is_all_there_is =
-                    session.capabilities.holds.is_partial() && scope::is_best_partner(session, links);
-                self.is_caught_up |=
-                    !is_private && (is_all_there_is || ctx.config.holds == OpenRegisters::chosen([]));
+                self.catch_up.skip(session, is_private, links, ctx);
                 continue;
             };
             let (link, number) = (session.link, ctx.rng.random());
@@ -222,6 +241,7 @@ impl Reconciliation {
                 self.open_round(link, ctx);
             }
         }
+        self.sweeps.open_step(&mut self.schedule, links, ctx);
         ctx.reset_timer(Timer::SyncRound, self.schedule.next_timeout());
     }
 
@@ -269,7 +289,7 @@ impl Reconciliation {
     pub(crate) fn receive(
         &mut self,
         link: LinkId,
-        sync: Sync,
+        mut sync: Sync,
         links: &mut Links,
         ctx: &mut Context,
     ) -> Option<(Vec<TxId>, Option<Comparison>)> {
@@ -282,7 +302,7 @@ impl Reconciliation {
             return Some((sync.want, None));
         }
         if !sync.opening && self.schedule.gap_of(link).is_some_and(|gap| gap.awaits(number)) {
-            self.list_gap(link, sync, ctx);
+            gap_messages::list_gap(&mut self.schedule, link, sync, ctx);
             return None;
         }
         let nothing = Step { partial: true, ..Step::default() };
@@ -303,6 +323,15 @@ impl Reconciliation {
         round.sent += sync.want.len() as u64;
         round.partial |= sync.partial;
         round.floor = round.floor.max(sync.floor);
+        if round.is_sweep {
+            let queries = self.sweeps.queries(round, &mut sync)?;
+            // The remote peer's part of the step is over.
+            send_step(link, (number, scope), nothing, false, links, ctx);
+            self.ask_store(link, side, ctx);
+            self.summarize(link, side, queries, SyncOperation::Sweep(link, sync), ctx);
+            return None;
+        }
+        round.is_truncated |= sync.partial && !sync.ranges.is_empty();
         let listed = std::mem::take(&mut round.listed);
         round.is_exchanging = !sync.ranges.is_empty();
         self.schedule.progress(link, side, now);
@@ -363,7 +392,12 @@ impl Reconciliation {
                 }
                 self.proceed(link, Side::Own, ranges::open(lower, SyncBound::MAX, &view), true, links, ctx);
             }
-            Some(SyncOperation::MeasureGap(link)) => self.ask_for_lists(link, views.pop(), links, ctx),
+            Some(SyncOperation::MeasureGap(link)) => {
+                gap_messages::ask_for_lists(&mut self.schedule, link, views.pop(), links, ctx);
+            }
+            Some(SyncOperation::Sweep(link, answer)) => {
+                self.continue_step(link, answer, views, transactions, links, ctx);
+            }
             Some(SyncOperation::Compare(comparison)) => {
                 self.answer(comparison, views, transactions, links, ctx);
             }
@@ -394,19 +428,24 @@ impl Reconciliation {
             return self.compare(Comparison { link, side, round: number, ranges, listed, lists }, ctx);
         }
         let (requested, peer) = (round.asked, round.peer);
-        let (schedule, now, held_back) = (&self.schedule, ctx.now.time, transactions.intake.held_back());
+        // A gap may consist of refused transactions, which only a sweep remembers.
+        let may_fill_gap = !(transactions.seen.has_refused() && self.sweeps.are_needed_for(round));
+        let (schedule, now, is_held_back) =
+            (&self.schedule, ctx.now.time, transactions.intake.held_back(ctx.now.wall));
         let leaves = side == Side::Answer && schedule.fills_gap(now);
         let wants = |id: &_, is_absent| {
-            let is_new = match transactions.seen.remembered(id, now) {
-                TransactionStatus::New => true,
-                // It is stored under another publication time, so it was republished.
-                TransactionStatus::Held => is_absent && transactions.seen.is_settled(id, now),
-                _ => false,
-            };
-            is_new && !leaves && schedule.may_want(id) && !held_back.contains(id)
+            requests::is_new(id, is_absent, transactions, now)
+                && !leaves
+                && schedule.may_want(id)
+                && !is_held_back(id)
         };
         let (asked, gap) = (gap::asked(&ranges), gap::begin(&ranges).filter(|_| side == Side::Own));
+        let first_list = catch_up::first_list(&ranges);
         let mut step = ranges::answer(ranges, views, &listed, wants);
+        if let Some((round, session)) = self.schedule.get_mut(link, side).zip(links.get(link)) {
+            round.is_truncated |= step.partial || gap.is_some() || step.want.len() >= IDS_PER_FRAME_MAX;
+            catch_up::note_missing(round, step.want.len(), first_list, session, ctx);
+        }
         let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
         if !step.want.is_empty() && self.leaves_to_own_site(link, side, count, links, ctx) {
             return self.proceed(link, side, Step { partial: true, ..Step::default() }, false, links, ctx);
@@ -414,11 +453,10 @@ impl Reconciliation {
         let mut missing = ranges::without(std::mem::take(&mut step.missing), &step.want);
         let known = |id: &_| transactions.seen.remembered(id, now);
         let is_arriving = |id: &_| known(id) == TransactionStatus::Pending;
-        missing
-            .retain(|id| !held_back.contains(id) && (known(id) == TransactionStatus::New || is_arriving(id)));
+        missing.retain(|id| !is_held_back(id) && (known(id) == TransactionStatus::New || is_arriving(id)));
         ctx.signal(Signal::HeldBy { peer, ids: missing.iter().copied().filter(is_arriving).collect() });
         self.schedule.lack(link, side, &missing, is_arriving);
-        if let Some(from) = gap.filter(|_| ctx.store.fault.is_none()) {
+        if let Some(from) = gap.filter(|_| may_fill_gap && ctx.store.fault.is_none()) {
             self.schedule.begin_gap(link, from, missing);
         }
         if ctx.store.fault.is_some() {
@@ -435,6 +473,35 @@ impl Reconciliation {
         }
     }
 
+    /// Requests what a step of a sweep has found missing, now that the store has shown its own ranges.
+    fn continue_step(
+        &mut self,
+        link: LinkId,
+        answer: Sync,
+        views: Vec<RangeView>,
+        transactions: &Dissemination,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        let Some(((_, round), session)) = self.schedule.find(link, answer.round).zip(links.get(link)) else {
+            return;
+        };
+        (round.asking, round.is_exchanging) = (false, false);
+        ctx.wake_at(Timer::SyncRound, ctx.now.time);
+        if views.len() != answer.ranges.len() || !scope::is_allowed(round, ctx) {
+            return;
+        }
+        let first_list = catch_up::first_list(&answer.ranges);
+        let missing = self.sweeps.compare(round, answer, views, session, ctx);
+        let requests = StepRequests::new(missing, &self.schedule, transactions, ctx);
+        if let Some(round) = self.schedule.progress(link, Side::Own, ctx.now.time) {
+            catch_up::note_missing(round, requests.want.len(), first_list, session, ctx);
+        }
+        if !self.leaves_to_own_site(link, Side::Own, requests.want.len(), links, ctx) {
+            requests.send(link, &mut self.schedule, links, ctx);
+        }
+    }
+
     /// Whether so many transactions that a round has found are to come from this peer's own site instead.
     fn leaves_to_own_site(
         &mut self,
@@ -448,9 +515,11 @@ impl Reconciliation {
             return false;
         };
         if !round.is_private() {
-            return self.crossing.defers(session, count, links, ctx);
+            round.is_deferred = self.crossing.defers(session, count, links, ctx);
+            return round.is_deferred;
         }
         let member = self.private_crossing.ask_first(session, count, &round.registers, links, ctx);
+        round.is_deferred = member.is_some();
         member.inspect(|member| self.enqueue_private(*member, ctx)).is_some()
     }
 
@@ -481,67 +550,13 @@ impl Reconciliation {
 
     /// Requests the listed transactions of a long gap, and more lists, as far as there is room.
     pub(crate) fn fill_gap(&mut self, transactions: &Dissemination, links: &mut Links, ctx: &mut Context) {
-        let now = ctx.now.time;
-        let Some((link, arrivals)) = self.schedule.gap_arrivals(now) else { return };
-        let Some(round) = self.schedule.get_mut(link, Side::Own) else { return };
-        let scope = round.scope;
-        if !scope::is_allowed(round, ctx) {
-            return self.schedule.end_gap();
-        }
-        let Some(session) = links.get_mut(link) else { return };
-        if let Some((in_flight, took)) = arrivals {
-            session.asks.note_response(in_flight, took, now);
-        }
-        let in_flight_max = session.asks.limit();
-        loop {
-            let held_back = transactions.intake.held_back();
-            let wants = |id: &TxId| {
-                transactions.seen.remembered(id, now) == TransactionStatus::New && !held_back.contains(id)
-            };
-            let Some(want) = self.schedule.ask_of_gap(in_flight_max, wants, now) else { break };
-            // Sent as the opening message of a round, marked as partial.
-            send_step(link, (0, scope), Step { want, partial: true, ..Step::default() }, true, links, ctx);
-        }
-        if let Some((link, lower)) = self.schedule.measure_gap(now) {
+        if let Some((link, lower)) =
+            gap_messages::request_listed(&mut self.schedule, transactions, links, ctx)
+        {
             // Find the next stored transaction, which ends the gap.
             let query = RangeQuery { lower, upper: SyncBound::MAX, ids_max: 0, parts: 0, unless: None };
             self.summarize(link, Side::Own, vec![query], SyncOperation::MeasureGap(link), ctx);
         }
-    }
-
-    /// Requests id lists of the gap from the remote peer, now that the store has shown where it ends.
-    fn ask_for_lists(&mut self, link: LinkId, view: Option<RangeView>, links: &mut Links, ctx: &mut Context) {
-        let number = ctx.rng.random();
-        let Some(round) = self.schedule.get_mut(link, Side::Own) else { return };
-        let scope = round.scope;
-        if !scope::is_allowed(round, ctx) {
-            return self.schedule.end_gap();
-        }
-        let until = match view.map(|view| view.detail) {
-            Some(RangeDetail::First { until, .. }) => until,
-            Some(RangeDetail::Ids(_)) => SyncBound::MAX,
-            // The store has failed.
-            Some(RangeDetail::Parts(_)) | None => SyncBound::MIN,
-        };
-        if let Some((lower, upper)) = self.schedule.gap_of(link).and_then(|gap| gap.measured(until, number)) {
-            let ranges = vec![SyncRange { lower, upper, content: SyncContent::Ids(Vec::new()) }];
-            let step = Step { ranges, partial: true, lists: SYNC_LISTS_MAX - 1, ..Step::default() };
-            send_step(link, (number, scope), step, true, links, ctx);
-        }
-        ctx.wake_at(Timer::SyncRound, ctx.now.time);
-    }
-
-    /// Handles a requested id list of a gap.
-    fn list_gap(&mut self, link: LinkId, mut sync: Sync, ctx: &mut Context) {
-        let list = sync.ranges.pop().and_then(|range| match range.content {
-            SyncContent::Ids(ids) => Some((range.upper, ids)),
-            SyncContent::Fingerprint(_) => None,
-        });
-        self.schedule.progress(link, Side::Own, ctx.now.time);
-        if let Some(gap) = self.schedule.gap_of(link) {
-            gap.listed(list, sync.partial, sync.lists > 0);
-        }
-        ctx.wake_at(Timer::SyncRound, ctx.now.time);
     }
 }
 
@@ -553,7 +568,9 @@ pub(crate) fn plan_round(often: u32, ctx: &mut Context) {
 
 pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
     let (peer, received, sent) = (round.peer, round.received, round.sent);
-    ctx.event(Event::SyncEnded { peer, received, sent });
+    if !round.is_sweep || received > 0 {
+        ctx.event(Event::SyncEnded { peer, received, sent });
+    }
 }
 
 /// Whether the remote peer has finished fetching: it requested transactions in its previous round, and none in this one.
@@ -563,18 +580,4 @@ fn has_fetched(round: &Round, links: &mut Links) -> bool {
     }
     let Some(session) = links.active_link_to_mut(&round.peer) else { return false };
     session.note_fetches(round.sent > 0) && round.sent == 0
-}
-
-/// Sends a step as a `Sync` message.
-fn send_step(
-    link: LinkId,
-    (round, scope): (u64, Scope),
-    step: Step,
-    opening: bool,
-    links: &mut Links,
-    ctx: &mut Context,
-) {
-    let (floor, partial, lists) = (scope::floor(scope, ctx), step.partial, step.lists);
-    let sync = Sync { round, scope, ranges: step.ranges, floor, want: step.want, opening, partial, lists };
-    links.send(link, SendPriority::Bulk, Message::Sync(sync), ctx);
 }

@@ -8,11 +8,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::gap::{Gap, WANTED_MAX};
-use super::ranges::ListedRange;
+use super::round::{ANSWER_TIMEOUT_MAX, OUTSTANDING_FEW_MAX, Round, Side, UNCOVERED_MAX};
 use crate::message::SyncBound;
-use crate::register::{RegisterId, Scope};
 use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX};
-use crate::types::{LinkId, PeerId, Time, TxId, WallTime};
+use crate::types::{LinkId, PeerId, Time, TxId};
 use crate::view::Size;
 
 /// Rounds of other peers answered at once; a further one gets an empty, partial answer.
@@ -22,13 +21,6 @@ const ANSWERING_MAX: usize = 4;
 const QUEUE_MAX: usize = 8;
 /// The same for rounds about private registers, where each peer may share different registers with this one.
 const PRIVATE_QUEUE_MAX: usize = 256;
-/// A round ends if none of its transactions arrives for this long.
-const IDLE_MAX: Duration = Duration::from_secs(5);
-/// A round with at most this many outstanding transactions times out as fast as an unanswered one: requesting so few again is as quick as
-/// waiting for them. Guess.
-const OUTSTANDING_FEW_MAX: usize = 64;
-/// Longest timeout for the remote peer's next message, regardless of the link's round trip. Guess: many round trips, and a read of a store.
-const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 /// Shortest timeout for the remote peer's next message. Guess: a read of a busy store.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(300);
 /// Consecutive timed-out rounds that are attributed to lost frames. Each further one doubles the timeout, as the cause may be load. If a
@@ -36,9 +28,6 @@ const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(300);
 const TIMEOUTS_WITHOUT_BACKOFF: u32 = 3;
 /// Cap on the count of timed-out rounds: beyond it `ANSWER_TIMEOUT_MAX` applies anyway.
 const TIMEOUTS_MAX: u32 = TIMEOUTS_WITHOUT_BACKOFF + 3;
-/// A round ends after this time even if it makes progress: a peer that trickles transactions must not keep this peer from asking others.
-/// Guess: many times what one message's worth of transactions takes over a slow link.
-const ROUND_MAX: Duration = Duration::from_secs(60);
 /// While catching up, the next round opens when this many transactions of the last one are outstanding. That is most of one request,
 /// because a round takes about as long as those transactions take to arrive. The next id list (`SYNC_IDS_MAX`) begins with them and still
 /// has as many new ids.
@@ -47,120 +36,6 @@ const NEXT_ROUND_AT: usize = IDS_PER_FRAME_MAX / 8 * 7;
 /// well.
 const GAP_RATE_MIN: f64 = 100.0;
 const GAP_RATE_CHECKED_AFTER: Duration = Duration::from_secs(3);
-/// Messages of the other side that are read in one round; one more ends it. A tree of 16 parts and 64 leaves over 16^8 transactions
-/// takes 10.
-const MESSAGES_MAX: u32 = 32;
-/// Most ids in `Round::uncovered`: lists of `SYNC_IDS_MAX` in a few frames.
-const UNCOVERED_MAX: usize = 8192;
-
-/// One round.
-#[derive(Debug, Default)]
-pub(crate) struct Round {
-    pub(crate) peer: PeerId,
-    pub(crate) number: u64,
-    pub(crate) scope: Scope,
-    /// The registers that are compared, by id; empty with [`Scope::Open`].
-    pub(crate) registers: Vec<RegisterId>,
-    pub(crate) listed: Vec<ListedRange>,
-    pub(crate) received: u64,
-    /// Those of the received transactions that a push brought.
-    pub(crate) pushed: u64,
-    pub(crate) sent: u64,
-    /// The two peers are still exchanging messages.
-    pub(crate) is_exchanging: bool,
-    /// Messages of the other side so far.
-    messages: u32,
-    /// When the round began. It covers what was stored at that time.
-    pub(crate) began: Time,
-    /// One of the peers left something out, so the comparison is incomplete.
-    pub(crate) partial: bool,
-    /// The remote peer accepts nothing published before this. With [`Scope::Private`]: the later of both peers' clock times.
-    pub(crate) floor: WallTime,
-    /// Transactions that this peer holds and the remote peer is not known to hold.
-    pub(crate) uncovered: Vec<TxId>,
-    /// A transaction that the remote peer holds has not arrived and is not in flight.
-    unsettled: bool,
-    /// A store query is pending; messages of the remote peer are ignored until it is answered.
-    pub(crate) asking: bool,
-    waiting: BTreeSet<TxId>,
-    /// How many transactions the round has requested.
-    pub(super) asked: usize,
-    /// While a gap is filled: the time and the value of `received` when more lists were last requested after substantial progress.
-    counted: (Time, u64),
-    progress: Time,
-    /// Timeout for the remote peer's next message.
-    patience: Duration,
-}
-
-impl Round {
-    fn new(peer: PeerId, number: u64, now: Time) -> Self {
-        Self {
-            peer,
-            number,
-            is_exchanging: true,
-            began: now,
-            progress: now,
-            patience: ANSWER_TIMEOUT_MAX,
-            ..Self::default()
-        }
-    }
-
-    /// Whether it is about private registers.
-    pub(crate) fn is_private(&self) -> bool {
-        self.scope == Scope::Private
-    }
-
-    /// Counts a message of the remote peer. Returns whether to process it: after `MESSAGES_MAX` the exchange ends.
-    pub(crate) fn count_message(&mut self) -> bool {
-        self.messages += 1;
-        if self.messages > MESSAGES_MAX {
-            (self.is_exchanging, self.partial) = (false, true);
-        }
-        self.is_exchanging
-    }
-
-    /// When the round times out if it makes no progress.
-    fn timeout(&self) -> Time {
-        let is_quick = !self.asking && (self.is_exchanging || self.waits_for_few());
-        let idle = self.progress + if is_quick { self.patience } else { IDLE_MAX };
-        idle.min(self.began.max(self.counted.0) + ROUND_MAX)
-    }
-
-    /// Whether the exchange has ended with nothing left out. The remote peer then holds what was stored here when the round began, except
-    /// `uncovered`.
-    pub(crate) fn is_complete(&self) -> bool {
-        !self.is_exchanging && !self.partial
-    }
-
-    /// Whether this peer now holds everything that the remote peer held.
-    pub(crate) fn is_caught_up(&self) -> bool {
-        self.is_complete() && self.waiting.is_empty() && !self.unsettled
-    }
-
-    /// The transactions that the round found but never received, if they are few.
-    pub(crate) fn left_over(&self) -> impl Iterator<Item = &TxId> {
-        self.waiting.iter().filter(|_| self.waits_for_few())
-    }
-
-    /// Whether the exchange has ended and few requested transactions are outstanding.
-    fn waits_for_few(&self) -> bool {
-        !self.is_exchanging && self.waiting.len() <= OUTSTANDING_FEW_MAX
-    }
-
-    /// Whether a message or a transaction is still outstanding. For a round that has ended, this means that it timed out.
-    pub(crate) fn has_timed_out(&self) -> bool {
-        self.is_exchanging || !self.waiting.is_empty()
-    }
-}
-
-/// Which side opened a round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Side {
-    /// This peer opened it.
-    Own,
-    /// The remote peer opened it, and this peer answers.
-    Answer,
-}
 
 /// The queue of peers, the rounds in progress, and the transactions that they wait for.
 #[derive(Debug, Default)]
@@ -216,9 +91,19 @@ impl Schedule {
         queue.push_front(peer);
     }
 
+    /// Whether a round that this peer has opened is under way.
+    pub(super) fn has_own_round(&self) -> bool {
+        self.rounds.keys().any(|(_, side)| *side == Side::Own)
+    }
+
+    /// The rounds under way.
+    pub(super) fn rounds_mut(&mut self) -> impl Iterator<Item = &mut Round> {
+        self.rounds.values_mut()
+    }
+
     /// The next peer in a queue and whether its round is about private registers, unless an own round is under way.
     pub(crate) fn next(&mut self) -> Option<(PeerId, bool)> {
-        if self.rounds.keys().any(|(_, side)| *side == Side::Own) {
+        if self.has_own_round() {
             return None;
         }
         self.was_private = !self.private_queue.is_empty() && (!self.was_private || self.queue.is_empty());
@@ -264,7 +149,8 @@ impl Schedule {
         let is_nearly_over = |round: &Round| {
             !round.is_exchanging
                 && round.asked >= IDS_PER_FRAME_MAX
-                && round.received > 0
+                && round.has_brought_many()
+                && !round.is_sweep
                 && (1..=NEXT_ROUND_AT).contains(&round.waiting.len())
         };
         if self.gap.is_some() {
@@ -491,6 +377,7 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sync::round::ROUND_MAX;
 
     #[test]
     fn a_round_ends_when_all_requested_transactions_have_arrived() {

@@ -5,7 +5,7 @@
 
 use rand::seq::IndexedRandom;
 
-use super::schedule::Round;
+use super::round::Round;
 use crate::context::Context;
 use crate::event::{RangeDetail, RangeView};
 use crate::grid;

@@ -19,7 +19,7 @@ use crate::tree::Body;
 use crate::types::TxId;
 
 /// How long a refused transaction is not requested again; the trusted certificates may have changed by then. Guess.
-pub(super) const REFUSED_FOR: Duration = Duration::from_secs(10 * 60);
+pub(crate) const REFUSED_FOR: Duration = Duration::from_secs(10 * 60);
 
 /// Handles the store's answer whether it has an admitted transaction already.
 pub(crate) fn looked_up(id: TxId, held: &[StoredAs], tables: &mut Tables<'_>, net: &mut Network<'_>) {
@@ -39,7 +39,9 @@ pub(crate) fn looked_up(id: TxId, held: &[StoredAs], tables: &mut Tables<'_>, ne
 
 /// Asks the driver to verify the signature and the certificate.
 pub(super) fn start(id: TxId, tables: &mut Tables<'_>, ctx: &mut Context) {
-    if let Some(incoming) = tables.intake.get(&id) {
+    let trust_changes = tables.intake.trust_changes;
+    if let Some(incoming) = tables.intake.get_mut(&id) {
+        incoming.checked_under = trust_changes;
         let op = tables.operations.begin(DisseminationOperation::Verify(id), ctx);
         let item = Verifiable::Envelope(incoming.push.envelope.clone());
         ctx.output(Output::Verify { op, item });
@@ -91,6 +93,10 @@ pub(crate) fn finish(
                 tables.seen.release(&id);
                 net.ctx.signal(Signal::Arrived { id, is_kept: false });
             }
+        }
+        // Trust has changed during the check.
+        Verdict::Untrusted(_) if incoming.checked_under != tables.intake.trust_changes => {
+            start(id, tables, net.ctx);
         }
         Verdict::Untrusted(reason) => {
             let until = net.ctx.now.time + REFUSED_FOR;

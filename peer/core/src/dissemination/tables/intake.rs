@@ -9,10 +9,11 @@ use super::transfer::{SOURCES_MAX, VerifiedChunk};
 use foldhash::HashMap;
 
 use crate::envelope::SyncKey;
+use crate::generations::Generations;
 use crate::message::Push;
 use crate::payload::Payload;
 use crate::register::RegisterId;
-use crate::types::bounds::{CHUNK_BYTES, CHUNKS_PUSHED_MAX};
+use crate::types::bounds::{CHUNK_BYTES, CHUNKS_PUSHED_MAX, PUBLISHED_AHEAD_MS_MAX};
 use crate::types::{LinkId, PeerId, TxId, WallTime};
 use crate::view::Size;
 
@@ -21,6 +22,8 @@ use crate::view::Size;
 pub(crate) const PENDING_MAX: usize = 8192;
 /// Transactions dated in the future. When it is full, the one furthest ahead is dropped.
 const HELD_BACK_MAX: usize = 1024;
+/// Of so many dropped ones, and at most twice as many in 7 MB, the date is remembered. Further ones are requested again.
+const DROPPED_AHEAD_PER_GENERATION: usize = 57_344;
 /// Links that wait for the answer whether this peer stores one transaction. Further ones are answered from the store.
 const ASKING_LINKS_MAX: usize = 16;
 /// Frames to be acknowledged for one transaction.
@@ -46,6 +49,8 @@ pub(crate) struct Incoming {
     pub(crate) verified: VerifiedPart,
     /// This peer stores it already: its origin has published it again with a later date, and only the signature is new.
     pub(crate) is_stored: bool,
+    /// [`Intake::trust_changes`] when its signature check began.
+    pub(crate) checked_under: u64,
     /// Links whose remote peer has asked whether this peer stores the transaction.
     pub(crate) asked: Vec<LinkId>,
     /// Chunks that the origin has said it is sending, until the next round of offers takes them.
@@ -70,6 +75,7 @@ impl Incoming {
             acks: ack.into_iter().collect(),
             verified: VerifiedPart::Nothing,
             is_stored: false,
+            checked_under: 0,
             asked: Vec::new(),
             promised: Vec::new(),
             alternates: Vec::new(),
@@ -102,6 +108,10 @@ pub(crate) struct Intake {
     // tidy: never iterated
     pending: HashMap<TxId, Box<Incoming>>,
     pub(crate) held_back: BTreeMap<(WallTime, TxId), Incoming>,
+    /// The publication times of transactions that did not fit into `held_back`.
+    dropped_ahead: Generations<TxId, WallTime, DROPPED_AHEAD_PER_GENERATION>,
+    /// How often trust has changed since the start.
+    pub(crate) trust_changes: u64,
     /// Ids in `pending` that have buffered chunks.
     early: BTreeSet<TxId>,
 }
@@ -243,14 +253,19 @@ impl Intake {
         incoming.push.chunks_follow = false;
         let key = incoming.key();
         self.held_back.insert((key.published, key.id), incoming);
-        if self.held_back.len() > HELD_BACK_MAX {
-            self.held_back.pop_last();
+        if self.held_back.len() > HELD_BACK_MAX
+            && let Some(((published, id), _)) = self.held_back.pop_last()
+            && self.dropped_ahead.get(&id).is_none()
+        {
+            self.dropped_ahead.insert(id, published);
         }
     }
 
-    /// Ids of the transactions held back.
-    pub(crate) fn held_back(&self) -> BTreeSet<TxId> {
-        self.held_back.keys().map(|(_, id)| *id).collect()
+    /// Returns a test of whether a transaction is held back, or was dropped for lack of room and would be held back again.
+    pub(crate) fn held_back(&self, now: WallTime) -> impl Fn(&TxId) -> bool {
+        let kept: BTreeSet<TxId> = self.held_back.keys().map(|(_, id)| *id).collect();
+        let limit = WallTime::from_unix_ms(now.as_unix_ms().saturating_add(PUBLISHED_AHEAD_MS_MAX));
+        move |id| kept.contains(id) || self.dropped_ahead.get(id).is_some_and(|published| *published > limit)
     }
 
     /// Takes the transactions published up to `until`.

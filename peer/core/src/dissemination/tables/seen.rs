@@ -78,6 +78,10 @@ pub(crate) struct RecentTransactions {
     latest_published: [WallTime; 2],
     /// Every transaction that was seen and published since this time is still in the cache.
     complete_since: WallTime,
+    /// When the latest refusal ends.
+    last_refusal_ends: Time,
+    /// Refusals that end at or before this time no longer count.
+    forgotten_until: Time,
     /// Short forms of the newest ids, by salt.
     short: Vec<(u64, Generations<[u8; 8], TxId, SHORT_IDS_PER_GENERATION>)>,
 }
@@ -107,7 +111,7 @@ impl RecentTransactions {
     pub(crate) fn known(&self, id: &TxId, published: WallTime, now: Time) -> TransactionStatus {
         let entry = self.states.get(id);
         let is_again = entry.is_some_and(|entry| entry.published < published);
-        match status_of(entry, now) {
+        match status_of(entry, now.max(self.forgotten_until)) {
             TransactionStatus::Held if is_again => TransactionStatus::MaybeHeld,
             TransactionStatus::Refused if is_again => TransactionStatus::New,
             TransactionStatus::New if entry.is_none() && published <= self.complete_since => {
@@ -119,7 +123,7 @@ impl RecentTransactions {
 
     /// The cached status of an id, regardless of its publication time: pending, held, refused, or new as far as the cache knows.
     pub(crate) fn remembered(&self, id: &TxId, now: Time) -> TransactionStatus {
-        status_of(self.states.get(id), now)
+        status_of(self.states.get(id), now.max(self.forgotten_until))
     }
 
     /// Whether a transaction has been durable for so long that every store read includes it.
@@ -160,6 +164,17 @@ impl RecentTransactions {
     /// Marks a transaction as refused until the given time.
     pub(crate) fn refused(&mut self, id: TxId, published: WallTime, until: Time) {
         self.set(id, published, State::Refused(until));
+        self.last_refusal_ends = until;
+    }
+
+    /// Whether any transaction was refused since the start.
+    pub(crate) fn has_refused(&self) -> bool {
+        self.last_refusal_ends > Time::ZERO
+    }
+
+    /// Ends all refusals so far, because trust has changed.
+    pub(crate) fn forget_refusals(&mut self) {
+        self.forgotten_until = self.last_refusal_ends;
     }
 
     /// Forgets a pending transaction that was not stored, so that it can be received again.

@@ -1,0 +1,251 @@
+//! Decides whether this peer has caught up, on the open registers and on each private one.
+//!
+//! A round that finds nothing missing is not enough, because the remote peer may be new too. So this peer also awaits such a round with
+//! the peers of its first links, and with every peer that has listed transactions which are missing here. Each wait is limited, because a
+//! peer may hang, or list what it does not deliver. A peer that has caught up takes that back when a round finds a backlog.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::round::{Round, STRAGGLERS_MAX};
+use super::schedule::Schedule;
+use super::scope;
+use crate::context::Context;
+use crate::links::{Links, Session};
+use crate::message::{SyncBound, SyncContent, SyncRange};
+use crate::register::{OpenRegisters, RegisterId};
+use crate::timers::Timer;
+use crate::types::{PeerId, Time};
+use crate::view::Size;
+
+/// Delay before a peer that has not caught up tries further rounds. Guess.
+const RETRY_AFTER: Duration = Duration::from_millis(300);
+/// How long a peer is awaited that has not been compared yet. Guess: several attempts.
+const UNCOMPARED_WAIT: Duration = Duration::from_secs(5);
+/// How long a peer that is ahead is awaited while nothing arrives. Guess: longer than a peer waits for its own site.
+const AHEAD_WAIT: Duration = Duration::from_secs(60);
+/// The same after its link has ended. Guess: a few dials.
+const UNLINKED_WAIT: Duration = Duration::from_secs(10);
+/// The first links whose peers are awaited. As many again may lead to other sites, which take longer to reach.
+const FIRST_LINKS_MAX: usize = 8;
+/// Awaited peers; further ones are not awaited.
+const AWAITED_MAX: usize = 512;
+/// Missing transactions of this age are not on their way as pushes. Guess: far above the usual differences of clocks.
+const BACKLOG_AGE_MS: u64 = 60_000;
+/// On a link that is younger than this, it is enough that the missing transactions may be older than this. Guess.
+const NEW_LINK_AGE: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Copy)]
+struct AwaitedPeer {
+    /// When the peer was first awaited, or when transactions last arrived.
+    since: Time,
+    patience: Duration,
+    /// It has listed transactions that are missing here.
+    is_ahead: bool,
+    /// A round with it has ended. Until then the wait does not time out, because other rounds may have taken the time.
+    was_tried: bool,
+}
+
+impl AwaitedPeer {
+    fn is_due(&self, at: Time) -> bool {
+        at < self.since + self.patience || !(self.was_tried || self.is_ahead)
+    }
+}
+
+/// Whether this peer has caught up on the open registers. The register table has the same for each private one.
+#[derive(Debug, Default)]
+pub(crate) struct CatchUp {
+    pub(crate) is_caught_up: bool,
+    /// By peer, and by whether it is about private registers. An entry that has timed out stays, so that its peer is not awaited anew.
+    awaited: BTreeMap<(PeerId, bool), AwaitedPeer>,
+    first_links: usize,
+}
+
+impl CatchUp {
+    pub(crate) fn size(&self) -> Size {
+        Size { name: "peers awaited to catch up", len: self.awaited.len(), max: AWAITED_MAX }
+    }
+
+    /// Awaits a round with a peer. Returns `false` if that wait has timed out before.
+    fn await_peer(&mut self, key: (PeerId, bool), is_ahead: bool, now: Time) -> bool {
+        let new = AwaitedPeer {
+            since: now,
+            patience: if is_ahead { AHEAD_WAIT } else { UNCOMPARED_WAIT },
+            is_ahead,
+            was_tried: false,
+        };
+        if self.awaited.len() >= AWAITED_MAX && !self.awaited.contains_key(&key) {
+            return false;
+        }
+        let known = self.awaited.entry(key).or_insert(new);
+        if known.patience < new.patience {
+            *known = new;
+        }
+        known.is_due(now)
+    }
+
+    pub(super) fn link_ready(&mut self, session: &Session, ctx: &Context) {
+        let (peer, now) = (session.peer.id, ctx.now.time);
+        let is_far = session.location.site != ctx.sites.location.site;
+        if !self.is_caught_up && self.first_links < FIRST_LINKS_MAX * (1 + usize::from(is_far)) {
+            self.first_links += 1;
+            self.await_peer((peer, false), false, now);
+        }
+        if lags_in_any(&session.shared_registers(ctx), ctx) {
+            self.await_peer((peer, true), false, now);
+        }
+    }
+
+    /// Awaits the first linked members of a register that is new here.
+    pub(crate) fn register_changed(&mut self, id: RegisterId, links: &Links, ctx: &Context) {
+        let Some(register) = ctx.registers.get(&id).filter(|it| it.is_member && !it.is_caught_up) else {
+            return;
+        };
+        for peer in register.members.iter().filter(|peer| links.is_linked(peer)).take(2 * FIRST_LINKS_MAX) {
+            self.await_peer((*peer, true), false, ctx.now.time);
+        }
+    }
+
+    /// Handles a peer with which there is nothing to compare.
+    pub(super) fn skip(&mut self, session: &Session, is_private: bool, links: &Links, ctx: &Context) {
+        self.awaited.remove(&(session.peer.id, is_private));
+        // This peer has nothing to catch up with if no linked peer can hold any of its open registers.
+        let is_all_there_is =
+            session.capabilities.holds.is_partial() && scope::is_best_partner(session, links);
+        self.is_caught_up |=
+            !is_private && (is_all_there_is || ctx.config.holds == OpenRegisters::chosen([]));
+    }
+
+    /// Queues rounds with the awaited peers. `is_deferring`: the open transactions of other sites are left to this peer's site for now.
+    pub(super) fn enqueue_awaited(
+        &mut self,
+        schedule: &mut Schedule,
+        is_deferring: bool,
+        links: &Links,
+        now: Time,
+    ) {
+        self.forget_unlinked(links, now);
+        for ((peer, is_private), awaited) in &self.awaited {
+            if awaited.is_due(now) && (*is_private || !(is_deferring && awaited.is_ahead)) {
+                schedule.enqueue(*peer, *is_private);
+            }
+        }
+    }
+
+    fn forget_unlinked(&mut self, links: &Links, now: Time) {
+        self.awaited.retain(|(peer, _), awaited| {
+            links.is_linked(peer) || {
+                awaited.patience = UNLINKED_WAIT;
+                awaited.is_ahead && awaited.is_due(now)
+            }
+        });
+    }
+
+    /// Takes back that this peer has caught up if a round under way has found a backlog. `has_refused`: this peer has refused transactions
+    /// before. It forgets their ids after a while, so then only what it stores shows a backlog.
+    pub(super) fn check_backlog(&mut self, round: &mut Round, has_refused: bool, ctx: &mut Context) {
+        let (key, is_proven) = ((round.peer, round.is_private()), round.has_brought_many());
+        if round.backlog.is_some() && is_proven {
+            self.awaited.remove(&key);
+        }
+        let Some(backlog) = round
+            .backlog
+            .take_if(|_| (is_proven || !has_refused) && self.await_peer(key, true, ctx.now.time))
+        else {
+            return;
+        };
+        self.is_caught_up &= round.is_private();
+        for id in round.registers.iter().filter(|id| round.is_private() && backlog.contains(id)) {
+            if let Some(register) = ctx.registers.get_mut(id) {
+                register.is_caught_up = false;
+            }
+        }
+        ctx.wake_in(Timer::SyncPeriodic, RETRY_AFTER);
+    }
+
+    /// Lets the waits begin anew that were running when a round began, because the round has brought this peer further.
+    pub(super) fn note_progress(&mut self, round: &Round, now: Time) {
+        for ((_, is_private), awaited) in &mut self.awaited {
+            // Rounds run one at a time, so a long one delays the first round of either kind.
+            if awaited.is_due(round.began) && (*is_private == round.is_private() || !awaited.is_ahead) {
+                awaited.since = now;
+            }
+        }
+    }
+
+    /// Handles the end of a round that this peer has opened. `is_connecting`: its first dials are under way.
+    pub(crate) fn round_ended(
+        &mut self,
+        round: &Round,
+        is_connecting: bool,
+        links: &Links,
+        ctx: &mut Context,
+    ) {
+        let (key, now) = ((round.peer, round.is_private()), ctx.now.time);
+        let is_clean = round.is_caught_up() && ctx.store.fault.is_none();
+        if is_clean {
+            self.awaited.remove(&key);
+        } else if let Some(awaited) = self.awaited.get_mut(&key) {
+            awaited.was_tried = true;
+        }
+        if !self.lags_in(round, ctx) {
+            return;
+        }
+        if !is_clean && (round.has_found_missing || round.unsettled || round.is_truncated) {
+            self.await_peer(key, true, now);
+        }
+        self.forget_unlinked(links, now);
+        let awaited =
+            self.awaited.iter().filter(|((_, is_private), it)| *is_private == key.1 && it.is_due(now));
+        let awaited: Vec<PeerId> = awaited.map(|((peer, _), _)| *peer).collect();
+        let is_enough = is_clean && !is_connecting;
+        if round.is_private() {
+            for id in round.registers.iter().filter(|_| is_enough) {
+                if let Some(register) = ctx.registers.get_mut(id) {
+                    register.is_caught_up |= !awaited.iter().any(|peer| register.is_shared_with(peer));
+                }
+            }
+        } else {
+            let is_best = |session| scope::is_best_partner(session, links);
+            self.is_caught_up =
+                is_enough && awaited.is_empty() && links.active_link_to(&round.peer).is_none_or(is_best);
+        }
+        if self.lags_in(round, ctx) && (!round.is_private() || is_clean || !awaited.is_empty()) {
+            ctx.wake_in(Timer::SyncPeriodic, RETRY_AFTER);
+        }
+    }
+
+    /// Whether this peer has yet to catch up on a register of the round.
+    fn lags_in(&self, round: &Round, ctx: &Context) -> bool {
+        if round.is_private() { lags_in_any(&round.registers, ctx) } else { !self.is_caught_up }
+    }
+}
+
+fn lags_in_any(registers: &[RegisterId], ctx: &Context) -> bool {
+    registers.iter().filter_map(|id| ctx.registers.get(id)).any(|register| !register.is_caught_up)
+}
+
+/// The bounds of the first range that a message lists.
+pub(super) fn first_list(ranges: &[SyncRange]) -> Option<(SyncBound, SyncBound)> {
+    let is_list = |range: &&SyncRange| matches!(&range.content, SyncContent::Ids(ids) if !ids.is_empty());
+    ranges.iter().find(is_list).map(|range| (range.lower, range.upper))
+}
+
+/// Notes in a round that so many transactions of a message are missing here. `list`: see [`first_list`].
+pub(super) fn note_missing(
+    round: &mut Round,
+    count: usize,
+    list: Option<(SyncBound, SyncBound)>,
+    session: &Session,
+    ctx: &Context,
+) {
+    round.has_found_missing |= count > 0;
+    let Some((lower, upper)) = list.filter(|_| count > STRAGGLERS_MAX) else { return };
+    let age_ms = |bound: SyncBound| ctx.now.wall.as_unix_ms().saturating_sub(bound.published.as_unix_ms());
+    let is_new_link = ctx.now.time.since(session.since.time) < NEW_LINK_AGE;
+    if age_ms(upper) > BACKLOG_AGE_MS && lower.register == upper.register
+        || is_new_link && Duration::from_millis(age_ms(lower)) > NEW_LINK_AGE
+    {
+        round.backlog = Some(lower.register..=upper.register);
+    }
+}

@@ -1,0 +1,85 @@
+//! Sends and receives the messages that fill a long gap. `Gap` decides what to request.
+
+use rand::Rng;
+
+use super::ranges::Step;
+use super::requests::{self, send_step};
+use super::round::Side;
+use super::schedule::Schedule;
+use super::scope;
+use crate::context::Context;
+use crate::dissemination::Dissemination;
+use crate::event::{RangeDetail, RangeView};
+use crate::links::Links;
+use crate::message::{Sync, SyncBound, SyncContent, SyncRange};
+use crate::timers::Timer;
+use crate::types::bounds::SYNC_LISTS_MAX;
+use crate::types::{LinkId, TxId};
+
+/// Requests listed transactions as far as there is room. If more lists are needed, returns the link and the bound where they begin.
+pub(super) fn request_listed(
+    schedule: &mut Schedule,
+    transactions: &Dissemination,
+    links: &mut Links,
+    ctx: &mut Context,
+) -> Option<(LinkId, SyncBound)> {
+    let now = ctx.now.time;
+    let (link, arrivals) = schedule.gap_arrivals(now)?;
+    let round = schedule.get_mut(link, Side::Own)?;
+    let scope = round.scope;
+    if !scope::is_allowed(round, ctx) {
+        schedule.end_gap();
+        return None;
+    }
+    let session = links.get_mut(link)?;
+    if let Some((in_flight, took)) = arrivals {
+        session.asks.note_response(in_flight, took, now);
+    }
+    let (in_flight_max, is_held_back) = (session.asks.limit(), transactions.intake.held_back(ctx.now.wall));
+    let wants = |id: &TxId| requests::is_new(id, false, transactions, now) && !is_held_back(id);
+    while let Some(want) = schedule.ask_of_gap(in_flight_max, wants, now) {
+        requests::request(link, scope, want, links, ctx);
+    }
+    schedule.measure_gap(now)
+}
+
+/// Requests id lists of the gap from the remote peer, now that the store has shown where it ends.
+pub(super) fn ask_for_lists(
+    schedule: &mut Schedule,
+    link: LinkId,
+    view: Option<RangeView>,
+    links: &mut Links,
+    ctx: &mut Context,
+) {
+    let number = ctx.rng.random();
+    let Some(round) = schedule.get_mut(link, Side::Own) else { return };
+    let scope = round.scope;
+    if !scope::is_allowed(round, ctx) {
+        return schedule.end_gap();
+    }
+    let until = match view.map(|view| view.detail) {
+        Some(RangeDetail::First { until, .. }) => until,
+        Some(RangeDetail::Ids(_)) => SyncBound::MAX,
+        // The store has failed.
+        Some(RangeDetail::Parts(_)) | None => SyncBound::MIN,
+    };
+    if let Some((lower, upper)) = schedule.gap_of(link).and_then(|gap| gap.measured(until, number)) {
+        let ranges = vec![SyncRange { lower, upper, content: SyncContent::Ids(Vec::new()) }];
+        let step = Step { ranges, partial: true, lists: SYNC_LISTS_MAX - 1, ..Step::default() };
+        send_step(link, (number, scope), step, true, links, ctx);
+    }
+    ctx.wake_at(Timer::SyncRound, ctx.now.time);
+}
+
+/// Handles a requested id list of a gap.
+pub(super) fn list_gap(schedule: &mut Schedule, link: LinkId, mut sync: Sync, ctx: &mut Context) {
+    let list = sync.ranges.pop().and_then(|range| match range.content {
+        SyncContent::Ids(ids) => Some((range.upper, ids)),
+        SyncContent::Fingerprint(_) => None,
+    });
+    schedule.progress(link, Side::Own, ctx.now.time);
+    if let Some(gap) = schedule.gap_of(link) {
+        gap.listed(list, sync.partial, sync.lists > 0);
+    }
+    ctx.wake_at(Timer::SyncRound, ctx.now.time);
+}

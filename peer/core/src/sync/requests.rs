@@ -1,0 +1,40 @@
+//! What rounds and sweeps share: which listed transactions to request, and how to send a message.
+
+use super::ranges::Step;
+use super::scope;
+use crate::context::Context;
+use crate::dissemination::{Dissemination, TransactionStatus};
+use crate::event::SendPriority;
+use crate::links::Links;
+use crate::message::{Message, Sync};
+use crate::register::Scope;
+use crate::types::{LinkId, Time, TxId};
+
+/// Whether a listed transaction is neither stored, arriving nor refused. `is_absent`: the store has shown that its range lacks it.
+pub(super) fn is_new(id: &TxId, is_absent: bool, transactions: &Dissemination, now: Time) -> bool {
+    match transactions.seen.remembered(id, now) {
+        TransactionStatus::New => true,
+        // It is stored under another publication time, so it was republished.
+        TransactionStatus::Held => is_absent && transactions.seen.is_settled(id, now),
+        _ => false,
+    }
+}
+
+/// Requests transactions outside of a round's exchange, by an opening message without ranges.
+pub(super) fn request(link: LinkId, scope: Scope, want: Vec<TxId>, links: &mut Links, ctx: &mut Context) {
+    send_step(link, (0, scope), Step { want, partial: true, ..Step::default() }, true, links, ctx);
+}
+
+/// Sends a step as a `Sync` message.
+pub(super) fn send_step(
+    link: LinkId,
+    (round, scope): (u64, Scope),
+    step: Step,
+    opening: bool,
+    links: &mut Links,
+    ctx: &mut Context,
+) {
+    let (floor, partial, lists) = (scope::floor(scope, ctx), step.partial, step.lists);
+    let sync = Sync { round, scope, ranges: step.ranges, floor, want: step.want, opening, partial, lists };
+    links.send(link, SendPriority::Bulk, Message::Sync(sync), ctx);
+}

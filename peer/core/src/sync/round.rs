@@ -1,0 +1,163 @@
+//! The state of one round: one comparison of stored transactions with a linked peer, or one step of a sweep.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::ranges::ListedRange;
+use crate::register::{RegisterId, Scope};
+use crate::types::{PeerId, Time, TxId, WallTime};
+
+/// A round ends if none of its transactions arrives for this long.
+const IDLE_MAX: Duration = Duration::from_secs(5);
+/// A round with at most this many outstanding transactions times out as fast as an unanswered one: requesting so few again is as quick as
+/// waiting for them. Guess.
+pub(super) const OUTSTANDING_FEW_MAX: usize = 64;
+/// Longest timeout for the remote peer's next message, regardless of the link's round trip. Guess: many round trips, and a read of a store.
+pub(super) const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(2);
+/// A round ends after this time even if it makes progress: a peer that trickles transactions must not keep this peer from asking others.
+/// Guess: many times what one message's worth of transactions takes over a slow link.
+pub(super) const ROUND_MAX: Duration = Duration::from_secs(60);
+/// Messages of the other side that are read in one round; one more ends it. A tree of 16 parts and 64 leaves over 16^8 transactions
+/// takes 10.
+const MESSAGES_MAX: u32 = 32;
+/// Most ids in `Round::uncovered`: lists of `SYNC_IDS_MAX` in a few frames.
+pub(super) const UNCOVERED_MAX: usize = 8192;
+/// Up to this many transactions in a round are what lost pushes leave, and more are a backlog. Guess.
+pub(super) const STRAGGLERS_MAX: usize = 32;
+
+/// One round.
+#[derive(Debug, Default)]
+pub(crate) struct Round {
+    pub(crate) peer: PeerId,
+    pub(crate) number: u64,
+    pub(crate) scope: Scope,
+    /// The registers that are compared, by id; empty with [`Scope::Open`].
+    pub(crate) registers: Vec<RegisterId>,
+    pub(crate) listed: Vec<ListedRange>,
+    pub(crate) received: u64,
+    /// Those of the received transactions that a push brought.
+    pub(crate) pushed: u64,
+    pub(crate) sent: u64,
+    /// The two peers are still exchanging messages.
+    pub(crate) is_exchanging: bool,
+    /// Messages of the other side so far.
+    pub(super) messages: u32,
+    /// When the round began. It covers what was stored at that time.
+    pub(crate) began: Time,
+    /// One of the peers left something out, so the comparison is incomplete.
+    pub(crate) partial: bool,
+    /// The differences did not fit into the messages.
+    pub(super) is_truncated: bool,
+    /// This peer has left what it found to its own site.
+    pub(super) is_deferred: bool,
+    /// The round is a step of a sweep. The last step reports the result of the whole sweep.
+    pub(crate) is_sweep: bool,
+    /// Set in the last step of a sweep: whether this peer holds or refuses all that the remote peer held.
+    pub(crate) sweep_result: Option<bool>,
+    /// The remote peer has listed a transaction that this peer neither holds nor refuses.
+    pub(super) has_found_missing: bool,
+    /// The registers in which the round has found many missing transactions that are too old to be on their way.
+    pub(super) backlog: Option<RangeInclusive<RegisterId>>,
+    /// The remote peer accepts nothing published before this. With [`Scope::Private`]: the later of both peers' clock times.
+    pub(crate) floor: WallTime,
+    /// Transactions that this peer holds and the remote peer is not known to hold.
+    pub(crate) uncovered: Vec<TxId>,
+    /// A transaction that the remote peer holds has not arrived and is not in flight.
+    pub(super) unsettled: bool,
+    /// A store query is pending; messages of the remote peer are ignored until it is answered.
+    pub(crate) asking: bool,
+    pub(super) waiting: BTreeSet<TxId>,
+    /// How many transactions the round has requested.
+    pub(super) asked: usize,
+    /// While a gap is filled: the time and the value of `received` when more lists were last requested after substantial progress.
+    pub(super) counted: (Time, u64),
+    pub(super) progress: Time,
+    /// Timeout for the remote peer's next message.
+    pub(super) patience: Duration,
+}
+
+impl Round {
+    pub(super) fn new(peer: PeerId, number: u64, now: Time) -> Self {
+        Self {
+            peer,
+            number,
+            is_exchanging: true,
+            began: now,
+            progress: now,
+            patience: ANSWER_TIMEOUT_MAX,
+            ..Self::default()
+        }
+    }
+
+    /// Whether it is about private registers.
+    pub(crate) fn is_private(&self) -> bool {
+        self.scope == Scope::Private
+    }
+
+    /// Counts a message of the remote peer. Returns whether to process it: after `MESSAGES_MAX` the exchange ends.
+    pub(crate) fn count_message(&mut self) -> bool {
+        self.messages += 1;
+        if self.messages > MESSAGES_MAX {
+            (self.is_exchanging, self.partial) = (false, true);
+        }
+        self.is_exchanging
+    }
+
+    /// When the round times out if it makes no progress.
+    pub(super) fn timeout(&self) -> Time {
+        let is_quick = !self.asking && (self.is_exchanging || self.waits_for_few());
+        let idle = self.progress + if is_quick { self.patience } else { IDLE_MAX };
+        idle.min(self.began.max(self.counted.0) + ROUND_MAX)
+    }
+
+    /// Whether the exchange has ended with nothing left out. The remote peer then holds what was stored here when the round began, except
+    /// `uncovered`.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.is_exchanging && !self.partial
+    }
+
+    /// Whether this peer now holds everything that the remote peer held, except what it refuses.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.sweep_result.unwrap_or(self.is_complete() && self.waiting.is_empty() && !self.unsettled)
+    }
+
+    /// Whether the round has brought many transactions that no push has brought.
+    pub(super) fn has_brought_many(&self) -> bool {
+        self.received > self.pushed + STRAGGLERS_MAX as u64
+    }
+
+    /// Whether transactions or their chunks have kept arriving for long, as on a slow link.
+    pub(super) fn has_worked_long(&self) -> bool {
+        self.progress.since(self.began) > IDLE_MAX
+    }
+
+    /// Whether differences that remain have filled the messages, so that the next round would get no further.
+    pub(super) fn is_obstructed(&self) -> bool {
+        self.is_truncated && !self.is_deferred && !self.has_brought_many()
+    }
+
+    /// The transactions that the round found but never received, if they are few.
+    pub(crate) fn left_over(&self) -> impl Iterator<Item = &TxId> {
+        self.waiting.iter().filter(|_| self.waits_for_few())
+    }
+
+    /// Whether the exchange has ended and few requested transactions are outstanding.
+    fn waits_for_few(&self) -> bool {
+        !self.is_exchanging && self.waiting.len() <= OUTSTANDING_FEW_MAX
+    }
+
+    /// Whether a message or a transaction is still outstanding. For a round that has ended, this means that it timed out.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.is_exchanging || !self.waiting.is_empty()
+    }
+}
+
+/// Which side opened a round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Side {
+    /// This peer opened it.
+    Own,
+    /// The remote peer opened it, and this peer answers.
+    Answer,
+}

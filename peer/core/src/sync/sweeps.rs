@@ -1,0 +1,305 @@
+//! Sweeps: comparisons that get past any number of transactions that one of the two peers refuses (docs/internals/reconciliation.md).
+//!
+//! A round leaves the differences that do not fit into its messages to the next round. That fails if the first differences never go away.
+//! A sweep goes through all ranges in order instead. Each of its steps is a round of one question and one answer, so the remote peer need
+//! not know of sweeps. `Tiles` decides what to ask; this file decides when, and requests what is missing.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use rand::Rng;
+
+use super::ranges::Step;
+use super::requests::{is_new, request, send_step};
+use super::round::{Round, Side};
+use super::schedule::Schedule;
+use super::scope;
+use super::tiles::Tiles;
+use crate::context::{Context, Signal};
+use crate::dissemination::{Dissemination, REFUSED_FOR, TransactionStatus};
+use crate::event::{RangeQuery, RangeView};
+use crate::links::{Links, Session};
+use crate::message::Sync;
+use crate::register::{RegisterId, Scope};
+use crate::types::bounds::IDS_PER_FRAME_MAX;
+use crate::types::{LinkId, PeerId, Time, TxId, WallTime};
+use crate::view::Size;
+
+/// Sweeps that run or are remembered, about 40 KB each. Beyond it the one that has rested longest is forgotten.
+const SWEEPS_MAX: usize = 32;
+/// Sweeps of the same registers at a time. A further one begins only after `HEAD_START`, in case the others are with slow or lying peers.
+const PARALLEL_MAX: usize = 3;
+const HEAD_START: Duration = Duration::from_secs(30);
+/// After a round, steps go before further rounds for this long. Guess: many steps, and little delay for a drain.
+const TURN: Duration = Duration::from_secs(1);
+/// Unanswered steps in a row after which a sweep is abandoned. If a fifth of all frames is lost, that happens once in 3,500 steps.
+const FAILURES_MAX: u32 = 8;
+/// Each refused transaction lets the tiles be remembered this much longer, so that at most ten a second are fetched again.
+const MEMORY_PER_REFUSAL: Duration = Duration::from_millis(100);
+/// Each transaction that a sweep leaves unsettled delays the next one with that peer, which will meet it again. Guesses.
+const PAUSE_PER_UNSETTLED: Duration = Duration::from_millis(3);
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// The share of obstructed rounds that lead to a sweep while the remote peer requests transactions. It is probably just catching up.
+const SHARE_WHILE_SERVING: f64 = 0.25;
+
+/// What earlier sweeps have found.
+#[derive(Debug, Clone)]
+struct SweepMemory {
+    tiles: Tiles,
+    expires: Time,
+    /// This peer's floor at the last sweep. If the floor falls, transactions that were settled may be missing again.
+    own_floor: WallTime,
+}
+
+/// The state of a sweep while it runs.
+#[derive(Debug, Default)]
+struct SweepProgress {
+    began: Time,
+    /// The highest floor of any step.
+    floor: WallTime,
+    /// Steps that were opened since the last answer.
+    unanswered: u32,
+    /// What the present step has found missing.
+    missing: Vec<TxId>,
+    refused: u32,
+    /// Transactions that are dated ahead.
+    held_back: u32,
+    /// Transactions that did not arrive, or were dropped for a reason that may pass.
+    missed: u32,
+}
+
+/// The sweep with one peer.
+#[derive(Debug)]
+struct Sweep {
+    peer: PeerId,
+    scope: Scope,
+    registers: Vec<RegisterId>,
+    memory: SweepMemory,
+    progress: Option<SweepProgress>,
+    paused_until: Time,
+}
+
+impl Sweep {
+    fn has_registers_of(&self, round: &Round) -> bool {
+        self.scope == round.scope && self.registers == round.registers
+    }
+
+    fn is_of(&self, round: &Round) -> bool {
+        self.peer == round.peer && self.has_registers_of(round)
+    }
+}
+
+/// All sweeps, the one with the latest step last.
+#[derive(Debug, Default)]
+pub(crate) struct Sweeps {
+    all: VecDeque<Sweep>,
+    turn_until: Time,
+}
+
+impl Sweeps {
+    pub(crate) fn size(&self) -> Size {
+        Size { name: "sweeps", len: self.all.len(), max: SWEEPS_MAX }
+    }
+
+    /// Forgets what was settled, because refused transactions may be acceptable now, or held ones are lost.
+    pub(crate) fn forget_all(&mut self) {
+        self.all.clear();
+    }
+
+    /// The same for one private register.
+    pub(crate) fn forget_register(&mut self, id: RegisterId) {
+        self.all.retain(|sweep| !sweep.registers.contains(&id));
+    }
+
+    /// Stops the sweep of a step whose link has ended. The next sweep skips what this one has settled.
+    pub(super) fn abandon(&mut self, step: &Round) {
+        if let Some(sweep) = self.all.back_mut().filter(|sweep| sweep.is_of(step)) {
+            sweep.progress = None;
+        }
+    }
+
+    /// Whether the registers of a round have needed a sweep.
+    pub(super) fn are_needed_for(&self, round: &Round) -> bool {
+        self.all.iter().any(|sweep| sweep.has_registers_of(round))
+    }
+
+    /// Whether a step goes before the queued rounds.
+    pub(super) fn have_turn(&self, now: Time) -> bool {
+        now < self.turn_until
+    }
+
+    /// Handles the end of a round that this peer has opened. Returns whether it was a step that has settled transactions.
+    pub(super) fn round_ended(
+        &mut self,
+        round: &mut Round,
+        transactions: &Dissemination,
+        ctx: &mut Context,
+    ) -> bool {
+        if round.is_sweep {
+            return self.end_step(round, transactions, ctx);
+        }
+        self.turn_until = ctx.now.time + TURN;
+        if round.is_obstructed() && (round.sent == 0 || ctx.rng.random_bool(SHARE_WHILE_SERVING)) {
+            self.begin(round, ctx);
+        }
+        false
+    }
+
+    fn begin(&mut self, round: &Round, ctx: &Context) {
+        let (now, own_floor) = (ctx.now.time, ctx.store.floor);
+        let alike = || self.all.iter().filter(|sweep| sweep.has_registers_of(round));
+        let running = || alike().filter_map(|sweep| sweep.progress.as_ref());
+        let last = alike().find(|sweep| sweep.peer == round.peer);
+        if last.is_some_and(|last| last.progress.is_some() || now < last.paused_until)
+            || running().count() >= PARALLEL_MAX
+            || running().any(|other| now < other.began + HEAD_START)
+        {
+            return;
+        }
+        // Other peers mostly hold the same. A drain must learn what the remote peer lacks, so it can skip no tile.
+        let remembered = last.into_iter().chain(alike().rev()).map(|sweep| &sweep.memory).find(|memory| {
+            now < memory.expires && memory.own_floor <= own_floor && !ctx.lifecycle.is_draining
+        });
+        let (mut tiles, expires) = remembered.map_or_else(
+            || (Tiles::default(), now + REFUSED_FOR),
+            |memory| (memory.tiles.clone(), memory.expires),
+        );
+        tiles.restart();
+        self.all.retain(|sweep| (sweep.peer, sweep.scope) != (round.peer, round.scope));
+        if self.all.len() >= SWEEPS_MAX {
+            let Some(resting) = self.all.iter().position(|sweep| sweep.progress.is_none()) else { return };
+            self.all.remove(resting);
+        }
+        self.all.push_back(Sweep {
+            peer: round.peer,
+            scope: round.scope,
+            registers: round.registers.clone(),
+            memory: SweepMemory { tiles, expires, own_floor },
+            progress: Some(SweepProgress { began: now, ..SweepProgress::default() }),
+            paused_until: now,
+        });
+    }
+
+    /// Opens the next step of the sweep that has waited longest, unless a round of this peer is under way.
+    pub(super) fn open_step(&mut self, schedule: &mut Schedule, links: &mut Links, ctx: &mut Context) {
+        while !schedule.has_own_round()
+            && let Some(index) = self.all.iter().position(|sweep| sweep.progress.is_some())
+            && let Some(mut sweep) = self.all.remove(index)
+        {
+            let compared = (sweep.scope, sweep.registers.clone());
+            let (number, now) = (ctx.rng.random(), ctx.now.time);
+            if let Some(session @ &Session { link, .. }) = links.active_link_to(&sweep.peer)
+                && scope::of(session, sweep.scope == Scope::Private, ctx).as_ref() == Some(&compared)
+                && let Some(progress) = &mut sweep.progress
+                && progress.unanswered < FAILURES_MAX
+                && !sweep.memory.tiles.is_overgrown()
+                && ctx.store.fault.is_none()
+                && schedule.open(link, sweep.peer, number, session.rtt.timeout(), now)
+                && let Some(round) = schedule.get_mut(link, Side::Own)
+            {
+                progress.unanswered += 1;
+                (round.scope, round.registers) = compared;
+                (round.is_sweep, round.partial) = (true, true);
+                let step = Step { ranges: sweep.memory.tiles.ask(), partial: true, ..Step::default() };
+                send_step(link, (number, sweep.scope), step, true, links, ctx);
+            } else {
+                sweep.progress = None;
+            }
+            self.all.push_back(sweep);
+        }
+    }
+
+    /// The store queries for the answer to a step. `None`: the answer is of no use, and the step times out.
+    pub(super) fn queries(&self, round: &Round, answer: &mut Sync) -> Option<Vec<RangeQuery>> {
+        let is_busy = answer.partial && answer.ranges.is_empty();
+        let sweep = self.all.back().filter(|sweep| sweep.is_of(round) && !is_busy)?;
+        sweep.memory.tiles.queries(&mut answer.ranges)
+    }
+
+    /// Compares the answer to a step with the store's `views`. Returns the ids that this peer lacks.
+    pub(super) fn compare(
+        &mut self,
+        round: &Round,
+        mut answer: Sync,
+        mut views: Vec<RangeView>,
+        session: &Session,
+        ctx: &Context,
+    ) -> Vec<TxId> {
+        let sweep = self.all.back_mut().filter(|sweep| sweep.is_of(round));
+        let Some(Sweep { memory, progress: Some(progress), .. }) = sweep else { return Vec::new() };
+        if memory.tiles.is_list(&answer.ranges) {
+            scope::hide_erased(&mut answer.ranges, &mut views, round, session, ctx);
+        }
+        (progress.unanswered, progress.floor) = (0, progress.floor.max(round.floor));
+        progress.missing = memory.tiles.apply(&answer.ranges, views, answer.partial);
+        progress.missing.clone()
+    }
+
+    /// Notes what has become of the transactions that a step has found. The last step gets the result of the sweep.
+    fn end_step(&mut self, round: &mut Round, transactions: &Dissemination, ctx: &Context) -> bool {
+        let Some(sweep) = self.all.back_mut().filter(|sweep| sweep.is_of(round)) else { return false };
+        let Some(mut progress) = sweep.progress.take().filter(|_| !round.is_deferred) else { return false };
+        let (memory, now) = (&mut sweep.memory, ctx.now.time);
+        let (is_held_back, mut has_settled) = (transactions.intake.held_back(ctx.now.wall), false);
+        for id in std::mem::take(&mut progress.missing) {
+            match transactions.seen.remembered(&id, now) {
+                status @ (TransactionStatus::Held | TransactionStatus::Refused) => {
+                    memory.tiles.settle(&id);
+                    progress.refused =
+                        progress.refused.saturating_add((status == TransactionStatus::Refused).into());
+                    has_settled = true;
+                }
+                _ if is_held_back(&id) => progress.held_back = progress.held_back.saturating_add(1),
+                _ => progress.missed = progress.missed.saturating_add(1),
+            }
+        }
+        memory.expires = memory.expires.max(progress.began + MEMORY_PER_REFUSAL * progress.refused);
+        if memory.tiles.is_finished() {
+            let unsettled = progress.missed.saturating_add(progress.held_back);
+            sweep.paused_until = now + (PAUSE_PER_UNSETTLED * unsettled).min(PAUSE_MAX);
+            (round.began, round.floor) = (progress.began, progress.floor);
+            round.sweep_result = Some(progress.missed == 0);
+            if let Some(uncovered) = memory.tiles.uncovered.take() {
+                (round.uncovered, round.partial) = (uncovered, false);
+            }
+        } else {
+            sweep.progress = Some(progress);
+        }
+        has_settled && round.asked > 0
+    }
+}
+
+/// What a step does about the transactions that it has found missing.
+pub(super) struct StepRequests {
+    /// To be requested.
+    pub(super) want: Vec<TxId>,
+    /// On their way already.
+    arriving: Vec<TxId>,
+}
+
+impl StepRequests {
+    pub(super) fn new(
+        missing: Vec<TxId>,
+        schedule: &Schedule,
+        transactions: &Dissemination,
+        ctx: &Context,
+    ) -> Self {
+        let (now, is_held_back) = (ctx.now.time, transactions.intake.held_back(ctx.now.wall));
+        let (arriving, mut want): (Vec<TxId>, Vec<TxId>) = missing
+            .into_iter()
+            .partition(|id| transactions.seen.remembered(id, now) == TransactionStatus::Pending);
+        want.retain(|id| is_new(id, true, transactions, now) && schedule.may_want(id) && !is_held_back(id));
+        Self { want, arriving }
+    }
+
+    /// Sends the requests, and lets the step on this link wait for the transactions.
+    pub(super) fn send(self, link: LinkId, schedule: &mut Schedule, links: &mut Links, ctx: &mut Context) {
+        let Some(&mut Round { peer, scope, .. }) = schedule.get_mut(link, Side::Own) else { return };
+        schedule.want(link, Side::Own, &self.want);
+        schedule.lack(link, Side::Own, &self.arriving, |_| true);
+        ctx.signal(Signal::HeldBy { peer, ids: self.arriving });
+        for want in self.want.chunks(IDS_PER_FRAME_MAX) {
+            request(link, scope, want.to_vec(), links, ctx);
+        }
+    }
+}

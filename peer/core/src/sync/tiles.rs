@@ -1,0 +1,262 @@
+//! The plan and the memory of a sweep: adjacent ranges, called tiles, that cover all transactions and are compared from first to last.
+//!
+//! A tile that differs is split until the remote peer can list it in one message. Each tile remembers the fingerprint of the remote peer's
+//! transactions that need no fetching, because this peer holds or refuses them. The next sweep sends that fingerprint, and skips the tile
+//! if the remote peer still has the same. So memory and traffic do not grow with the number of refused transactions.
+
+use super::ranges::without;
+use super::round::UNCOVERED_MAX;
+use crate::event::{RangeDetail, RangeQuery, RangeView};
+use crate::message::{Fingerprint, SyncBound, SyncContent, SyncRange};
+use crate::types::TxId;
+use crate::types::bounds::{SYNC_IDS_MAX, SYNC_RANGES_MAX};
+
+/// Compared tiles that are kept; beyond it neighbours are merged. Four messages check them all.
+const COMPARED_MAX: usize = 4 * SYNC_RANGES_MAX;
+/// All tiles; beyond it the sweep is abandoned. Each level of splitting adds at most `SYNC_RANGES_MAX`, so only a lying peer gets there.
+const TILES_MAX: usize = 8 * COMPARED_MAX;
+/// Transactions in a tile that is listed.
+const LISTED_MAX: u64 = SYNC_IDS_MAX as u64;
+/// Parts that a listed tile is split into if this peer holds too much of it.
+const PARTS_PER_TILE: u32 = 16;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum TileState {
+    /// The remote peer is to be sent its fingerprint.
+    Unchecked,
+    /// The remote peer is to list it. The larger of the two peers' numbers of transactions.
+    Differs(u64),
+    Compared,
+}
+
+/// A range that begins where the previous tile ends.
+#[derive(Debug, Clone, Copy)]
+struct Tile {
+    upper: SyncBound,
+    /// The remote peer's transactions that this peer holds or refuses.
+    settled: Fingerprint,
+    state: TileState,
+}
+
+impl Tile {
+    fn new(upper: SyncBound, state: TileState) -> Self {
+        Self { upper, settled: Fingerprint::default(), state }
+    }
+
+    /// The tile of a range that the remote peer has described. `ours`: what this peer holds there.
+    fn comparing(range: &SyncRange, ours: Fingerprint) -> Self {
+        let theirs = match &range.content {
+            SyncContent::Fingerprint(theirs) => *theirs,
+            SyncContent::Ids(ids) => fingerprint_of(ids),
+        };
+        if theirs == ours {
+            Self { upper: range.upper, settled: ours, state: TileState::Compared }
+        } else if theirs.count > LISTED_MAX {
+            Self::new(range.upper, TileState::Unchecked)
+        } else {
+            Self::new(range.upper, TileState::Differs(theirs.count.max(ours.count)))
+        }
+    }
+}
+
+fn fingerprint_of(ids: &[TxId]) -> Fingerprint {
+    let mut fingerprint = Fingerprint::default();
+    for id in ids {
+        fingerprint.add(id);
+    }
+    fingerprint
+}
+
+/// All tiles, and how far the sweep has come.
+#[derive(Debug, Clone)]
+pub(super) struct Tiles {
+    all: Vec<Tile>,
+    /// The first tile of the last question. All before it are compared.
+    next: usize,
+    /// The number of tiles in the last question.
+    asked: usize,
+    /// Transactions in the compared tiles that the remote peer lacks; `None` if they are not all known.
+    pub(super) uncovered: Option<Vec<TxId>>,
+}
+
+impl Default for Tiles {
+    fn default() -> Self {
+        let all = vec![Tile::new(SyncBound::MAX, TileState::Unchecked)];
+        Self { all, next: 0, asked: 0, uncovered: None }
+    }
+}
+
+impl Tiles {
+    /// Begins again at the first tile.
+    pub(super) fn restart(&mut self) {
+        self.next = self.all.len();
+        self.merge_compared();
+        for tile in &mut self.all {
+            tile.state = TileState::Unchecked;
+        }
+        (self.next, self.uncovered) = (0, Some(Vec::new()));
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.all[self.next..].iter().all(|tile| tile.state == TileState::Compared)
+    }
+
+    pub(super) fn is_overgrown(&self) -> bool {
+        self.all.len() > TILES_MAX
+    }
+
+    fn lower(&self, index: usize) -> SyncBound {
+        index.checked_sub(1).map_or(SyncBound::MIN, |previous| self.all[previous].upper)
+    }
+
+    /// Merges the smallest neighbours. The last tile of a register stays apart if possible, because new transactions keep changing it.
+    fn merge_compared(&mut self) {
+        while self.next > COMPARED_MAX {
+            let cost = |index: &usize| {
+                let (one, other) = (&self.all[*index], &self.all[index + 1]);
+                (self.lower(*index).register != other.upper.register, one.settled.count + other.settled.count)
+            };
+            let index = (0..self.next - 1).min_by_key(cost).unwrap_or(0);
+            let merged = self.all.remove(index);
+            self.all[index].settled.merge(&merged.settled);
+            self.next -= 1;
+        }
+    }
+
+    /// The ranges of the next message: fingerprints, or one request for a list. The sweep must not be finished.
+    pub(super) fn ask(&mut self) -> Vec<SyncRange> {
+        self.next +=
+            self.all[self.next..].iter().take_while(|tile| tile.state == TileState::Compared).count();
+        self.merge_compared();
+        while let [one, other, ..] = &mut self.all[self.next..]
+            && let (TileState::Differs(first), TileState::Differs(second)) = (one.state, other.state)
+            && first + second <= LISTED_MAX
+        {
+            other.state = TileState::Differs(first + second);
+            self.all.remove(self.next);
+        }
+        let unchecked = self.all[self.next..].iter().take_while(|tile| tile.state == TileState::Unchecked);
+        self.asked = unchecked.count().clamp(1, SYNC_RANGES_MAX);
+        (self.next..self.next + self.asked).map(|index| self.question(index)).collect()
+    }
+
+    fn question(&self, index: usize) -> SyncRange {
+        let Tile { upper, settled, state } = self.all[index];
+        let content = match state {
+            TileState::Differs(_) => SyncContent::Ids(Vec::new()),
+            // A count of 0 would ask for a list.
+            _ if settled.count == 0 => SyncContent::Fingerprint(Fingerprint::UNEQUAL),
+            _ => SyncContent::Fingerprint(settled),
+        };
+        SyncRange { lower: self.lower(index), upper, content }
+    }
+
+    fn has_asked_for_list(&self) -> bool {
+        matches!(self.all[self.next].state, TileState::Differs(_))
+    }
+
+    /// Whether the answer is the requested list. A peer whose floor lies within the tile may answer with fingerprints instead.
+    pub(super) fn is_list(&self, answer: &[SyncRange]) -> bool {
+        self.has_asked_for_list() && matches!(answer, [SyncRange { content: SyncContent::Ids(_), .. }])
+    }
+
+    /// The store queries for the remote peer's answer. `None`: its ranges are not in order, or not within single tiles of the question.
+    pub(super) fn queries(&self, answer: &mut Vec<SyncRange>) -> Option<Vec<RangeQuery>> {
+        if answer.is_empty() && self.has_asked_for_list() {
+            // An empty list is not sent.
+            answer.push(self.question(self.next));
+        }
+        let (ids_max, parts) =
+            if self.is_list(answer) { (2 * LISTED_MAX as u32, PARTS_PER_TILE) } else { (0, 1) };
+        let (asked, mut from) = (&self.all[self.next..self.next + self.asked], self.lower(self.next));
+        let query = |&SyncRange { lower, upper, .. }: &SyncRange| {
+            let tile = asked.iter().find(|tile| lower < tile.upper)?;
+            let is_valid = from <= lower && lower < upper && upper <= tile.upper;
+            from = upper;
+            is_valid.then_some(RangeQuery { lower, upper, ids_max, parts, unless: None })
+        };
+        answer.iter().map(query).collect()
+    }
+
+    /// Replaces the tiles of the question by what the answer and the store's `views` of it show. Returns the ids that this peer lacks.
+    pub(super) fn apply(
+        &mut self,
+        answer: &[SyncRange],
+        views: Vec<RangeView>,
+        is_partial: bool,
+    ) -> Vec<TxId> {
+        let (asked, is_list) = (self.next..self.next + self.asked, self.is_list(answer));
+        let (mut new, mut missing) = (Vec::new(), Vec::new());
+        let mut parts = answer.iter().zip(views).peekable();
+        for index in asked.clone() {
+            let (tile, mut from) = (self.all[index], self.lower(index));
+            while let Some((range, view)) = parts.next_if(|(range, _)| range.upper <= tile.upper) {
+                if from < range.lower {
+                    // This part lies below a floor. In a private register it has only erased transactions there, and may have others here.
+                    self.uncovered.take_if(|_| range.lower.register != SyncBound::MIN.register);
+                    new.push(Tile::new(range.lower, TileState::Compared));
+                }
+                match &range.content {
+                    SyncContent::Ids(theirs) if is_list => {
+                        missing = self.compare_list(range.upper, theirs, view.detail, &mut new);
+                    }
+                    _ => new.push(Tile::comparing(range, view.fingerprint)),
+                }
+                from = range.upper;
+            }
+            if from > self.lower(index) {
+                new.extend((from < tile.upper).then(|| Tile::new(tile.upper, TileState::Unchecked)));
+            } else if is_partial && answer.first().is_none_or(|first| first.lower < tile.upper) {
+                // The first difference always fits into an answer, and later ones may have been left out.
+                new.push(tile);
+            } else {
+                new.push(Tile { state: TileState::Compared, ..tile });
+                // This peer's own transactions in the tile were not looked at.
+                self.uncovered.take_if(|_| tile.settled.count > 0);
+            }
+        }
+        self.asked = new.len();
+        self.all.splice(asked, new);
+        missing
+    }
+
+    /// Adds the tiles of a listed range to `new`. Returns the ids that this peer lacks.
+    fn compare_list(
+        &mut self,
+        upper: SyncBound,
+        theirs: &[TxId],
+        ours: RangeDetail,
+        new: &mut Vec<Tile>,
+    ) -> Vec<TxId> {
+        let missing = match ours {
+            RangeDetail::Parts(parts) if !theirs.is_empty() => {
+                new.extend(parts.into_iter().map(|(upper, _)| Tile::new(upper, TileState::Unchecked)));
+                return Vec::new();
+            }
+            RangeDetail::Ids(ours) => {
+                let missing = without(theirs.to_vec(), &ours);
+                if let Some(uncovered) = &mut self.uncovered {
+                    uncovered.extend(without(ours, theirs));
+                }
+                self.uncovered.take_if(|uncovered| uncovered.len() > UNCOVERED_MAX);
+                missing
+            }
+            RangeDetail::Parts(_) | RangeDetail::First { .. } => {
+                self.uncovered = None;
+                theirs.to_vec()
+            }
+        };
+        let mut settled = fingerprint_of(theirs);
+        settled.subtract(&fingerprint_of(&missing));
+        new.push(Tile { upper, settled, state: TileState::Compared });
+        missing
+    }
+
+    /// Records that a missing transaction of the last list has been stored or refused.
+    pub(super) fn settle(&mut self, id: &TxId) {
+        let answered = &mut self.all[self.next..self.next + self.asked];
+        if let Some(listed) = answered.iter_mut().rfind(|tile| tile.state == TileState::Compared) {
+            listed.settled.add(id);
+        }
+    }
+}
