@@ -4,8 +4,8 @@ use anyhow::ensure;
 use sorcha_e2e::wait;
 
 use crate::harness::{
-    ORDERS, SOON, await_answer, await_in_order, await_register, contains_text, create, ensure_refused, get,
-    items, network, run_register_command, start_linked, submit, try_submit,
+    ORDERS, SOON, await_answer, await_in_order, await_register, bootstrap, contains_text, create,
+    ensure_refused, get, items, network, run_register_command, start_linked, submit, try_submit,
 };
 
 #[test]
@@ -47,4 +47,20 @@ fn a_single_holder_is_flagged_and_cannot_be_drained() -> anyhow::Result<()> {
     await_in_order(other, ORDERS, &ids)?;
     assert_eq!(get(owner, "/v1/status")?["registers"]["singleHolder"], 0);
     Ok(())
+}
+
+#[test]
+fn a_holder_at_another_site_is_not_awaited_if_no_member_is_there() -> anyhow::Result<()> {
+    let peers @ [owner, near, far] = &network(["owner", "near", "far"])?;
+    for (peer, site) in peers.iter().zip(["us", "us", "uk"]) {
+        peer.configure(&format!("{}site: {site}\n", bootstrap(peers)))?;
+    }
+    let _running = start_linked([owner, near, far])?;
+    create(owner, ORDERS, &[near])?;
+    // A peer that waited would exceed the timeout of the request.
+    let query = format!("{ORDERS}&ack=site&wait=1h");
+    let pending = try_submit(owner, &query, b"stays at one site")?;
+    ensure!(pending.code == 202 && pending.body.contains("ack=site cannot be met"), "{pending:?}");
+    run_register_command(owner, &["add", "orders", "far"])?;
+    submit(owner, &query, b"reaches the other site").map(drop)
 }

@@ -336,6 +336,7 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
                 };
                 drop(reply.send(vec![kept]));
             }
+            Command::IsConfined(.., reply) => drop(reply.send(false)),
             Command::OwnedRegisters(reply) => drop(reply.send(Vec::new())),
             Command::RegisterNames(reply) => drop(reply.send(Vec::new())),
             Command::Registers(_, reply) => drop(reply.send(Vec::new())),

@@ -5,6 +5,7 @@
 //! If the wait ends first, the response says `pending`; the transaction is accepted in each case.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
 use sorcha_peer_core::register::StoredAs;
@@ -86,7 +87,7 @@ pub(crate) async fn accept(
     holder_waits: &HolderWaits,
     submission: CompleteSubmission,
 ) -> Result<DurableSubmission, ApiError> {
-    let CompleteSubmission { register, body, idempotency_key, level, privacy } = submission;
+    let CompleteSubmission { register, body, idempotency_key, mut level, privacy } = submission;
     let RequestContext { node, access, .. } = context;
     access.check_write(&register)?;
     let privacy = if access.may_write_only_privately(&register) { Privacy::Required } else { privacy };
@@ -122,11 +123,21 @@ pub(crate) async fn accept(
         warning = label_warnings::for_submission(context, &register);
         remember_open_label(node, &register).await;
     }
+    if let Some(domain) = level.outside.filter(|_| accepted.is_private && other_register.is_none())
+        && node.is_confined(register.clone(), domain).await.unwrap_or(false)
+    {
+        let name = domain.as_str();
+        level.wait = Duration::ZERO;
+        warning = Some(format!(
+            "ack={name} cannot be met, because no member of {register} names another {name}: add such a member, or use ack=1"
+        ));
+    }
     if accepted.may_be_isolated {
         // The transaction is accepted also if the peer stops meanwhile.
         let view = node.register(register).await.ok().flatten();
-        warning =
-            view.and_then(|view| warnings::for_submission(&view, &node.identity().uri, &ShutOut::at(node)));
+        warning = view
+            .and_then(|view| warnings::for_submission(&view, &node.identity().uri, &ShutOut::at(node)))
+            .or(warning);
     }
     if let Some(exclusion) = exclusion_warning(context) {
         // A warning that a transaction is open must not get lost.

@@ -242,6 +242,9 @@ impl Driver {
                 self.holders.insert(token, sender);
                 self.handle(Input::AwaitHolderOutside { token, id, domain, wait });
             }
+            Command::IsConfined(register, domain, sender) => {
+                reply(sender, self.core.view().is_confined(&register, domain));
+            }
             Command::Ping(peer, sender) => {
                 self.pings.insert(token, sender);
                 self.handle(Input::Ping { token, peer });

@@ -130,6 +130,8 @@ pub enum Command {
     RegisterNames(oneshot::Sender<Vec<Arc<str>>>),
     /// Looks up private registers by their full names.
     Registers(Vec<Arc<str>>, oneshot::Sender<Vec<RegisterView>>),
+    /// Asks whether no member of a private register is outside this peer's failure domain.
+    IsConfined(String, FailureDomain, oneshot::Sender<bool>),
     /// Lists the full names of the private registers that this peer owns.
     OwnedRegisters(oneshot::Sender<Vec<String>>),
     /// Passes a change to the core. The reply comes once it is admitted and durable, or says why it is not.

@@ -389,6 +389,11 @@ impl NodeHandle {
         self.ask(|reply| Command::AwaitHolders { id, wanted, wait, reply }).await
     }
 
+    /// Whether no member of a private register is outside this peer's failure domain.
+    pub async fn is_confined(&self, register: String, domain: FailureDomain) -> Result<bool, Stopped> {
+        self.ask(|reply| Command::IsConfined(register, domain, reply)).await
+    }
+
     /// 1 as soon as a peer outside this peer's failure domain holds a transaction durably, or 0 after `wait`.
     pub async fn holder_outside(
         &self,
