@@ -41,6 +41,11 @@ impl CopyChecks {
         }
     }
 
+    /// Whether the check of one of these sorted registers waits for its first round.
+    pub(crate) fn awaits_any(&self, registers: &[RegisterId]) -> bool {
+        self.0.iter().any(|(id, check)| check.uncovered.is_none() && registers.binary_search(id).is_ok())
+    }
+
     /// See [`RegisterView::uncovered`](crate::view::RegisterView::uncovered).
     pub(crate) fn uncovered(&self, register: &RegisterId) -> Option<Vec<TxId>> {
         Some(self.0.get(register)?.uncovered.as_ref()?.iter().copied().collect())

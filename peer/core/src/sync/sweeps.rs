@@ -156,10 +156,14 @@ impl Sweeps {
         {
             return;
         }
-        // Other peers mostly hold the same. A drain must learn what the remote peer lacks, so it can skip no tile.
-        let remembered = last.into_iter().chain(alike().rev()).map(|sweep| &sweep.memory).find(|memory| {
-            now < memory.expires && memory.own_floor <= own_floor && !ctx.lifecycle.is_draining
-        });
+        // A peer that leaves must learn what the remote peer lacks, so it can skip no tile.
+        let is_leaving = ctx.lifecycle.is_draining || ctx.copy_checks.awaits_any(&round.registers);
+        // Other peers mostly hold the same.
+        let remembered = last
+            .into_iter()
+            .chain(alike().rev())
+            .map(|sweep| &sweep.memory)
+            .find(|memory| now < memory.expires && memory.own_floor <= own_floor && !is_leaving);
         let (mut tiles, expires) = remembered.map_or_else(
             || (Tiles::default(), now + REFUSED_FOR),
             |memory| (memory.tiles.clone(), memory.expires),
