@@ -2,10 +2,12 @@
 
 mod access;
 mod erased_backups;
+mod erased_reasons;
 mod erasure;
 mod erasure_events;
 mod erasure_released;
 mod harness;
+mod leaving;
 mod location;
 mod mistakes;
 mod refusals;

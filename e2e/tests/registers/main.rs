@@ -4,6 +4,7 @@ mod administration;
 mod applications;
 mod confirmed;
 mod durability;
+mod erasure_limits;
 mod harness;
 mod holders;
 mod listing;

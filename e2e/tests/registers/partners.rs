@@ -13,7 +13,7 @@ use crate::harness::{
 };
 
 /// One peer of each firm, as (trust domain, name). They trust and contact one another.
-fn firms<const N: usize>(names: [(&str, &str); N]) -> anyhow::Result<[Solo; N]> {
+pub(crate) fn firms<const N: usize>(names: [(&str, &str); N]) -> anyhow::Result<[Solo; N]> {
     let peers = names
         .iter()
         .map(|(domain, name)| Solo::prepare_in(domain, name))
