@@ -54,6 +54,9 @@ pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction)
     }
     let (mut body, mut is_set_aside) = (found.body.clone(), false);
     if let Some(register) = header.private {
+        if state.registers.is_left(register) {
+            return Ok(false);
+        }
         let Some(update) = state.registers.last_update(register) else { return Ok(false) };
         let number = TransactionNumber { incarnation: header.incarnation, sequence: header.sequence };
         is_set_aside = !update.allows(&header.origin, number);
