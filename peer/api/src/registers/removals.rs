@@ -38,7 +38,8 @@ pub(super) async fn list_transactions(
     info: &mut v1::RegisterInfo,
 ) -> Result<(), ApiError> {
     let (id, declaration) = (view.id, &view.declaration);
-    if !context.access.may_read(&declaration.name) {
+    // The transactions of a suspended register are set aside too, and are not void.
+    if !context.access.may_read(&declaration.name) || view.participation.is_withdrawn() {
         return Ok(());
     }
     let shut_out = ShutOut::at(&context.node);

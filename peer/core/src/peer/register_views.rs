@@ -103,6 +103,14 @@ impl<'a> RegisterViews<'a> {
             sessions().filter(|session| holds(session)).map(|session| session.peer.id).collect()
         };
         let is_present = |peer: PeerId| peer == ctx.me || membership.directory.uri_of(&peer).is_some();
+        let has_left = |peer: &PeerId| *peer != ctx.me && ctx.erasures.confirmation_of(&id, peer).has_left();
+        let mut removals = PendingRemovals::decode(declaration, &register.reports);
+        // A member that has left holds nothing, so no removal waits for it.
+        for member in
+            declaration.peers().filter(|uri| !register.reports.is_empty() && has_left(&PeerId::of_uri(uri)))
+        {
+            removals.report(member, |_| None);
+        }
         RegisterView {
             id,
             declaration: declaration.clone(),
@@ -112,12 +120,7 @@ impl<'a> RegisterViews<'a> {
             offered: register.offers().cloned().collect(),
             is_member: register.is_member,
             participation: ctx.registers.participation(&id),
-            left: register
-                .members
-                .iter()
-                .copied()
-                .filter(|peer| *peer != ctx.me && ctx.erasures.confirmation_of(&id, peer).has_left())
-                .collect(),
+            left: register.members.iter().copied().filter(has_left).collect(),
             uncovered: ctx.copy_checks.uncovered(&id),
             linked: linked_with(&|_| true),
             is_caught_up: register.is_caught_up || register.members.len() == 1,
@@ -129,7 +132,7 @@ impl<'a> RegisterViews<'a> {
             outdated: sessions()
                 .filter_map(|session| Some((session.peer.id, *session.capabilities.lacks().first()?)))
                 .collect(),
-            removals: PendingRemovals::decode(declaration, &register.reports),
+            removals,
             not_reporting: linked_with(&|session| !session.capabilities.reports_removals),
             quarantined: self.quarantined.get(&id).into_iter().flatten().copied().collect(),
             refusal: ctx.refusals.reason(&register.name, &ctx.registers, ctx.now.time),
