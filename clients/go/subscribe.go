@@ -219,7 +219,7 @@ func (consumer *consumer) process(ctx context.Context, answer *taken, runMax int
 			}
 			if reason := run.failure.Load(); reason != nil {
 				lease.reason = *reason
-				slog.Warn("transactions have failed, and come again", "cursor", consumer.cursor, "count", len(batch), "reason", *reason)
+				slog.Warn("transactions have failed, and come again", "cursor", consumer.cursor, "count", len(batch), "reason", loggedReason(batch, *reason))
 				if goesOn && consumer.options.ParkAfter == 0 {
 					return true, sleep(ctx, consumer.options.Backoff)
 				}
@@ -295,4 +295,14 @@ func report(gap Gap, onMissed func(Gap)) error {
 		slog.Warn("transactions are delayed, and perhaps lost", "origin", gap.Origin, "first", gap.First, "last", gap.Last)
 	}
 	return nil
+}
+
+// loggedReason hides the reason if it may quote a private body, because an erasure does not reach the log.
+func loggedReason(batch Batch, reason string) string {
+	for _, transaction := range batch {
+		if transaction.Private {
+			return "(private)"
+		}
+	}
+	return reason
 }

@@ -128,7 +128,9 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
                 }
                 if (delivery.Failure is { } reason)
                 {
-                    connection.Endpoint.Warn($"transactions have failed, and come again: cursor {cursor}, count {batch.Count}, reason: {reason}");
+                    // The reason may quote a private body, and an erasure does not reach the log.
+                    var logged = batch.Any(transaction => transaction.Private) ? "(private)" : reason;
+                    connection.Endpoint.Warn($"transactions have failed, and come again: cursor {cursor}, count {batch.Count}, reason: {logged}");
                     await Task.Delay(options.ParkAfter == 0 ? options.Backoff : TimeSpan.Zero, cancellation).ConfigureAwait(false);
                     yield break;
                 }

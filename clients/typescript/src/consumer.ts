@@ -160,6 +160,7 @@ export class Consumer {
       }
       // The caller may change the array.
       const count = batch.length || 1;
+      const isPrivate = batch.some((transaction) => transaction.private);
       if (batch.length > 0) {
         // An erased transaction is processed whatever the caller reports: no attempt can succeed.
         const isSkipped = () => delivery.isErased && count === 1;
@@ -184,7 +185,9 @@ export class Consumer {
           return;
         }
         if (delivery.failure !== undefined) {
-          const details = `cursor ${this.cursor}, count ${count}, reason: ${delivery.failure}`;
+          // The reason may quote a private body, and an erasure does not reach the log.
+          const reason = isPrivate ? "(private)" : delivery.failure;
+          const details = `cursor ${this.cursor}, count ${count}, reason: ${reason}`;
           process.emitWarning(`transactions have failed, and come again: ${details}`);
           await sleep(parkAfter ? 0 : this.#backoffMs, undefined, { signal }).catch(() => undefined);
           return;

@@ -126,7 +126,9 @@ class Consumer:
                     return
                 if delivery.failure is not None:
                     text = "transactions have failed, and come again: cursor %s, count %d, reason: %s"
-                    _log.warning(text, options.cursor, len(run), delivery.failure)
+                    # The reason may quote a private body, and an erasure does not reach the log.
+                    is_private = any(event.get("private") for event in run)
+                    _log.warning(text, options.cursor, len(run), "(private)" if is_private else delivery.failure)
                     time.sleep(0 if options.park_after else options.backoff)
                     return
             elif events[begin]["event"] == "erasure":
