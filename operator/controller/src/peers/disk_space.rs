@@ -26,10 +26,11 @@ fn parse(metrics: &str) -> Option<ObservedDiskSpace> {
         metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok())
     };
     let live_bytes = gauge("sorcha_peer_store_live_bytes")?;
+    let store_bytes = gauge("sorcha_peer_store_size_bytes").unwrap_or(live_bytes);
     let free_bytes = gauge("sorcha_peer_store_device_free_bytes")?;
     // Release 780105f reports size and free space as 0 until it has measured them.
     let is_measured = gauge("sorcha_peer_store_device_size_bytes")? > 0;
-    is_measured.then_some(ObservedDiskSpace { live_bytes, free_bytes })
+    is_measured.then_some(ObservedDiskSpace { live_bytes, store_bytes, free_bytes })
 }
 
 #[cfg(test)]
@@ -39,13 +40,13 @@ mod tests {
     fn metrics(free: &str, size: &str) -> String {
         format!(
             "# TYPE sorcha_peer_store_device_free_bytes gauge\nsorcha_peer_store_device_free_bytes {free}\n\
-             sorcha_peer_store_device_size_bytes {size}\nsorcha_peer_store_live_bytes 543\n"
+             sorcha_peer_store_device_size_bytes {size}\nsorcha_peer_store_live_bytes 543\nsorcha_peer_store_size_bytes 900\n"
         )
     }
 
     #[test]
     fn a_full_volume_is_told_apart_from_one_that_was_not_measured() {
-        let space = |free_bytes| Some(ObservedDiskSpace { live_bytes: 543, free_bytes });
+        let space = |free_bytes| Some(ObservedDiskSpace { live_bytes: 543, store_bytes: 900, free_bytes });
         assert_eq!(parse(&metrics("77019983872", "270553174016")), space(77_019_983_872));
         assert_eq!(parse(&metrics("0", "270553174016")), space(0));
         assert_eq!(parse(&metrics("0", "0")), None);

@@ -16,7 +16,7 @@ use crate::model::observed::{ObservedNetwork, ObservedPeer};
 use crate::names;
 use crate::wording::first_and_count;
 
-/// Free space that an import needs beyond the store's live bytes, as the peer demands it. `peer/packaging/preinst` has the same figure.
+/// The least free space that an import needs beyond the store's live bytes, as the peer demands it. `peer/packaging/preinst` has the same figure.
 const IMPORT_MARGIN_BYTES: u64 = 16 << 20;
 /// The message rounds the missing space up to a multiple of this, so that the status does not change with each transaction (a guess).
 const SHOWN_STEP_BYTES: u64 = 64 << 20;
@@ -56,7 +56,9 @@ pub(crate) fn decide(
 fn missing_bytes(member: &Member<'_>) -> Option<u64> {
     let pod = member.pod.filter(|pod| member.is_outdated && pod.is_running && !pod.is_terminating)?;
     let space = pod.disk_space?;
-    let missing = space.live_bytes.saturating_add(IMPORT_MARGIN_BYTES).saturating_sub(space.free_bytes);
+    // The import also copies the idempotency keys. The peer does not report their number, so the size of its database stands in for it.
+    let needed = space.live_bytes.saturating_add(IMPORT_MARGIN_BYTES).max(space.store_bytes);
+    let missing = needed.saturating_sub(space.free_bytes);
     (missing > 0).then(|| missing.div_ceil(SHOWN_STEP_BYTES).saturating_mul(SHOWN_STEP_BYTES))
 }
 

@@ -287,6 +287,8 @@ impl ObservedPeer {
 pub struct ObservedDiskSpace {
     /// What its transactions take.
     pub live_bytes: u64,
+    /// What its database takes, with the idempotency keys.
+    pub store_bytes: u64,
     /// What is free on the file system.
     pub free_bytes: u64,
 }

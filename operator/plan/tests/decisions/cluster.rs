@@ -37,6 +37,8 @@ pub(crate) struct Faults {
     pub(crate) fixed_volumes: bool,
     /// By peer: the size of its store. The disk space of other peers is unknown.
     pub(crate) live_bytes: BTreeMap<&'static str, u64>,
+    /// What idempotency keys take in each of these stores beside that.
+    pub(crate) key_bytes: u64,
 }
 
 pub(crate) struct Cluster {
@@ -482,9 +484,10 @@ impl Cluster {
             let Some(&live_bytes) = self.faults.live_bytes.get(name.as_str()) else { continue };
             let claim = self.observed.claims.iter().find(|claim| claim.name == format!("state-{name}"));
             let capacity = claim.and_then(|claim| Size::new(claim.capacity.clone()?).bytes());
-            let free_bytes = capacity.expect("its volume is bound") - live_bytes;
+            let store_bytes = live_bytes + self.faults.key_bytes;
+            let free_bytes = capacity.expect("its volume is bound") - store_bytes;
             self.pod(&name).expect("it is there").disk_space =
-                Some(ObservedDiskSpace { live_bytes, free_bytes });
+                Some(ObservedDiskSpace { live_bytes, store_bytes, free_bytes });
         }
     }
 

@@ -22,6 +22,16 @@ fn degraded(cluster: &Cluster) -> String {
 }
 
 #[test]
+fn a_peer_with_few_transactions_and_no_room_for_its_idempotency_keys_keeps_running() {
+    let mut cluster = with_store(RELEASED, MIB);
+    cluster.faults.key_bytes = 900 * MIB;
+    change(&mut cluster, UPGRADED);
+    cluster.run(40);
+    assert_eq!(cluster.replaced, ["net-peers-2", "net-peers-0"]);
+    assert!(degraded(&cluster).contains("needs 832Mi more"), "{}", degraded(&cluster));
+}
+
+#[test]
 fn a_peer_without_room_keeps_running_until_its_volume_has_grown() {
     let mut cluster = with_store(RELEASED, 870 * MIB);
     change(&mut cluster, UPGRADED);
