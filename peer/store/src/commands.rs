@@ -52,7 +52,7 @@ pub fn read_stats(directory: &Path) -> Result<StatsReport, OpenError> {
 }
 
 /// Repairs the store of a state directory that no peer uses: reads all of it, makes its indices anew, and rewrites the segments that have
-/// damage or removed transactions. Needs free space for one segment. Imports a store of an earlier format.
+/// damage or removed transactions. Needs no room beyond the store's reserve. Imports a store of an earlier format.
 pub fn repair(directory: &Path) -> Result<RepairReport, OpenError> {
     let settings = Settings { distrusts_indices: true, ..Settings::default() };
     open_and_compact(directory, lock(directory)?, &settings, &mut |_| ())
@@ -101,7 +101,7 @@ fn open_and_compact(
     let salvaged = salvage(&shared, Salvager::Repair);
     findings.lost -= salvaged.positions;
     findings.notes.extend(salvaged.notes);
-    if let Err(fault) = shared.tasks.run(|requests| requests.compacts_all = true) {
+    if let Err(fault) = shared.compact() {
         findings.notes.push(format!("not all unused space could be freed: {fault}"));
     }
     inherit_owner_of_tree(shared.folder.path());

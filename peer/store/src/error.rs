@@ -137,6 +137,11 @@ impl StoreError {
         }
     }
 
+    /// Whether the disk, or the account of its room, has refused a write.
+    pub(crate) fn is_lack_of_room(&self) -> bool {
+        matches!(self.to_fault(), StoreFault::Full(_))
+    }
+
     /// The error for the caller of the store.
     pub(crate) fn to_fault(&self) -> StoreFault {
         match self {

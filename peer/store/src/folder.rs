@@ -18,6 +18,7 @@ use sorcha_pki::files::inherit_owner;
 
 use crate::error::StoreError;
 use crate::read_retries::ReadRetries;
+use crate::room::{DiskSpace, Purpose, RESERVE_FILE, Room};
 
 /// Ends the name of a file until it is complete.
 pub(crate) const UNFINISHED_SUFFIX: &str = ".new";
@@ -29,24 +30,6 @@ const BLOCK_OVERHEAD_BYTES: u64 = 96;
 const BLOCK_BYTES_USUAL: u64 = 4096;
 /// Bytes of a deleted file that are written back at a time.
 const COPY_BYTES: usize = 1024 * 1024;
-
-/// The space on the file system that holds a store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DiskSpace {
-    /// Size of the file system.
-    pub size_bytes: u64,
-    /// Free for this user.
-    pub free_bytes: u64,
-}
-
-impl DiskSpace {
-    /// The space on the file system of an existing path; `None` where the system does not say. Blocks the thread.
-    pub fn at(path: &Path) -> Option<Self> {
-        let stat = rustix::fs::statvfs(path).ok()?;
-        let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-        Some(Self { size_bytes: bytes(stat.f_blocks), free_bytes: bytes(stat.f_bavail) })
-    }
-}
 
 /// A call to the file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +64,7 @@ impl Weighter<(u64, u64), Bytes> for BlockWeight {
 
 pub(crate) struct Folder {
     path: PathBuf,
+    pub(crate) room: Arc<Room>,
     is_read_only: bool,
     interceptor: Option<Arc<dyn Interceptor>>,
     /// By the id of their [`FileReader`].
@@ -97,7 +81,10 @@ impl Folder {
     pub(crate) fn new(path: PathBuf, cache_bytes: u64, interceptor: Option<Arc<dyn Interceptor>>) -> Self {
         // The cache allocates its table in advance, and grows beyond it.
         let blocks_expected = (cache_bytes / BLOCK_BYTES_USUAL).min(4096) as usize;
+        let (measured, injector) = (path.clone(), interceptor.clone());
+        let gauge = move || injector.as_ref().and_then(|it| it.space()).or_else(|| DiskSpace::at(&measured));
         Self {
+            room: Arc::new(Room::new(&path, Box::new(gauge))),
             path,
             is_read_only: false,
             interceptor,
@@ -204,15 +191,19 @@ impl Folder {
         self.call(Call::SyncFolder, "", 0..0, || sync_directory(&self.path))
     }
 
-    pub(crate) fn space(&self) -> Option<DiskSpace> {
-        let injected = self.interceptor.as_ref().and_then(|interceptor| interceptor.space());
-        injected.or_else(|| DiskSpace::at(&self.path))
+    /// Whether a file has another hard link, so that removing it frees nothing.
+    pub(crate) fn has_other_link(&self, name: &str) -> bool {
+        self.path.join(name).metadata().is_ok_and(|file| file.nlink() > 1)
     }
 
-    /// The space that the folder's files take on the disk.
+    /// The space that the folder's files take on the disk, without the reserve.
     pub(crate) fn disk_bytes(&self) -> u64 {
         let mut bytes = 0;
-        visit_tree(&self.path, &mut |_, metadata| bytes += metadata.blocks() * 512);
+        visit_tree(&self.path, &mut |path, metadata| {
+            if !path.ends_with(RESERVE_FILE) {
+                bytes += metadata.blocks() * 512;
+            }
+        });
         bytes
     }
 }
@@ -244,9 +235,9 @@ impl Folder {
     /// Copies a displaced file to its name, durably.
     pub(crate) fn write_back(self: &Arc<Self>, name: &str) -> Result<(), StoreError> {
         let (length, unfinished) = (self.length(name)?, format!("{name}{UNFINISHED_SUFFIX}"));
-        if self.space().is_some_and(|space| space.free_bytes < length) {
-            return Err(StoreError::io(&self.path, ErrorKind::StorageFull.into()));
-        }
+        // Like a compaction, it gives back as much as it takes.
+        self.room.check(Purpose::Compaction, length)?;
+        let _loan = self.room.lend_to_compaction(length);
         let (source, copy) = (self.reader(name.to_owned()), self.create(&unfinished)?);
         let copy_part =
             |offset| copy.write(offset, &source.read(offset, COPY_BYTES.min((length - offset) as usize))?);

@@ -11,6 +11,7 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `room` | the account of the free space, which every write asks, and the reserve |
 //! | `log` | the segment files and their records |
 //! | `state` | what the log says beside transactions (cursors, outbox, registers), and its snapshots |
 //! | `index` | finds transactions by position, time, register and id; computed from the log |
@@ -18,10 +19,13 @@
 //! | `write`, `read` | the writer thread; the reads of a running store |
 //! | `maintenance` | the thread that writes indices and snapshots, frees space, and repairs |
 //! | `import` | stores of formats 3 to 6 |
+//!
+//! Size: the methods of one type, each of which only hands its work to one of these modules.
 
 mod commands;
 mod contents;
 mod damage;
+mod damaged_copies;
 mod directory;
 mod error;
 mod filter;
@@ -43,6 +47,7 @@ mod read_retries;
 mod recent_log;
 mod recovery;
 mod report;
+mod room;
 mod salvage;
 mod shared;
 mod startup;
@@ -80,7 +85,6 @@ use self::state::erasures::confirmations_to_change;
 pub use self::commands::{check, import, read_stats, repair};
 pub use self::error::OpenError;
 pub use self::filter::CursorFilter;
-pub use self::folder::DiskSpace;
 pub use self::import::{ImportProgress, estimate_import_bytes, has_store};
 pub use self::operation::Reply;
 pub use self::private_names::PrivateNames;
@@ -88,6 +92,7 @@ pub use self::read::removed_writers::RemovedWriterTransaction;
 pub use self::report::{
     CheckReport, CursorStats, Fault, FaultKind, LostTransaction, RepairReport, StatsReport,
 };
+pub use self::room::DiskSpace;
 pub use self::shared::Gathering;
 pub use self::state::cursors::CURSORS_MAX;
 pub use self::types::{
@@ -196,7 +201,7 @@ impl Store {
 
     /// Rewrites every segment that has removed transactions or erased bodies now, instead of within the hour. Blocks until that is done.
     pub fn compact(&self) -> Result<(), StoreFault> {
-        self.shared.tasks.run(|requests| requests.compacts_all = true)
+        self.shared.compact()
     }
 
     /// Lists the oldest transactions of the outbox, at most `limit`: those that clients submitted and no other peer is known to hold. The list
@@ -607,7 +612,22 @@ impl Store {
 
     /// The space on the file system of the store; `None` where the system does not say.
     pub fn disk_space(&self) -> Option<DiskSpace> {
-        self.shared.folder.space()
+        self.shared.folder.room.space()
+    }
+
+    /// The room for transactions at the last write or [`Self::measure_room`]; `None` where the system does not say. Does not block.
+    pub fn room_bytes(&self) -> Option<u64> {
+        self.shared.folder.room.last_transaction_bytes()
+    }
+
+    /// Measures the room for transactions. If that is less than `wanted_bytes`, the store frees what it can.
+    pub fn measure_room(&self, wanted_bytes: u64) {
+        self.shared.measure_room(wanted_bytes);
+    }
+
+    /// Why removed bytes cannot be freed, and what to do. Does not block.
+    pub fn compaction_obstacle(&self) -> Option<String> {
+        self.shared.counters.compaction_obstacle.lock().clone()
     }
 }
 

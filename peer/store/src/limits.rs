@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-/// Bytes that stay free on the disk: for cursors, retention and compaction, and the logs of other programs (guess).
-pub(crate) const RESERVE_BYTES: u64 = 8 * 1024 * 1024;
 /// A segment takes at most this part of a small disk, so that retention soon frees a whole one (guess).
 const SEGMENTS_PER_DISK_MIN: u64 = 64;
 const SEGMENT_BYTES_MIN: u64 = 256 * 1024;
@@ -38,6 +36,11 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// Whether a transaction of this size gets a segment of its own. The reserve has no room for its copy, and that way none is needed.
+    pub(crate) fn needs_own_segment(&self, bytes: u64) -> bool {
+        bytes > self.segment_bytes.max(2 * SEGMENT_BYTES_MIN)
+    }
+
     /// These limits on a disk of this size.
     pub(crate) fn on_disk_of(self, size_bytes: u64) -> Self {
         let share = (size_bytes / SEGMENTS_PER_DISK_MIN).max(SEGMENT_BYTES_MIN);

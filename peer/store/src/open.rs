@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -68,7 +67,8 @@ pub(crate) fn open_folder(
     let folder = Arc::new(folder);
     let directory = folder.path().parent().unwrap_or(folder.path());
     let failed = |error: StoreError| error.to_open_error(directory);
-    let limits = folder.space().map_or(settings.limits, |space| settings.limits.on_disk_of(space.size_bytes));
+    let limits =
+        folder.room.space().map_or(settings.limits, |space| settings.limits.on_disk_of(space.size_bytes));
     folder.retries.set_patience(limits.read_patience);
     let listing = Listing::read(&folder, directory)?;
     // First, because they may be what has filled the disk.
@@ -98,6 +98,8 @@ pub(crate) fn open_folder(
 
     let shared = share(Arc::clone(&folder), contents, lookup, (settings, limits));
     appender.write_tail(&shared);
+    folder.room.note_snapshot_size(listing.snapshot_bytes);
+    shared.measure_size();
     start_threads(&shared, appender, snapshot_segment, lock).map_err(|error| {
         OpenError::failed(folder.path(), &format_args!("its thread could not be started: {error}"))
     })?;
@@ -122,7 +124,14 @@ fn open_lookup(
         ignore_missing(std::fs::remove_dir_all(&path)).map_err(|error| StoreError::io(&path, error))
     };
     listing.lookups.range(..number).try_for_each(|earlier| remove(*earlier))?;
-    let open = || Lookup::open(listing.store, path_of(folder, number), settings.cache_bytes / 2);
+    let open = || {
+        Lookup::open(
+            listing.store,
+            path_of(folder, number),
+            settings.cache_bytes / 2,
+            Arc::clone(&folder.room),
+        )
+    };
     let is_trusted = !settings.distrusts_indices && !loaded.findings.more_may_be_lost;
     let lookup = match is_trusted.then(open) {
         Some(Ok(lookup)) if lookup.covered() < open_segment.name.number => lookup,
@@ -151,8 +160,6 @@ fn share(
     lookup: Lookup,
     (settings, limits): (&Settings, Limits),
 ) -> Arc<Shared> {
-    let counters = Counters::default();
-    counters.disk_bytes.store(folder.disk_bytes(), Ordering::Relaxed);
     let damage = DamageTracker::default();
     damage.reserve(&contents.state.losses.unseen);
     Arc::new(Shared {
@@ -167,7 +174,7 @@ fn share(
         queue: WriteQueue::default(),
         tasks: Tasks::default(),
         damage,
-        counters,
+        counters: Counters::default(),
         recent: Mutex::default(),
         writer: Mutex::new(None),
     })

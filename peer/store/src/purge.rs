@@ -4,18 +4,17 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use sorcha_peer_core::erasure::{SignedErasure, StoredErasures};
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
+use crate::damaged_copies::DAMAGED_DIRECTORY;
 use crate::error::StoreError;
 use crate::log::change::Change;
 use crate::log::name::{FileName, SEGMENT};
 use crate::log::scan::{Scanned, scan};
 use crate::operation::{Reply, WriteOperation};
-use crate::recovery::findings::DAMAGED_DIRECTORY;
 use crate::salvage::{Salvager, salvage};
 use crate::shared::Shared;
 
@@ -45,11 +44,8 @@ pub(crate) fn purge(shared: &Shared) -> Result<(), StoreFault> {
     salvage(shared, Salvager::Peer);
     // The compaction runs in any case, because it may make the room that this step has lacked.
     let marked = mark_segments_with_reasons(shared);
-    shared.tasks.run(|requests| requests.compacts_all = true)?;
+    shared.compact()?;
     marked.map_err(|error| error.to_fault())?;
-    if shared.counters.is_compaction_blocked.load(Ordering::SeqCst) {
-        return Err(StoreFault::Full("there is no room to rewrite a file of the store".to_owned()));
-    }
     let copies = shared.folder.path().with_file_name(DAMAGED_DIRECTORY);
     match std::fs::remove_dir_all(&copies) {
         Ok(()) => tracing::info!("deleted {}, which may have held erased bodies", copies.display()),

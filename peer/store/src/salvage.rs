@@ -9,6 +9,7 @@ use sorcha_peer_core::delivery::position_before_start;
 use sorcha_peer_system::{clock, random};
 
 use crate::contents::Contents;
+use crate::damaged_copies::DAMAGED_DIRECTORY;
 use crate::error::StoreError;
 use crate::folder::{Folder, ignore_missing, sync_directory};
 use crate::log::change::{Change, Summary};
@@ -17,7 +18,6 @@ use crate::log::record::{Placement, Record, Transaction};
 use crate::log::scan::Scanned;
 use crate::log::segment::Segment;
 use crate::operation::WriteOperation;
-use crate::recovery::findings::DAMAGED_DIRECTORY;
 use crate::recovery::segment_scan::scan_segment;
 use crate::shared::Shared;
 

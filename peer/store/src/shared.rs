@@ -1,7 +1,7 @@
 //! What the `Store` handles share with the writer and the maintenance thread, and the retry loop that reads run in.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -21,10 +21,12 @@ use crate::index::lookup::{Lookup, Needed};
 use crate::index::view::View;
 use crate::limits::Limits;
 use crate::log::name::FileName;
+use crate::log::record::IdempotencyKey;
 use crate::operation::{Outcome, Reply, WriteOperation};
 use crate::private_names::PrivateNames;
 use crate::queue::WriteQueue;
 use crate::recent_log::RecentLog;
+use crate::room::Purpose;
 use crate::tasks::Tasks;
 use crate::types::StoreStats;
 
@@ -40,8 +42,10 @@ pub(crate) struct Counters {
     pub(crate) commits_us: AtomicU64,
     pub(crate) removed: AtomicU64,
     pub(crate) overtaken_keys: AtomicU64,
-    /// A segment with removed bytes could not be rewritten or deleted.
-    pub(crate) is_compaction_blocked: AtomicBool,
+    /// What waits for a compaction.
+    pub(crate) reclaimable_bytes: AtomicU64,
+    /// Why a segment with removed bytes could not be rewritten or deleted.
+    pub(crate) compaction_obstacle: Mutex<Option<String>>,
     /// Measured by the maintenance thread, and raised by the writer in between.
     pub(crate) disk_bytes: AtomicU64,
 }
@@ -193,6 +197,31 @@ impl Shared {
         Err(StoreError::Closed.to_fault())
     }
 
+    /// Compacts every segment that has something to free, and waits for that. Fails if removed bytes are left.
+    pub(crate) fn compact(&self) -> Result<(), StoreFault> {
+        self.tasks.run(|requests| requests.compacts_all = true)?;
+        self.counters
+            .compaction_obstacle
+            .lock()
+            .clone()
+            .map_or(Ok(()), |reason| Err(StoreFault::Full(reason)))
+    }
+
+    /// Measures the store's files, and fits the reserve to them.
+    pub(crate) fn measure_size(&self) {
+        let bytes = self.folder.disk_bytes();
+        self.counters.disk_bytes.store(bytes, Ordering::Relaxed);
+        self.folder.room.note_store_size(bytes, self.limits.segment_bytes);
+    }
+
+    /// Measures the room for transactions. If that is less than `wanted_bytes`, what waits for a compaction is freed now.
+    pub(crate) fn measure_room(&self, wanted_bytes: u64) {
+        let lacks_room = self.folder.room.check(Purpose::Transactions, wanted_bytes.max(1)).is_err();
+        if lacks_room && self.counters.reclaimable_bytes.load(Ordering::Relaxed) > 0 {
+            self.tasks.request(|_| ());
+        }
+    }
+
     pub(crate) fn stats(&self) -> StoreStats {
         let (contents, count) = (self.contents.lock(), |counter: &AtomicU64| counter.load(Ordering::Relaxed));
         let totals = contents.view.totals();
@@ -203,6 +232,10 @@ impl Shared {
             commits: count(&self.counters.commits),
             commits_us: count(&self.counters.commits_us),
             live_bytes: totals.bytes(),
+            key_bytes: contents.view.parts().iter().map(|part| part.key_count()).sum::<u64>()
+                * IdempotencyKey::DISK_BYTES,
+            reclaimable_bytes: count(&self.counters.reclaimable_bytes),
+            reserve_bytes: self.folder.room.reserve_bytes(),
             floor: contents.state.floor,
             oldest: contents.view.oldest_open(),
             removed: count(&self.counters.removed),

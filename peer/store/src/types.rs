@@ -197,6 +197,12 @@ pub struct StoreStats {
     pub commits_us: u64,
     /// Bytes that the transactions take in the log, with an estimate for the indices; `retention.bytes` limits those of open ones.
     pub live_bytes: u64,
+    /// Bytes that the idempotency keys take at most. They are not part of `live_bytes`.
+    pub key_bytes: u64,
+    /// Bytes of removed transactions and outdated records that wait for a compaction.
+    pub reclaimable_bytes: u64,
+    /// Room that the store keeps for a start and one compaction. It is not part of `bytes`.
+    pub reserve_bytes: u64,
     /// Retention has removed all open transactions published before this time; the epoch: none.
     pub floor: WallTime,
     /// Publication time of the oldest open transaction.

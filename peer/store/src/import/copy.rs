@@ -11,11 +11,12 @@ use super::old::OldStore;
 use super::old::log_entry::OldTransaction;
 use crate::error::{OpenError, StoreError};
 use crate::log::change::{Change, RemovedLabel, Summary};
-use crate::log::record::{Record, Transaction};
+use crate::log::record::{IdempotencyKey, Record, Transaction};
 use crate::log::register_record::RegisterRecord;
 use crate::operation::{Outcome, WriteOperation};
 use crate::queue::GROUP_BYTES_MAX;
 use crate::report::FaultKind;
+use crate::room::MIB;
 use crate::shared::Shared;
 use crate::state::cursors::read_state;
 
@@ -26,6 +27,17 @@ const JOURNAL_GROUP_TRANSACTIONS_MAX: u64 = 8192;
 const LOST_GROUPS_MAX: u64 = 65_536;
 /// No key expires during an import. This is the most that `retention.idempotencyKeys` allows; the next start sets the real lifetime.
 const KEY_AGE_MS: u64 = 365 * 24 * 60 * 60 * 1000;
+
+/// Room for what follows the keys: cursors, registers, snapshots and the marker (guess).
+const STATE_BYTES: u64 = 4 * MIB;
+
+/// What the log of an import takes behind the transactions of the database. Indices are written only as far as they leave that free, and
+/// otherwise when the old store is gone.
+pub(super) fn estimate_rest_bytes(old: &OldStore) -> u64 {
+    let journal = old.journal.iter().flat_map(|group| group.operations.iter().flatten());
+    let journal_bytes: usize = journal.map(WriteOperation::bytes).sum();
+    old.state.keys * IdempotencyKey::RECORD_BYTES + STATE_BYTES.max(journal_bytes as u64)
+}
 
 /// Hands operations to the writer, and reads on while it writes.
 pub(super) struct Copier<'a> {
@@ -119,7 +131,10 @@ impl<'a> Copier<'a> {
         // The key of a lost transaction is dropped, so that a retry submits it again.
         let has_loss = old.findings.lost_count() > 0
             && old.findings.faults.iter().any(|fault| fault.kind == FaultKind::Database);
+        let mut rest_bytes = estimate_rest_bytes(old);
         old.visit_keys(|key| {
+            rest_bytes = rest_bytes.saturating_sub(IdempotencyKey::RECORD_BYTES).max(STATE_BYTES);
+            self.shared.folder.room.keep_for_import(rest_bytes);
             let is_lost = has_loss
                 && !self.shared.read(|| self.shared.find(&key.id, true)).is_ok_and(|found| found.is_some());
             if is_lost { Ok(()) } else { self.add(Record::IdempotencyKey(key), 0) }

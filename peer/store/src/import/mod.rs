@@ -22,21 +22,22 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use self::copy::Copier;
+use self::copy::{Copier, estimate_rest_bytes};
 use self::old::OldStore;
 use self::old::schema::{DATABASE_FILE, JOURNAL_FILE};
 use crate::directory::{NEW_STORE_FOLDER, STORE_FOLDER, create_store, install_store, write_synced};
 use crate::error::OpenError;
-use crate::folder::{DiskSpace, Folder, ignore_missing, sync_directory};
+use crate::folder::{Folder, ignore_missing, sync_directory};
 use crate::open::{Settings, open_folder};
 use crate::recovery::findings::Findings;
 use crate::report::FaultKind;
+use crate::room::{DiskSpace, MIB};
 use crate::shared::Shared;
 use crate::verify::verify_folder;
 
 const COPYING_FILE: &str = "copying";
 const COPIED_FILE: &str = "copied";
-/// Free space that an import needs beside the size of the transactions. The operator and the Debian package check for the same.
+/// The least free space that an import needs beside the size of the transactions. The operator and the Debian package check for the same.
 const ROOM_MARGIN_BYTES: u64 = 16 * 1024 * 1024;
 /// Transactions between two reports of progress.
 const PROGRESS_INTERVAL: u64 = 4096;
@@ -86,7 +87,10 @@ fn two_stores(directory: &Path) -> OpenError {
 
 /// The free space that the import of a store needs.
 pub(crate) fn needed_bytes(old: &OldStore) -> u64 {
-    ROOM_MARGIN_BYTES + if old.state.live_bytes > 0 { old.state.live_bytes } else { old.bytes }
+    if old.state.live_bytes == 0 && old.state.transactions != Some(0) {
+        return old.bytes + ROOM_MARGIN_BYTES;
+    }
+    old.state.live_bytes + ROOM_MARGIN_BYTES.max(estimate_rest_bytes(old))
 }
 
 /// The most free space that the first start needs to import the store of a state directory; `None`: there is nothing to import. Reads no
@@ -161,9 +165,9 @@ fn import(
         |file| std::fs::read(new.join(file)).is_ok_and(|content| content == fingerprint.as_bytes());
     if !is_of_old(COPIED_FILE) {
         let needed_bytes = needed_bytes(&old);
-        let shared = match is_of_old(COPYING_FILE).then(|| resume(&new, settings)).flatten() {
+        let shared = match is_of_old(COPYING_FILE).then(|| resume(&new, &old, settings)).flatten() {
             Some(shared) => shared,
-            None => begin(directory, (needed_bytes, &fingerprint), settings)?,
+            None => begin(directory, &old, settings)?,
         };
         let copied = copy(&shared, directory, &mut old, progress);
         shared.close();
@@ -199,7 +203,6 @@ fn import(
 }
 
 fn lack_of_room(directory: &Path, needed_bytes: u64) -> OpenError {
-    const MIB: u64 = 1024 * 1024;
     let free = DiskSpace::at(directory).map_or(0, |space| space.free_bytes) / MIB;
     let is_moved = directory.join(DATABASE_FILE).is_symlink();
     let (directory, needed) = (directory.display(), needed_bytes.div_ceil(MIB));
@@ -217,13 +220,10 @@ fn lack_of_room(directory: &Path, needed_bytes: u64) -> OpenError {
 }
 
 /// Creates and opens an empty store, if the disk has room for the import.
-fn begin(
-    directory: &Path,
-    (needed_bytes, fingerprint): (u64, &str),
-    settings: &Settings,
-) -> Result<Arc<Shared>, OpenError> {
+fn begin(directory: &Path, old: &OldStore, settings: &Settings) -> Result<Arc<Shared>, OpenError> {
     let (new, failed) =
         (directory.join(NEW_STORE_FOLDER), |error| OpenError::of_directory(directory, &error));
+    let (needed_bytes, fingerprint) = (needed_bytes(old), old.fingerprint());
     ignore_missing(std::fs::remove_dir_all(&new)).map_err(failed)?;
     if DiskSpace::at(directory).is_some_and(|space| space.free_bytes < needed_bytes) {
         return Err(lack_of_room(directory, needed_bytes));
@@ -231,13 +231,18 @@ fn begin(
     create_store(&new)
         .and_then(|()| write_synced(&new.join(COPYING_FILE), fingerprint.as_bytes()))
         .map_err(failed)?;
-    Ok(open_folder(Folder::new(new, settings.cache_bytes / 2, None), settings, None)?.0)
+    Ok(open_new(&new, old, settings)?.0)
+}
+
+fn open_new(new: &Path, old: &OldStore, settings: &Settings) -> Result<(Arc<Shared>, Findings), OpenError> {
+    let folder = Folder::new(new.to_owned(), settings.cache_bytes / 2, None);
+    folder.room.keep_for_import(estimate_rest_bytes(old));
+    open_folder(folder, settings, None)
 }
 
 /// Opens the store of an interrupted import, unless it lacks a transaction before its last one.
-fn resume(new: &Path, settings: &Settings) -> Option<Arc<Shared>> {
-    let (shared, findings) =
-        open_folder(Folder::new(new.to_owned(), settings.cache_bytes / 2, None), settings, None).ok()?;
+fn resume(new: &Path, old: &OldStore, settings: &Settings) -> Option<Arc<Shared>> {
+    let (shared, findings) = open_new(new, old, settings).ok()?;
     let contents = shared.contents.lock();
     let is_whole = !findings.has_damage()
         && contents.state.positions.vacated.is_subset(&contents.state.positions.set_aside);
@@ -270,7 +275,7 @@ fn copy(
     })?;
     forbid_resuming()?;
     copier.copy_state(old)?;
-    // So that the next start finds every table and run written.
+    // So that the next start finds the tables and runs written, as far as there is room for them.
     shared.tasks.run(|_| ()).map_err(|fault| OpenError::failed(directory, &fault))
 }
 

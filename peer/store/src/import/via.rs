@@ -12,7 +12,8 @@ use twox_hash::XxHash3_64;
 
 use super::old::schema::{DATABASE_FILE, JOURNAL_FILE};
 use crate::error::OpenError;
-use crate::folder::{DiskSpace, UNFINISHED_SUFFIX, ignore_missing, open_or_create, sync_directory};
+use crate::folder::{UNFINISHED_SUFFIX, ignore_missing, open_or_create, sync_directory};
+use crate::room::DiskSpace;
 
 const COMPARED_BYTES: u64 = 1024 * 1024;
 

@@ -6,6 +6,7 @@
 //! A position from here is a hint: the caller checks it against the row at that position. So nothing is ever deleted. A merge drops what
 //! has become stale.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,7 @@ use sorcha_peer_core::types::{TxId, WallTime};
 use crate::error::{StoreError, Suspect, catch_panic, is_unreadable};
 use crate::folder::{inherit_owner_of_tree, sync_directory};
 use crate::log::record::{IdempotencyKey, KeyDigest};
+use crate::room::{MIB, Purpose, Room};
 
 /// The first byte of a key of the tree. The beginning of an id leads to a position.
 const ID: u8 = b'i';
@@ -34,6 +36,17 @@ const COVERED: &[u8] = b"s";
 
 /// Runs that wait for their first merge. A lookup asks the filter of each.
 const UNMERGED_RUNS: u8 = 8;
+/// With so many runs, a merge precedes the next one. A rebuild merges no sooner, because that is quicker (guess).
+const RUNS_BEFORE_FORCED_MERGE: usize = 32;
+/// The tree stores the number of a level's runs in one byte, and could not be opened again with more.
+const RUNS_MAX: usize = u8::MAX as usize;
+/// Room for one step of merging: twice what a step was measured to write.
+const MERGE_STEP_BYTES_MAX: u64 = 96 * MIB;
+/// What an id and an idempotency key take in the tree, with their shares of filters and block indices (rounded up).
+const ID_ENTRY_BYTES: u64 = 36;
+const KEY_ENTRY_BYTES: u64 = 76;
+/// The folder in which the tree has a file for each table, named by its number.
+const TABLES_FOLDER: &str = "tables";
 /// Small tables make each merge small, so that the writes of merging are spread evenly (measured: about 45 MB in one step).
 const TABLE_BYTES: u64 = 4 * 1024 * 1024;
 const OPEN_FILES_MAX: usize = 128;
@@ -50,7 +63,7 @@ fn tree_key(kind: u8, rest: &[u8]) -> Vec<u8> {
 }
 
 /// What a merge keeps.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Needed {
     pub(crate) positions: RoaringTreemap,
     /// Idempotency keys that were accepted before this time have expired.
@@ -129,6 +142,31 @@ impl Tree {
         Ok(Self { path, tables, filter })
     }
 
+    /// Runs a call that writes tables. If it fails, deletes them: the library does so only when it opens the tree.
+    fn write(&self, work: impl FnOnce() -> lsm_tree::Result<()>) -> Result<(), StoreError> {
+        let first_new = self.tables.next_table_id();
+        let written = call(&self.path, work);
+        if written.is_err()
+            && let Ok(version) = catch_panic(|| self.tables.current_version())
+        {
+            let used: BTreeSet<u64> = version.iter_tables().map(lsm_tree::Table::id).collect();
+            for table in (first_new..self.tables.next_table_id()).filter(|table| !used.contains(table)) {
+                let _removed_by_next_start =
+                    std::fs::remove_file(self.path.join(TABLES_FOLDER).join(table.to_string()));
+            }
+        }
+        inherit_owner_of_tree(&self.path);
+        written
+    }
+
+    /// Runs a merge that keeps what is needed.
+    fn merge(&self, needed: Needed, work: impl FnOnce() -> lsm_tree::Result<()>) -> Result<(), StoreError> {
+        self.filter.set(needed);
+        let merged = self.write(work);
+        self.filter.set(Needed::default());
+        merged
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<lsm_tree::Slice>, StoreError> {
         call(&self.path, || self.tables.get(key, SeqNo::MAX))
     }
@@ -165,12 +203,18 @@ pub(crate) struct Lookup {
     store: u64,
     path: PathBuf,
     cache_bytes: u64,
+    room: Arc<Room>,
     recent: Mutex<Recent>,
 }
 
 impl Lookup {
     /// Opens the tree in a folder, if that exists. One of another store counts as damaged.
-    pub(crate) fn open(store: u64, path: PathBuf, cache_bytes: u64) -> Result<Self, StoreError> {
+    pub(crate) fn open(
+        store: u64,
+        path: PathBuf,
+        cache_bytes: u64,
+        room: Arc<Room>,
+    ) -> Result<Self, StoreError> {
         let mut recent = Recent::default();
         if path.exists() {
             let tree = Tree::open(path.clone(), cache_bytes)?;
@@ -190,12 +234,12 @@ impl Lookup {
                 }
             }
         }
-        Ok(Self { store, path, cache_bytes, recent: Mutex::new(recent) })
+        Ok(Self { store, path, cache_bytes, room, recent: Mutex::new(recent) })
     }
 
     /// An empty lookup of the same store, for a folder that does not exist yet.
     pub(crate) fn empty_copy(&self, path: PathBuf) -> Self {
-        Self { path, recent: Mutex::default(), ..*self }
+        Self { path, room: Arc::clone(&self.room), recent: Mutex::default(), ..*self }
     }
 
     pub(crate) fn path(&self) -> &std::path::Path {
@@ -292,8 +336,15 @@ impl Lookup {
         Ok(rest.and_then(|rest| IdempotencyKey::from_bytes(&[&digest[..], &rest].concat())))
     }
 
-    /// Moves what is in memory of the segments up to `segment` into the tree. One thread at a time may call this and [`Self::merge`].
+    /// Moves what is in memory of the segments up to `segment` into the tree. One thread at a time may write runs and merge.
     pub(crate) fn write_run(&self, segment: u64, needed: &Needed) -> Result<(), StoreError> {
+        let runs = self.recent.lock().tree.as_ref().map_or(0, |tree| tree.tables.l0_run_count());
+        if runs >= RUNS_MAX {
+            self.merge_all(needed.clone(), self.tree_len())?;
+        } else if runs >= RUNS_BEFORE_FORCED_MERGE {
+            self.merge_step(needed.clone())
+                .or_else(|error| if error.is_lack_of_room() { Ok(()) } else { Err(error) })?;
+        }
         let recent = self.recent.lock();
         let ids = recent.ids.iter().filter(|(_, (_, number))| *number <= segment);
         let mut ids: Vec<(ShortId, u64)> = ids.map(|(id, (position, _))| (*id, *position)).collect();
@@ -305,6 +356,8 @@ impl Lookup {
             (keys.map(|(key, _)| *key).collect(), recent.tree.clone());
         drop(recent);
         ids.retain(|(_, position)| needed.positions.contains(*position));
+        self.room
+            .check(Purpose::Index, ids.len() as u64 * ID_ENTRY_BYTES + keys.len() as u64 * KEY_ENTRY_BYTES)?;
         ids.sort_unstable_by_key(|(id, _)| u128::from_be_bytes(*id));
         keys.sort_unstable();
 
@@ -312,7 +365,7 @@ impl Lookup {
             Some(tree) => tree,
             None => Arc::new(Tree::open(self.path.clone(), self.cache_bytes)?),
         };
-        call(&self.path, || {
+        tree.write(|| {
             let mut run = tree.tables.ingestion()?;
             for (id, position) in ids {
                 run.write(tree_key(ID, &id), position.to_le_bytes())?;
@@ -324,7 +377,6 @@ impl Lookup {
             run.finish()?;
             Ok(self.path.parent().map_or(Ok(()), sync_directory)?)
         })?;
-        inherit_owner_of_tree(&self.path);
 
         let mut recent = self.recent.lock();
         recent.ids.retain(|_, (_, number)| *number > segment);
@@ -333,28 +385,26 @@ impl Lookup {
         Ok(())
     }
 
-    /// Merges the tables that need it most, or with `is_full` all of them. One step for each run keeps up with the runs.
-    pub(crate) fn merge(&self, needed: Needed, is_full: bool) -> Result<(), StoreError> {
+    /// Merges the tables that need it most. One step for each run keeps up with the runs.
+    pub(crate) fn merge_step(&self, needed: Needed) -> Result<(), StoreError> {
         let Some(tree) = self.recent.lock().tree.clone() else { return Ok(()) };
-        tree.filter.set(needed);
-        let merged = call(&self.path, || {
-            if is_full {
-                return tree.tables.major_compact(TABLE_BYTES, SeqNo::MAX);
-            }
+        self.room.check(Purpose::Index, tree.tables.disk_space().min(MERGE_STEP_BYTES_MAX))?;
+        tree.merge(needed, || {
             let strategy = Arc::new(
                 Leveled::default().with_l0_threshold(UNMERGED_RUNS).with_table_target_size(TABLE_BYTES),
             );
             let is_behind = tree.tables.l0_run_count() > usize::from(UNMERGED_RUNS) * 3 / 2;
             (0..if is_behind { 3 } else { 1 })
                 .try_for_each(|_| tree.tables.compact(Arc::clone(&strategy) as _, SeqNo::MAX))
-        });
-        tree.filter.set(Needed::default());
-        inherit_owner_of_tree(&self.path);
-        merged
+        })
     }
 
-    /// The space that the tree takes. A merge needs as much again at most.
-    pub(crate) fn disk_bytes(&self) -> u64 {
-        self.recent.lock().tree.as_ref().map_or(0, |tree| tree.tables.disk_space())
+    /// Merges all tables, of whose entries so many are needed. It writes only those, so the room that it asks for does not grow while it waits.
+    pub(crate) fn merge_all(&self, needed: Needed, entries: u64) -> Result<(), StoreError> {
+        let Some(tree) = self.recent.lock().tree.clone() else { return Ok(()) };
+        let bytes = entries * tree.tables.disk_space().div_ceil(self.tree_len().max(1));
+        self.room.check(Purpose::Compaction, bytes)?;
+        let _loan = self.room.lend_to_compaction(bytes);
+        tree.merge(needed, || tree.tables.major_compact(TABLE_BYTES, SeqNo::MAX))
     }
 }

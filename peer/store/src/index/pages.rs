@@ -12,6 +12,7 @@ use twox_hash::XxHash3_64;
 use crate::error::{StoreError, Suspect};
 use crate::folder::{FileReader, Folder};
 use crate::log::name::{FileName, TABLE};
+use crate::room::Purpose;
 
 const PAGE_BYTES: usize = 4096;
 const CHECKSUM_BYTES: usize = 8;
@@ -61,6 +62,7 @@ impl Pages {
         name: FileName,
         length: usize,
     ) -> Result<Self, StoreError> {
+        folder.room.check(Purpose::Index, length as u64)?;
         let written = PageFile { file: folder.reader(name.with_extension(TABLE)), name, id: self.id() };
         let mut bytes = Vec::with_capacity(length.div_ceil(PAGE_CONTENT_BYTES) * PAGE_BYTES);
         for (number, content) in self.read(0..length)?.chunks(PAGE_CONTENT_BYTES).enumerate() {

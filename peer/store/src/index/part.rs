@@ -190,6 +190,11 @@ impl Part {
         if let Rows::Memory(rows) = &self.rows { Some(&rows.entries) } else { None }
     }
 
+    /// Its idempotency keys, also expired ones.
+    pub(crate) fn key_count(&self) -> u64 {
+        self.entries().map_or_else(|| self.table().key_count(), |entries| entries.keys.len() as u64)
+    }
+
     pub(crate) fn table(&self) -> &Table {
         match &self.rows {
             Rows::Memory(rows) => {

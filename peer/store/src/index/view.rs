@@ -73,14 +73,14 @@ impl View {
     }
 
     /// Replaces the parts of some segments, if they are still those of `expected`. Returns whether they were.
-    pub(crate) fn replace(&mut self, expected: &Self, segments: &[FileName], new: Option<Part>) -> bool {
+    pub(crate) fn replace(&mut self, expected: &Self, segments: &[FileName], new: Vec<Part>) -> bool {
         let (old, current) = (expected.parts_of(segments), self.parts_of(segments));
         if !old.map(Arc::as_ptr).eq(current.map(Arc::as_ptr)) {
             return false;
         }
         let parts = Arc::make_mut(&mut self.0);
         parts.retain(|part| !segments.contains(&part.segment.name));
-        if let Some(new) = new {
+        for new in new {
             parts.insert(parts.partition_point(|part| part.segment.name < new.segment.name), Arc::new(new));
         }
         true

@@ -14,7 +14,7 @@ use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
 use sorcha_peer_core::types::{Hash, TxId, WallTime};
 
 use super::change::Change;
-use super::frame::Kind;
+use super::frame::{Kind, OVERHEAD_BYTES};
 use super::segment::{Extent, Pieces, Segment, framed_bytes};
 use crate::error::StoreError;
 use crate::types::StoredTransaction;
@@ -29,6 +29,21 @@ pub(crate) enum Record {
     /// A key whose transaction is in another record, or no longer in the store.
     IdempotencyKey(IdempotencyKey),
     Change(Change),
+}
+
+impl Record {
+    /// About as many bytes as it takes in the log.
+    pub(crate) fn estimate_bytes(&self) -> u64 {
+        match self {
+            Self::Transaction(Transaction { envelope, body, .. }) => {
+                let body_bytes =
+                    if matches!(body, StoredBody::Erased) { 0 } else { envelope.header().body_bytes };
+                counted_bytes(envelope.signed().len(), envelope.signature().len(), body_bytes).into()
+            }
+            Self::IdempotencyKey(_) => IdempotencyKey::RECORD_BYTES,
+            Self::Change(change) => (OVERHEAD_BYTES + change.encoded_len()) as u64,
+        }
+    }
 }
 
 /// A transaction at a position. A later record for the same position replaces it.
@@ -99,6 +114,10 @@ pub(crate) struct IdempotencyKey {
 
 impl IdempotencyKey {
     pub(crate) const BYTES: usize = 64;
+    /// What a key takes in the log without its transaction.
+    pub(crate) const RECORD_BYTES: u64 = (OVERHEAD_BYTES + Self::BYTES) as u64;
+    /// The same with its entries in the table of its segment and in the lookup.
+    pub(crate) const DISK_BYTES: u64 = 220;
 
     pub(crate) fn to_bytes(self) -> Vec<u8> {
         let (accepted, position) = (self.accepted.as_unix_ms().to_le_bytes(), self.position.to_le_bytes());

@@ -7,10 +7,12 @@ mod compaction;
 mod file_watch;
 mod install;
 mod repair;
+mod rewrite;
+mod split;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use self::compaction::Compactor;
@@ -19,9 +21,9 @@ use self::install::install;
 use self::repair::Repairer;
 use crate::error::{StoreError, Suspect};
 use crate::index::entry::Entries;
-use crate::index::part::Part;
 use crate::index::table::{SegmentFacts, Table};
 use crate::log::name::{FileName, OUTLINE, SEGMENT};
+use crate::room::Purpose;
 use crate::shared::Shared;
 use crate::state::snapshot::Snapshot;
 use crate::tasks::Requests;
@@ -32,8 +34,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Passes in a row that may end in damage before the thread pauses (guess: a disk that fails every read gets a rest).
 const REPAIRS_IN_A_ROW_MAX: usize = 16;
-/// Room for one step of merging the lookup: twice what a step was measured to write.
-const MERGE_STEP_BYTES_MAX: u64 = 96 * 1024 * 1024;
+/// A table takes at least this for each transaction and idempotency key.
+const TABLE_ENTRY_BYTES_MIN: u64 = 64;
 
 pub(crate) struct Maintenance {
     shared: Arc<Shared>,
@@ -87,7 +89,7 @@ impl Maintenance {
             self.compactor.compacts_all |= requests.compacts_all;
             let result = self.pass();
             self.publish_warning();
-            self.shared.counters.disk_bytes.store(self.shared.folder.disk_bytes(), Ordering::Relaxed);
+            self.shared.measure_size();
             let fault = match result {
                 Ok(due) => {
                     (has_failed, damage_in_a_row, next_pass) =
@@ -106,6 +108,7 @@ impl Maintenance {
                 }
                 Err(error) => error.to_fault(),
             };
+            *self.shared.counters.compaction_obstacle.lock() = Some(fault.to_string());
             if !std::mem::replace(&mut has_failed, true) && !self.shared.tasks.is_closed() {
                 tracing::warn!(error = %fault, "the store could not index or compact its log: trying again");
             }
@@ -145,12 +148,18 @@ impl Maintenance {
         }
         repair::count_private(&self.shared)?;
         // On a full disk these fail, and only the compaction can make room.
+        let saved = self.write_snapshot();
         let indexed =
-            self.write_snapshot().and_then(|()| self.write_tables()).and_then(|()| self.update_lookup());
-        let indexed = self.remove_outlines().and(indexed);
+            if saved.is_ok() { self.write_tables().and_then(|()| self.update_lookup()) } else { Ok(()) };
+        let indexed = self.remove_outlines().and(self.shrink_lookup()).and(indexed);
         let due = self.compactor.step(&self.shared, self.snapshot_segment, self.snapshot.is_none());
-        indexed?;
-        due
+        saved?;
+        let waits_for_room = match indexed {
+            Err(error) if !error.is_lack_of_room() => return Err(error),
+            Err(_) => true,
+            Ok(()) => self.shared.counters.compaction_obstacle.lock().is_some(),
+        };
+        Ok(due?.into_iter().chain(waits_for_room.then(|| Instant::now() + RETRY_INTERVAL)).min())
     }
 
     fn write_snapshot(&mut self) -> Result<(), StoreError> {
@@ -169,6 +178,9 @@ impl Maintenance {
         for parts in segments.filter(|parts| parts[0].segment.name != open) {
             let name = parts[0].segment.name;
             let table = if parts[0].entries().is_some() {
+                // It saves building a table that cannot be written.
+                let entries: u64 = parts.iter().map(|part| part.held.len() + part.key_count()).sum();
+                self.shared.folder.room.check(Purpose::Index, entries * TABLE_ENTRY_BYTES_MIN)?;
                 let bytes = self.shared.folder.length(&name.with_extension(SEGMENT))?;
                 let entries = Entries::join(parts.iter().filter_map(|part| part.entries()));
                 // A segment that another program has cut must not pass for whole.
@@ -205,28 +217,30 @@ impl Maintenance {
 
     /// Writes a run of the lookup after a segment was sealed, if enough has been collected, and takes one step of merging.
     fn update_lookup(&mut self) -> Result<(), StoreError> {
-        let (lookup, (view, open)) = (self.shared.lookup(), self.shared.view_and_open_segment());
-        let has_room = |bytes: u64| self.shared.folder.space().is_none_or(|space| space.free_bytes > bytes);
+        let (lookup, (_, open)) = (self.shared.lookup(), self.shared.view_and_open_segment());
         if open.number > self.lookup_checked_at && lookup.recent_len() >= self.shared.limits.run_entries {
             let needed = self.shared.needed_in_lookup();
             lookup.write_run(open.number - 1, &needed)?;
             self.lookup_checked_at = open.number;
-            if has_room(lookup.disk_bytes().min(MERGE_STEP_BYTES_MAX)) {
-                lookup.merge(needed, false)?;
-            }
+            lookup.merge_step(needed)?;
         }
         self.lookup_checked_at = open.number;
-        // Without new runs nothing would drop the entries of removed transactions.
-        let keys = |part: &Part| {
-            part.entries().map_or_else(|| part.table().key_count(), |entries| entries.keys.len() as u64)
-        };
+        Ok(())
+    }
+
+    /// Merges the whole lookup if most of it is stale. Without new runs nothing else drops the entries of removed transactions and expired keys.
+    fn shrink_lookup(&self) -> Result<(), StoreError> {
+        let (lookup, view) = (self.shared.lookup(), self.shared.view());
         let entries: u64 =
-            view.parts().iter().map(|part| part.held.len() + part.set_aside.len() + keys(part)).sum();
-        // It writes only what is needed, so the room that it asks for does not grow while it waits.
-        if lookup.tree_len() > 3 * entries + 16 * self.shared.limits.run_entries as u64
-            && has_room(entries * lookup.disk_bytes().div_ceil(lookup.tree_len()))
-        {
-            lookup.merge(self.shared.needed_in_lookup(), true)?;
+            view.parts().iter().map(|part| part.held.len() + part.set_aside.len() + part.key_count()).sum();
+        let run_entries = self.shared.limits.run_entries as u64;
+        let tolerated = if self.shared.folder.room.is_nearly_full() {
+            entries + run_entries / 2
+        } else {
+            2 * entries + 16 * run_entries
+        };
+        if lookup.tree_len() > entries + tolerated {
+            lookup.merge_all(self.shared.needed_in_lookup(), entries)?;
         }
         Ok(())
     }

@@ -115,7 +115,7 @@ fn takes_writes(shared: &Shared) -> bool {
 
 fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> Result<(), StoreError> {
     let (folder, mut findings) = (&shared.folder, Findings::default());
-    findings.add_damage(name, &scanned.damage, &scanned.incomplete);
+    findings.add_damage(name, &scanned.damage, scanned);
     if findings.faults.is_empty() {
         let message =
             format!("a read of segment {} or its table has failed: the table is made anew", name.number);

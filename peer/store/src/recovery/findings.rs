@@ -1,12 +1,14 @@
 //! The damage that a start, a check or a repair has found, and what it has cost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use roaring::RoaringTreemap;
 use sorcha_peer_core::types::TxId;
 
+use super::segment_scan::ScannedSegment;
+use crate::damaged_copies::{self, Loss};
 use crate::folder::Folder;
 use crate::index::entry::Row;
 use crate::index::table::Table;
@@ -16,12 +18,15 @@ use crate::report::{Fault, FaultKind, LISTED_MAX, LostTransaction, describe_lost
 use crate::state::losses::LOST_IDS_MAX;
 use crate::state::positions::to_runs;
 
-/// In the state directory: segments that have lost transactions, as they were.
-pub(crate) const DAMAGED_DIRECTORY: &str = "damaged";
-/// Segments that are kept there: the first, from before anything was lost, and the last ones, which show what still fails.
-const DAMAGED_SEGMENTS_MAX: usize = 3;
 /// Faults, runs of positions and single transactions that are logged.
 const LOGGED_MAX: usize = 20;
+
+/// What is known of the damage in one segment.
+#[derive(Default)]
+struct SegmentDamage {
+    positions: RoaringTreemap,
+    has_read_errors: bool,
+}
 
 #[derive(Default)]
 pub(crate) struct Findings {
@@ -36,7 +41,7 @@ pub(crate) struct Findings {
     /// The ids of damaged transactions by position, as far as they are known. Retention may have removed some of them before.
     ids: BTreeMap<u64, TxId>,
     pub(crate) more_may_be_lost: bool,
-    damaged_segments: BTreeSet<FileName>,
+    damaged_segments: BTreeMap<FileName, SegmentDamage>,
     /// A damaged file that is kept under another name, and the journal of a damaged store that was imported.
     pub(crate) kept: [Option<PathBuf>; 2],
     /// The state differs from what the log says, or lacks a copy of its snapshot.
@@ -60,16 +65,17 @@ impl Findings {
     }
 
     /// Adds what the scan of a segment has found.
-    pub(crate) fn add_damage(&mut self, segment: FileName, damage: &[Range<u64>], incomplete: &[Row]) {
+    pub(crate) fn add_damage(&mut self, segment: FileName, damage: &[Range<u64>], scanned: &ScannedSegment) {
         for Range { start, end } in damage {
             let file = segment.with_extension(SEGMENT);
             self.add_fault(
                 FaultKind::Envelope,
                 format!("the {} bytes from byte {start} of {file} are not as they were written", end - start),
             );
-            self.damaged_segments.insert(segment);
+            self.damaged_segments.entry(segment).or_default().has_read_errors |=
+                !scanned.unreadable_pages.is_empty();
         }
-        for row in incomplete {
+        for row in &scanned.incomplete {
             self.add_id(segment, row);
         }
     }
@@ -84,7 +90,7 @@ impl Findings {
     }
 
     pub(crate) fn add_id(&mut self, segment: FileName, row: &Row) {
-        self.damaged_segments.insert(segment);
+        self.damaged_segments.entry(segment).or_default().positions.insert(row.position);
         if self.ids.len() < 2 * LOST_IDS_MAX {
             self.ids.insert(row.position, row.key.id);
         }
@@ -152,16 +158,34 @@ impl Findings {
 
     /// Gives the segments that have lost transactions a second name, which outlasts their compaction.
     pub(crate) fn keep_damaged_segments(&mut self, folder: &Folder) {
-        let directory = folder.path().with_file_name(DAMAGED_DIRECTORY);
-        let keep = |name: &FileName| {
-            let file = name.with_extension(SEGMENT);
-            let (from, to) = (folder.path().join(&file), directory.join(&file));
-            sorcha_pki::files::make_directory(&directory).ok().filter(|()| from.exists())?;
-            (to.exists() || std::fs::hard_link(from, &to).is_ok()).then_some(to)
+        if self.lost_count() == 0 {
+            return;
+        }
+        let located =
+            self.damaged_segments.values().fold(RoaringTreemap::new(), |all, one| all | &one.positions);
+        // Of a transaction without an id, the record that it has entered the outbox may be lost too.
+        let may_be_anywhere = self.more_may_be_lost
+            || (&self.lost - located)
+                .iter()
+                .any(|at| self.lost_from_outbox.contains(at) || !self.ids.contains_key(&at));
+        let classify = |damage: &SegmentDamage| match (
+            may_be_anywhere || !damage.positions.is_disjoint(&self.lost_from_outbox),
+            damage.has_read_errors,
+        ) {
+            (true, true) => Loss::UnreadableOnlyCopy,
+            (true, false) => Loss::OnlyCopy,
+            (false, _) => Loss::HeldElsewhere,
         };
-        let has_loss = self.lost_count() > 0;
-        let kept: Vec<PathBuf> = self.damaged_segments.iter().filter(|_| has_loss).filter_map(keep).collect();
-        remove_surplus(&directory, &kept);
+        // Where every segment may have an only copy, those that are known to have one go first.
+        let mut segments = Vec::from_iter(&self.damaged_segments);
+        segments.sort_by_key(|(_, damage)| damage.positions.is_disjoint(&self.lost_from_outbox));
+        let kept = damaged_copies::keep(
+            folder,
+            segments.iter().map(|(name, damage)| (classify(damage), **name)).collect(),
+        );
+        if (1..segments.len()).contains(&kept.len()) {
+            self.notes.push(format!("{} of the {} damaged segments are kept", kept.len(), segments.len()));
+        }
         self.kept[0] = kept.into_iter().next();
     }
 
@@ -194,23 +218,5 @@ impl Findings {
         tracing::error!(
             "{folder} was damaged and is repaired: it has lost {lost}{positions}, and fetches from other peers what they hold{kept}"
         );
-    }
-}
-
-/// Removes earlier damaged segments beyond the limit. Those that were just kept stay.
-fn remove_surplus(directory: &Path, just_kept: &[PathBuf]) {
-    let is_segment = |path: &PathBuf| path.extension().is_some_and(|extension| extension == SEGMENT);
-    let files = std::fs::read_dir(directory)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
-        .filter(is_segment);
-    let mut earlier: Vec<PathBuf> =
-        files.filter(|path| !just_kept.is_empty() && !just_kept.contains(path)).collect();
-    earlier.sort();
-    let surplus = (earlier.len() + just_kept.len()).saturating_sub(DAMAGED_SEGMENTS_MAX);
-    for path in earlier.iter().skip(1).take(surplus) {
-        let _stays = std::fs::remove_file(path);
     }
 }

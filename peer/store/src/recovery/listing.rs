@@ -23,6 +23,7 @@ pub(crate) struct Listing {
     pub(crate) tables: BTreeSet<FileName>,
     pub(crate) snapshots: BTreeSet<FileName>,
     pub(crate) outlines: BTreeSet<FileName>,
+    pub(crate) snapshot_bytes: u64,
     /// `None`: the file is missing or damaged.
     pub(crate) tail: Option<Tail>,
     pub(crate) lookups: BTreeSet<u64>,
@@ -75,6 +76,7 @@ impl Listing {
             tables: named(TABLE).map(|(name, _)| name).collect(),
             snapshots: named(SNAPSHOT).map(|(name, _)| name).collect(),
             outlines: named(OUTLINE).map(|(name, _)| name).filter(|name| name.store == store).collect(),
+            snapshot_bytes: named(SNAPSHOT).map(|(_, length)| length).sum(),
             tail: tail.filter(|tail| tail.store == store),
             lookups: numbered(LOOKUP_PREFIX).collect(),
             unfinished: files.keys().filter(|file| file.ends_with(UNFINISHED_SUFFIX)).cloned().collect(),

@@ -25,7 +25,7 @@ pub(crate) fn catch_up(
     limits: &Limits,
     needed: Needed,
 ) -> Result<(), StoreError> {
-    let (covered, mut runs) = (lookup.covered(), 0);
+    let (covered, mut runs, mut may_write) = (lookup.covered(), 0, true);
     let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
     for parts in segments.filter(|parts| (covered + 1..=last_segment).contains(&parts[0].segment.name.number))
     {
@@ -46,17 +46,18 @@ pub(crate) fn catch_up(
                 keys.into_iter().filter(|key| key.accepted >= needed.keys_from),
             );
         }
-        if number < open_segment && lookup.recent_len() >= RUN_FACTOR * limits.run_entries {
+        if may_write && number < open_segment && lookup.recent_len() >= RUN_FACTOR * limits.run_entries {
             match lookup.write_run(number, &needed) {
                 Ok(()) => runs += 1,
                 Err(error) => {
+                    may_write = false;
                     tracing::warn!(%error, "the index of ids cannot be written, and stays in memory");
                 }
             }
         }
     }
     if runs > 1
-        && let Err(error) = lookup.merge(needed, true)
+        && let Err(error) = lookup.merge_all(needed, lookup.tree_len())
     {
         tracing::warn!(%error, "the index of ids could not be merged");
     }

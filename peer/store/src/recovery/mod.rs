@@ -200,7 +200,7 @@ fn open_table(
         Err(error) => return Err(error),
     };
     let scanned = scan_segment(folder, name, length, |_| ())?;
-    findings.add_damage(name, &scanned.damage, &scanned.incomplete);
+    findings.add_damage(name, &scanned.damage, &scanned);
     let new = scanned.build_table();
     if let Some(old) = old {
         match old.verify_equal(&new) {

@@ -150,7 +150,7 @@ impl<'a> Replay<'a> {
             if is_last { self.group.0.max(tail.map_or(0, |tail| tail.segment_bytes)) } else { length };
         let (certain, doubtful): (Vec<_>, Vec<_>) =
             scanned.damage.iter().cloned().partition(|range| range.start < synced_bytes || has_read_errors);
-        self.findings.add_damage(name, &certain, &scanned.incomplete);
+        self.findings.add_damage(name, &certain, &scanned);
         if let Some(first) = doubtful.first() {
             self.findings.notes.push(format!(
                 "the last write to segment {} is incomplete from byte {} on, as after a crash; the peer cannot tell that from damage, but has no record of having acknowledged it",

@@ -42,6 +42,9 @@ impl Snapshot {
         self.changes.encode(&mut bytes).expect("a vector has room");
         let checksum = checksum(self.segment, &bytes[8..]);
         bytes[..8].copy_from_slice(&checksum);
+        let all_bytes = u64::from(COPIES) * bytes.len() as u64;
+        folder.room.note_snapshot_size(all_bytes);
+        let _loan = folder.room.lend(all_bytes);
         for revision in 0..COPIES {
             folder.write_file(&FileName { revision, ..self.segment }.with_extension(SNAPSHOT), &bytes)?;
         }

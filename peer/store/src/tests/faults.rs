@@ -10,11 +10,12 @@ use sorcha_peer_core::types::WallTime;
 use super::faulty_disk::{Failure, FaultyDisk, Image, assert_intact, read_position, settings};
 use super::{TIMEOUT, Transaction, open, persist, persist_all, small, submit, transaction, wait, wait_until};
 use crate::folder::Call;
-use crate::limits::RESERVE_BYTES;
 use crate::open::Settings;
 use crate::{Source, Store};
 
 const MIB: u64 = 1024 * 1024;
+/// What transactions leave of the disk of a store of 2 MiB: 8 MiB, and room for a copy of the store.
+const RESERVE_BYTES: u64 = 10 * MIB;
 
 fn start(settings: &Settings) -> (Arc<FaultyDisk>, Store) {
     let disk = FaultyDisk::empty(0);
@@ -190,7 +191,10 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
 #[tokio::test]
 async fn the_reserve_of_a_full_disk_takes_cursors_and_a_restart() {
     let (disk, store, held) = fill(true);
-    assert!(store.disk_space().expect("reported").free_bytes > RESERVE_BYTES - MIB / 16);
+    assert!(
+        store.disk_space().expect("reported").free_bytes + store.stats().reserve_bytes
+            > RESERVE_BYTES - MIB / 16
+    );
     store.start_cursor("billing", 3, crate::CursorFilter::default()).await.expect("durable");
     store.close();
     let store = disk.open(&settings(4)).expect("the store opens");

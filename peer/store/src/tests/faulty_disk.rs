@@ -20,10 +20,11 @@ use tempfile::TempDir;
 
 use super::{Transaction, open_with, usual_settings};
 use crate::directory::{STORE_FOLDER, create_store};
-use crate::folder::{Call, DiskSpace, Interceptor};
+use crate::folder::{Call, Interceptor};
 use crate::limits::Limits;
 use crate::log::tail::TAIL_FILE;
 use crate::open::Settings;
+use crate::room::{DiskSpace, RESERVE_FILE};
 use crate::{OpenError, Store, check};
 
 pub(super) const PAGE_BYTES: usize = 4096;
@@ -66,7 +67,7 @@ pub(super) fn assert_intact(directory: &Path) {
     assert_eq!(check(directory).expect("checked").faults, []);
 }
 
-/// The files below a state directory, by their relative paths, without the lock file.
+/// The files below a state directory, by their relative paths, without the lock file and the reserve.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Image(pub(super) BTreeMap<String, Vec<u8>>);
 
@@ -76,6 +77,7 @@ impl Image {
         let mut image = Self::default();
         image.add_folder(directory, "");
         image.0.remove("store.lock");
+        image.0.remove(&format!("{STORE_FOLDER}/{RESERVE_FILE}"));
         image
     }
 
@@ -219,6 +221,9 @@ impl State {
     fn free_bytes(&self) -> Option<u64> {
         let capacity = self.controls.capacity_bytes?;
         let files = std::fs::read_dir(&self.folder).expect("the folder").flatten();
+        let reserve =
+            self.folder.join(RESERVE_FILE).metadata().ok().filter(|_| self.controls.reports_capacity);
+        let capacity = capacity.saturating_sub(reserve.map_or(0, |file| file.blocks() * 512));
         Some(capacity.saturating_sub(files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()))
     }
 

@@ -9,6 +9,7 @@ mod faulty_disk;
 mod histories;
 mod idempotency_keys;
 mod import;
+mod lookup;
 mod losses;
 mod open;
 mod outbox;
@@ -23,6 +24,7 @@ mod recent_log;
 mod registers;
 mod replicas;
 mod retention;
+mod room;
 mod selections;
 
 use std::collections::BTreeMap;

@@ -87,6 +87,11 @@ impl Appender {
         self.newest_sealed
     }
 
+    /// Whether the open segment has a transaction or an idempotency key.
+    pub(super) fn has_entries(&self) -> bool {
+        self.entries > 0
+    }
+
     pub(super) fn is_full(&self, limits: &Limits) -> bool {
         self.writer.len() >= limits.segment_bytes || self.entries >= limits.segment_entries
     }

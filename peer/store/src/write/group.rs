@@ -40,6 +40,8 @@ pub(super) struct Group {
     pub(super) registers: BTreeSet<RegisterId>,
     pub(super) saved_registers: BTreeSet<RegisterId>,
     pub(super) peers: BTreeSet<PeerId>,
+    /// The size of the stored transactions that it writes again with their bodies.
+    pub(super) copied_bytes: u64,
     /// It has an operation that may concern anything.
     pub(super) is_closed: bool,
     /// Its last operation has more to write, and is planned again once the group is durable.

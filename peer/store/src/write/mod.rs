@@ -3,6 +3,7 @@
 //!
 //! Nothing in memory changes before the sync. So a group that fails is simply refused, and the next one finds the store as it was.
 
+mod admission;
 pub(crate) mod appender;
 mod cursors;
 mod group;
@@ -18,11 +19,12 @@ use std::time::Instant;
 
 use sorcha_peer_core::event::StoreFault;
 
+use self::admission::{CompactionReminder, find_refusals};
 use self::appender::Appender;
 use self::group::Group;
 use self::plan::Planner;
 use crate::error::StoreError;
-use crate::limits::RESERVE_BYTES;
+use crate::log::record::Record;
 use crate::operation::{Outcome, Reply, WriteOperation};
 use crate::queue::Request;
 use crate::shared::Shared;
@@ -55,8 +57,10 @@ impl Drop for Writer {
 impl Writer {
     /// Runs until the store is closed.
     pub(crate) fn run(mut self) {
+        let mut reminder = CompactionReminder::default();
         while let Some(requests) = self.shared.queue.take() {
             self.process(requests);
+            reminder.remind_if_due(&self.shared);
         }
         let mut group = self.begin_group();
         retention::plan_floor(&self.shared, &mut group);
@@ -68,18 +72,17 @@ impl Writer {
     }
 
     fn process(&mut self, requests: Vec<Request>) {
-        let space = self.check_space(&requests);
+        let refusals = find_refusals(&self.shared, &requests);
         let (mut group, mut replies) = (self.begin_group(), Replies::with_capacity(requests.len()));
-        for (operation, reply) in requests {
-            if group.conflicts_with(&operation) {
+        for ((operation, reply), refusal) in requests.into_iter().zip(refusals) {
+            let is_alone =
+                refusal.is_none() && self.shared.limits.needs_own_segment(operation.bytes() as u64);
+            if is_alone || group.conflicts_with(&operation) {
                 self.commit(group, std::mem::take(&mut replies));
                 group = self.begin_group();
             }
-            let mut outcome = match (&operation, &space) {
-                // Only transactions need much space. The rest is small and may use the reserve.
-                (WriteOperation::Persist { .. } | WriteOperation::TakeBack(_), Err(fault)) => {
-                    Err(fault.clone())
-                }
+            let mut outcome = match (&operation, refusal) {
+                (_, Some(fault)) => Err(fault),
                 (WriteOperation::Seal, _) => {
                     self.seal().map(|()| Outcome::default()).map_err(|error| error.to_fault())
                 }
@@ -90,6 +93,7 @@ impl Writer {
                 group = self.begin_group();
                 outcome = fault.map_or_else(|| self.plan(&operation, &mut group), Err);
             }
+            group.is_closed |= is_alone;
             replies.extend(reply.map(|reply| (reply, outcome)));
         }
         self.commit(group, replies);
@@ -118,6 +122,14 @@ impl Writer {
     fn commit(&mut self, group: Group, mut replies: Replies) -> Option<StoreFault> {
         let mut fault = None;
         if !group.records.is_empty() {
+            let (room, sizes) =
+                (Arc::clone(&self.shared.folder.room), group.records.iter().map(Record::estimate_bytes));
+            let (bytes, largest) =
+                sizes.fold((0, 0), |(sum, largest), bytes| (sum + bytes, bytes.max(largest)));
+            if self.shared.limits.needs_own_segment(largest) && self.appender.has_entries() {
+                self.try_to_seal();
+            }
+            let _loan = room.lend(bytes);
             let (started, generation) = (Instant::now(), self.shared.tasks.generation());
             match self.appender.commit(&self.shared, &group.records) {
                 Ok(written) => {
@@ -140,28 +152,20 @@ impl Writer {
             }
         }
         self.shared.queue.answer(replies);
-        if self.appender.is_full(&self.shared.limits)
-            && let Err(error) = self.seal()
-        {
-            tracing::debug!(%error, "a new segment could not be begun: the last one grows further");
+        if self.appender.is_full(&self.shared.limits) {
+            self.try_to_seal();
         }
         fault
     }
 
-    fn seal(&mut self) -> Result<(), StoreError> {
-        self.appender.begin_segment(&self.shared)
+    fn try_to_seal(&mut self) {
+        if let Err(error) = self.seal() {
+            tracing::debug!(%error, "a new segment could not be begun: the last one grows further");
+        }
     }
 
-    /// Refuses transactions before the disk is full, so that retention can still record what it removes.
-    fn check_space(&self, requests: &[Request]) -> Result<(), StoreFault> {
-        let Some(free) = self.shared.folder.space().map(|space| space.free_bytes) else { return Ok(()) };
-        let bytes: usize = requests.iter().map(|(operation, _)| operation.bytes()).sum();
-        if free >= RESERVE_BYTES + bytes as u64 {
-            return Ok(());
-        }
-        Err(StoreFault::Full(format!(
-            "{} has {free} bytes left on its device, of which {RESERVE_BYTES} stay in reserve; accepting again as soon as there is space",
-            self.shared.folder.path().display()
-        )))
+    fn seal(&mut self) -> Result<(), StoreError> {
+        let _loan = self.shared.folder.room.lend(0);
+        self.appender.begin_segment(&self.shared)
     }
 }

@@ -29,6 +29,7 @@ use crate::log::record::{
 };
 use crate::log::register_record::RegisterRecord;
 use crate::operation::{Outcome, WriteOperation};
+use crate::room::Purpose;
 use crate::shared::Shared;
 use crate::state::erasures;
 use crate::types::Source;
@@ -183,8 +184,16 @@ impl Planner<'_> {
         if envelope.key() > entry.row.key
             && let Some(stored) = view.read(&[entry.row.position])?.pop()
         {
+            self.admit_copies(entry.row.bytes.into())?;
             self.group.add_transaction(Transaction { envelope: Arc::clone(envelope), ..stored }, Some(entry));
         }
+        Ok(())
+    }
+
+    /// Fails unless the disk has room to write so many bytes of stored transactions again.
+    fn admit_copies(&mut self, bytes: u64) -> Result<(), StoreError> {
+        self.shared.folder.room.check(Purpose::Records, self.group.copied_bytes + bytes)?;
+        self.group.copied_bytes += bytes;
         Ok(())
     }
 
@@ -300,15 +309,17 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Gives new positions to the first of these transactions that are set aside, to as many as fill a segment.
+    /// Gives new positions to the first of these transactions that are set aside, to as many as a segment and the disk have room for.
     fn restore(&mut self, view: &View, mut entries: Vec<Entry>) -> Result<(), StoreError> {
         let (limits, mut bytes) = (&self.shared.limits, 0);
+        let bytes_max = limits.segment_bytes.min(self.shared.folder.room.bytes_for(Purpose::Records));
         let has_room = |entry: &&Entry| {
             let bytes_before = bytes;
             bytes += u64::from(entry.row.bytes);
-            bytes_before < limits.segment_bytes
+            bytes_before == 0 || bytes <= bytes_max
         };
         entries.truncate(entries.iter().take(limits.segment_entries).take_while(has_room).count());
+        self.admit_copies(entries.iter().map(|entry| u64::from(entry.row.bytes)).sum())?;
         let restored = view.read(&entries.iter().map(|entry| entry.row.position).collect::<Vec<_>>())?;
         self.group.is_unfinished = !restored.is_empty();
         for (stored, entry) in restored.into_iter().zip(entries) {

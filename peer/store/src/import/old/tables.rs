@@ -12,9 +12,9 @@ use super::checksum;
 use super::journal_record::read_peer;
 use super::page_scan::{PageScan, read_register};
 use super::schema::{
-    CURSOR_FILTERS, CURSORS, CURSORS_AHEAD, LOG, META, META_BYTES, META_FLOOR, META_GROUP, META_HEAD,
-    META_INCARNATION, META_LABELLED, META_OUTBOX_LOST, META_PRIVATE_BYTES, META_STORE, OUTBOX, PEER_RECORDS,
-    REGISTERS, REMOVED_LABELS, REMOVED_NUMBERS, SET_ASIDE_LOG, STARTS, VACATED, open_if_exists,
+    CURSOR_FILTERS, CURSORS, CURSORS_AHEAD, IDEMPOTENCY_KEYS, LOG, META, META_BYTES, META_FLOOR, META_GROUP,
+    META_HEAD, META_INCARNATION, META_LABELLED, META_OUTBOX_LOST, META_PRIVATE_BYTES, META_STORE, OUTBOX,
+    PEER_RECORDS, REGISTERS, REMOVED_LABELS, REMOVED_NUMBERS, SET_ASIDE_LOG, STARTS, VACATED, open_if_exists,
 };
 use crate::error::catch_panic;
 use crate::filter::CursorFilter;
@@ -49,6 +49,8 @@ pub(crate) struct OldState {
     /// What they take, with an estimate for the indices; 0: not known.
     pub(crate) live_bytes: u64,
     pub(crate) private_bytes: u64,
+    /// The number of idempotency keys; 0: none, or not known.
+    pub(crate) keys: u64,
     pub(crate) outbox: BTreeSet<TxId>,
     pub(crate) set_aside: RoaringTreemap,
     pub(crate) cursors: Vec<CursorRecord>,
@@ -106,6 +108,7 @@ impl OldState {
             let is_labelled = number(META_LABELLED)? == Some(summary.incarnation);
             Ok((Self { store, group, summary, live_bytes, private_bytes, ..Self::default() }, is_labelled))
         })?;
+        state.keys = attempt(|| Ok(snapshot.open_table(IDEMPOTENCY_KEYS)?.len()?)).unwrap_or(0);
         let mut tables = TableReader { snapshot, findings };
         state.read_positions(&mut tables);
         state.read_removed(&mut tables, is_labelled);

@@ -422,3 +422,14 @@ fn an_old_store_beside_a_new_one_is_refused_unchanged() {
     assert_eq!(check(directory.path()).expect_err("refused").to_string(), refusal.to_string());
     assert!(Image::read(directory.path()) == both);
 }
+
+#[test]
+fn the_room_that_an_import_asks_for_counts_its_idempotency_keys() {
+    let directory = OldStore::new(10, 5000).image().restore();
+    let mut old = import::open_old(directory.path()).expect("readable").expect("an old store");
+    assert_eq!(old.state.keys, 1);
+    old.state.live_bytes = 1 << 20;
+    assert_eq!(import::needed_bytes(&old), 17 << 20);
+    old.state.keys = 1_000_000;
+    assert!(import::needed_bytes(&old) > 82_000_000);
+}

@@ -1,0 +1,89 @@
+//! Decides which damaged segments the folder `damaged` keeps, so that a repair does not fill the disk.
+//!
+//! A segment is kept by a hard link, which takes room from the moment that a compaction deletes the segment. A file that may hold the only
+//! copy of a transaction is never deleted here, and goes before one whose lost transactions other peers hold.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use crate::directory::write_synced;
+use crate::folder::Folder;
+use crate::log::name::{FileName, SEGMENT};
+use crate::room::Purpose;
+
+/// In the state directory: segments that have lost transactions, as they were.
+pub(crate) const DAMAGED_DIRECTORY: &str = "damaged";
+/// In the store's folder: the names of the kept files that are [`Loss::HeldElsewhere`]. Without it every file counts as an only copy.
+const REPLACEABLE_FILE: &str = "replaceable";
+/// So many files are kept whatever the room: the first, from before anything was lost, and the last ones, which show what still fails.
+const USUAL_FILES: usize = 3;
+/// Further only copies are kept while all files take at most one of so many parts of the room for transactions (guess).
+const ROOM_PARTS: u64 = 10;
+
+/// What a damaged segment has lost, the most valuable first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Loss {
+    /// As `OnlyCopy`, on pages that the disk cannot read. It may read them again, so such a file is always kept.
+    UnreadableOnlyCopy,
+    /// Perhaps a transaction that no other peer is known to hold.
+    OnlyCopy,
+    /// Only transactions that other peers hold.
+    HeldElsewhere,
+}
+
+/// Keeps as many of these segments as the limits allow. Returns their new paths, the most valuable first.
+pub(crate) fn keep(folder: &Folder, mut segments: Vec<(Loss, FileName)>) -> Vec<PathBuf> {
+    if segments.is_empty() {
+        return Vec::new();
+    }
+    let (directory, list) =
+        (folder.path().with_file_name(DAMAGED_DIRECTORY), folder.path().join(REPLACEABLE_FILE));
+    let (mut files, listed) = (read_lengths(&directory), std::fs::read_to_string(&list).unwrap_or_default());
+    let mut replaceable: BTreeSet<String> =
+        listed.lines().filter(|file| files.contains_key(*file)).map(str::to_owned).collect();
+    for (_, name) in segments.iter().filter(|(loss, _)| *loss != Loss::HeldElsewhere) {
+        replaceable.remove(&name.with_extension(SEGMENT));
+    }
+    let bytes_max = folder.room.bytes_for(Purpose::Transactions) / ROOM_PARTS;
+    segments.sort_by_key(|(loss, _)| *loss);
+    for (loss, name) in &segments {
+        let file = name.with_extension(SEGMENT);
+        let Ok(original) = folder.path().join(&file).metadata() else { continue };
+        let is_admitted = files.len() - replaceable.len() < USUAL_FILES
+            || *loss == Loss::UnreadableOnlyCopy
+            || *loss == Loss::OnlyCopy && files.values().sum::<u64>() + original.len() <= bytes_max;
+        if files.contains_key(&file) || !is_admitted || !link(folder, &directory, &file) {
+            continue;
+        }
+        files.insert(file.clone(), original.len());
+        while files.len() > USUAL_FILES
+            && let Some(surplus) = replaceable.iter().nth(1).or(replaceable.first()).cloned()
+        {
+            let _stays = std::fs::remove_file(directory.join(&surplus));
+            files.remove(&surplus);
+            replaceable.remove(&surplus);
+        }
+        replaceable.extend((*loss == Loss::HeldElsewhere).then_some(file));
+    }
+    let names = Vec::from_iter(replaceable).join("\n");
+    if names != listed && write_synced(&list, names.as_bytes()).is_err() {
+        let _stays = std::fs::remove_file(list);
+    }
+    let names = segments.iter().map(|(_, name)| name.with_extension(SEGMENT));
+    names.filter(|file| files.contains_key(file)).map(|file| directory.join(file)).collect()
+}
+
+/// Returns whether the file has got its second name.
+fn link(folder: &Folder, directory: &Path, file: &str) -> bool {
+    let _loan = folder.room.lend(0);
+    sorcha_pki::files::make_directory(directory).is_ok()
+        && std::fs::hard_link(folder.path().join(file), directory.join(file)).is_ok()
+}
+
+/// The segments in a directory, each with its length.
+fn read_lengths(directory: &Path) -> BTreeMap<String, u64> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let files = entries
+        .filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len())));
+    files.filter(|(file, _)| FileName::parse(file, SEGMENT).is_some()).collect()
+}

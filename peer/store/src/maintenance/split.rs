@@ -1,0 +1,130 @@
+//! Compacts a segment for whose copy the disk has no room, a piece at a time: what is needed of its end moves to a new file with the same
+//! number, and the segment is cut short. So a compaction needs room for one transaction at least. The pieces are joined once there is room.
+//!
+//! A crash leaves the moved transactions in both files, of which the later one counts, or a segment without a table, which a start makes anew.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+
+use roaring::RoaringTreemap;
+
+use super::install::install;
+use super::rewrite::{read_needed_keys, write_copy};
+use super::usage::SHARED_FRAMES_BYTES;
+use crate::error::StoreError;
+use crate::index::view::View;
+use crate::log::name::{FileName, SEGMENT, TABLE};
+use crate::log::record::IdempotencyKey;
+use crate::log::scan::Scanned;
+use crate::log::segment::Extent;
+use crate::recovery::segment_scan::scan_segment;
+use crate::shared::Shared;
+
+/// The copy of a transaction may be longer by the end of its signature, which it no longer shares with others (guess).
+const GROWTH_BYTES: u64 = 256;
+
+/// Where a file is cut.
+#[derive(Clone, Copy)]
+pub(super) struct Cut {
+    name: FileName,
+    /// The length of what stays.
+    offset: u64,
+    /// The room for the copy of what is needed behind it.
+    pub(super) copy_bytes: u64,
+}
+
+/// The keys that have not expired, and that no other file of this segment has.
+fn read_own_keys(
+    shared: &Shared,
+    view: &View,
+    name: FileName,
+) -> Result<BTreeSet<IdempotencyKey>, StoreError> {
+    let names = view.parts().iter().map(|part| part.segment.name);
+    let others: Vec<FileName> = names.filter(|other| other.number == name.number && *other != name).collect();
+    Ok(&read_needed_keys(shared, view, &[name])? - &read_needed_keys(shared, view, &others)?)
+}
+
+/// The positions of the transactions that a file keeps, each with the offset of its record.
+fn read_kept(view: &View, name: FileName) -> Result<BTreeSet<(u64, u32)>, StoreError> {
+    let mut kept = BTreeSet::new();
+    for part in view.parts_of(&[name]) {
+        part.scan_kept(|row, _| kept.extend([(row.position, row.extent.offset)]))?;
+    }
+    Ok(kept)
+}
+
+impl Cut {
+    /// The earliest cut whose copy fits into `room_bytes`. If there is none, the cut that needs the least room.
+    pub(super) fn find(shared: &Shared, name: FileName, room_bytes: u64) -> Result<Self, StoreError> {
+        let view = shared.view();
+        let kept = read_kept(&view, name)?;
+        let keys: BTreeSet<_> = read_own_keys(shared, &view, name)?.iter().map(|key| key.digest).collect();
+        let key_bytes = |digest: &[u8]| if keys.contains(digest) { IdempotencyKey::RECORD_BYTES } else { 0 };
+        // The ends of records, each with the bytes that are needed before it.
+        let (mut ends, mut needed_bytes) = (vec![(0, 0)], 0);
+        let length = shared.folder.length(&name.with_extension(SEGMENT))?;
+        scan_segment(&shared.folder, name, length, |scanned| {
+            let (extent, bytes): (Option<Extent>, u64) = match scanned {
+                Scanned::Transaction(found)
+                    if kept.contains(&(found.record.position, found.extent.offset)) =>
+                {
+                    let bytes = u64::from(found.extent.bytes) + found.record.pieces_bytes(&found.header);
+                    (Some(found.extent), bytes + GROWTH_BYTES)
+                }
+                Scanned::Transaction(found) => (Some(found.extent), key_bytes(&found.record.key_digest)),
+                Scanned::IdempotencyKey(key) => (None, key_bytes(&key.digest)),
+                Scanned::Change(_, extent) => (Some(*extent), 0),
+                Scanned::GroupBegin(_) | Scanned::Damage(_) => (None, 0),
+            };
+            needed_bytes += bytes;
+            ends.extend(
+                extent
+                    .map(|extent| u64::from(extent.end()))
+                    .filter(|end| *end < length)
+                    .map(|end| (end, needed_bytes)),
+            );
+        })?;
+        let cut_at = |(offset, before): &(u64, u64)| Self {
+            name,
+            offset: *offset,
+            copy_bytes: needed_bytes - before + SHARED_FRAMES_BYTES,
+        };
+        let first_fitting = ends.partition_point(|end| cut_at(end).copy_bytes > room_bytes);
+        Ok(cut_at(&ends[first_fitting.min(ends.len() - 1)]))
+    }
+
+    /// Moves what is needed behind the cut into a new file. [`Self::truncate`] must follow.
+    pub(super) fn move_end(self, shared: &Shared, piece: FileName) -> Result<(), StoreError> {
+        let (view, front) = (shared.view(), scan_segment(&shared.folder, self.name, self.offset, |_| ())?);
+        let (mut moved, mut keys) = (read_kept(&view, self.name)?, read_own_keys(shared, &view, self.name)?);
+        for entry in &front.entries.transactions {
+            moved.remove(&(entry.row.position, entry.row.extent.offset));
+        }
+        for key in &front.entries.keys {
+            keys.remove(key);
+        }
+        let positions: RoaringTreemap = moved.into_iter().map(|(position, _)| position).collect();
+        write_copy(shared, piece, (view, &positions, keys), |table| {
+            install(shared, &[self.name], [(piece, table), (self.name, front.build_table())], |_, _, _| ())
+        })
+    }
+
+    /// Frees the end of the file. May be repeated after an error.
+    pub(super) fn truncate(self, shared: &Shared) -> Result<(), StoreError> {
+        let folder = &shared.folder;
+        if !shared.view().parts_of(&[self.name]).any(|part| part.table().is_written()) {
+            // A start would take a segment that is shorter than its table says for a damaged one.
+            folder.remove(&self.name.with_extension(TABLE))?;
+            folder.sync()?;
+        }
+        if folder.is_displaced(&self.name.with_extension(SEGMENT)) {
+            // Opening it would put an empty file in its place, before it is written back.
+            return Err(StoreError::io(
+                &folder.path().join(self.name.with_extension(SEGMENT)),
+                ErrorKind::NotFound.into(),
+            ));
+        }
+        let file = folder.open_writer(&self.name.with_extension(SEGMENT))?;
+        file.truncate(self.offset).and_then(|()| file.sync())
+    }
+}

@@ -1,0 +1,297 @@
+//! The store's account of the room on its disk. Everything that writes asks here first, so that a full disk can always be freed.
+//!
+//! As a disk fills up, the writes of one [`Purpose`] after another are refused. What is left at the end is the *reserve*: room for a start,
+//! a snapshot, the records of retention, and one compaction. The `reserve_file` holds it against other programs, and gives it up for as long
+//! as the store has a [`Loan`].
+
+mod reserve_file;
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use sorcha_peer_core::event::StoreFault;
+
+pub(crate) use self::reserve_file::RESERVE_FILE;
+use self::reserve_file::ReserveFile;
+use crate::error::StoreError;
+
+pub(crate) const MIB: u64 = 1024 * 1024;
+/// The part of the reserve for starts and for the records of retention (guess: a step of retention writes some kilobytes).
+const START_BYTES: u64 = MIB;
+/// What transactions leave free beside the reserve: for indices, cursors and the peer's other files (guess).
+const HEADROOM_BYTES: u64 = 7 * MIB;
+/// The part of the headroom that neither indices nor a growing reserve take from the cursors (guess: 50,000 acknowledgements).
+const CURSOR_BYTES: u64 = 3 * MIB;
+/// What a write may take beyond its own bytes: partly used blocks, and the file system's records (guess).
+const SLACK_BYTES: u64 = 128 * 1024;
+
+/// The space on the file system that holds a store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// Size of the file system.
+    pub size_bytes: u64,
+    /// Free for this user.
+    pub free_bytes: u64,
+}
+
+impl DiskSpace {
+    /// The space on the file system of an existing path; `None` where the system does not say, as for ramfs. Blocks the thread.
+    pub fn at(path: &Path) -> Option<Self> {
+        let stat = rustix::fs::statvfs(path).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
+        let space = Self { size_bytes: bytes(stat.f_blocks), free_bytes: bytes(stat.f_bavail) };
+        (space.size_bytes > 0).then_some(space)
+    }
+}
+
+/// What a write is for, in the order in which a disk that fills up refuses them. Starts, snapshots and removals are never refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// New transactions, of clients and of other peers.
+    Transactions,
+    /// Tables and the lookup. They stay in memory while there is no room.
+    Index,
+    /// Cursors, the records of peers, new registers, and further records of stored transactions.
+    Records,
+    /// The copy of a file that is deleted afterwards. It may use the reserve.
+    Compaction,
+}
+
+/// Measures the file system.
+pub(crate) type Gauge = Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>;
+
+/// A compaction that is under way. It gives back what it takes, so other writes are judged as if it had not begun.
+#[derive(Clone, Copy)]
+struct RunningCompaction {
+    bytes: u64,
+    /// The bytes that were available at its beginning, less those of other writes since.
+    available_bytes: u64,
+}
+
+struct Account {
+    file: ReserveFile,
+    /// Less than [`Self::wanted_reserve_bytes`] only if the disk was too full for that from the beginning.
+    reserve_bytes: u64,
+    /// A compaction copies a segment at most, and no more than the store has.
+    segment_bytes: u64,
+    store_bytes: u64,
+    /// Of both copies.
+    snapshot_bytes: u64,
+    /// The sum of all loans.
+    lent_bytes: u64,
+    compaction: Option<RunningCompaction>,
+    /// During an import, what indices must leave for the rest of its log. An import keeps no reserve, because it ends by deleting the old store.
+    import_bytes: Option<u64>,
+    /// The size of the transactions that were refused last, until there is room for them.
+    refused_bytes: u64,
+}
+
+impl Account {
+    fn wanted_reserve_bytes(&self) -> u64 {
+        START_BYTES + self.snapshot_bytes + self.segment_bytes.min(self.store_bytes.next_multiple_of(MIB))
+    }
+
+    /// The free bytes with those of the reserve.
+    fn available_bytes(&self, space: DiskSpace) -> u64 {
+        let bytes = space.free_bytes.saturating_add(self.file.bytes());
+        self.compaction
+            .map_or(bytes, |running| running.available_bytes.min(bytes.saturating_add(running.bytes)))
+    }
+
+    fn bytes_for(&self, purpose: Purpose, space: DiskSpace) -> u64 {
+        let beyond = |kept_bytes| self.available_bytes(space).saturating_sub(kept_bytes);
+        match (purpose, self.import_bytes) {
+            (Purpose::Index | Purpose::Compaction, Some(import_bytes)) => beyond(import_bytes),
+            (_, Some(_)) => beyond(0),
+            (Purpose::Transactions, None) => {
+                let spare = beyond(HEADROOM_BYTES + START_BYTES + self.snapshot_bytes);
+                // While the store is smaller than a segment, each byte of a transaction adds one to the reserve.
+                spare.saturating_sub(self.segment_bytes).max(spare.saturating_sub(self.store_bytes) / 2)
+            }
+            (Purpose::Index, None) => beyond(self.reserve_bytes.max(START_BYTES) + CURSOR_BYTES),
+            (Purpose::Records, None) => beyond(self.reserve_bytes.max(START_BYTES) + SLACK_BYTES),
+            (Purpose::Compaction, None) => beyond(SLACK_BYTES),
+        }
+    }
+}
+
+/// The room of one store. Where the file system does not report its space, every write is tried.
+pub(crate) struct Room {
+    folder: PathBuf,
+    gauge: Gauge,
+    account: Mutex<Account>,
+    /// Copies for callers that must not wait for the disk.
+    last_transaction_bytes: AtomicU64,
+    last_reserve_bytes: AtomicU64,
+}
+
+impl Room {
+    /// The room of the store in a folder. It changes no file before [`Self::note_store_size`].
+    pub(crate) fn new(folder: &Path, gauge: Gauge) -> Self {
+        let file = ReserveFile::find(folder);
+        let account = Account {
+            reserve_bytes: file.bytes(),
+            file,
+            segment_bytes: 0,
+            store_bytes: 0,
+            snapshot_bytes: 0,
+            lent_bytes: 0,
+            compaction: None,
+            import_bytes: None,
+            refused_bytes: 0,
+        };
+        Self {
+            folder: folder.to_owned(),
+            gauge,
+            account: Mutex::new(account),
+            last_transaction_bytes: AtomicU64::new(u64::MAX),
+            last_reserve_bytes: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn space(&self) -> Option<DiskSpace> {
+        (self.gauge)()
+    }
+
+    fn measure(&self, account: &mut Account) -> Option<DiskSpace> {
+        let space = self.space();
+        if space.is_some_and(|space| space.free_bytes < HEADROOM_BYTES + account.reserve_bytes) {
+            account.file.measure();
+        }
+        let bytes = space.map_or(u64::MAX, |space| account.bytes_for(Purpose::Transactions, space));
+        self.last_transaction_bytes.store(bytes, Ordering::Relaxed);
+        if bytes >= account.refused_bytes {
+            account.refused_bytes = 0;
+        }
+        space
+    }
+
+    /// How many bytes may be written for a purpose now.
+    pub(crate) fn bytes_for(&self, purpose: Purpose) -> u64 {
+        let mut account = self.account.lock();
+        self.measure(&mut account).map_or(u64::MAX, |space| account.bytes_for(purpose, space))
+    }
+
+    /// Fails unless so many bytes may be written for a purpose.
+    pub(crate) fn check(&self, purpose: Purpose, bytes: u64) -> Result<(), StoreError> {
+        if bytes == 0 || bytes <= self.bytes_for(purpose) {
+            return Ok(());
+        }
+        let content = match purpose {
+            Purpose::Transactions => {
+                self.account.lock().refused_bytes = bytes;
+                "transactions"
+            }
+            Purpose::Index => "an index",
+            Purpose::Records => "cursors and other records",
+            Purpose::Compaction => "a compaction",
+        };
+        Err(StoreError::Refused(StoreFault::Full(format!(
+            "{} has too little room left on its device for {content}; accepting again as soon as there is space",
+            self.folder.display()
+        ))))
+    }
+
+    /// The room for transactions at the last measurement; `None`: the file system does not say. Does not block.
+    pub(crate) fn last_transaction_bytes(&self) -> Option<u64> {
+        Some(self.last_transaction_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes < u64::MAX)
+    }
+
+    /// The size of the reserve. Does not block.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.last_reserve_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether transactions lacked room at the last measurement.
+    pub(crate) fn is_full(&self) -> bool {
+        self.account.lock().refused_bytes > 0 || self.last_transaction_bytes() == Some(0)
+    }
+
+    /// Whether transactions lack room, or soon will.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        let near_bytes = HEADROOM_BYTES + self.account.lock().segment_bytes;
+        self.is_full() || self.last_transaction_bytes().is_some_and(|bytes| bytes < near_bytes)
+    }
+
+    /// Fits the reserve to a store of this size.
+    pub(crate) fn note_store_size(&self, store_bytes: u64, segment_bytes: u64) {
+        let mut account = self.account.lock();
+        (account.store_bytes, account.segment_bytes) = (store_bytes, segment_bytes);
+        account.file.measure();
+        self.refill_reserve(&mut account);
+    }
+
+    /// Notes what all copies of the last snapshot take. The next one is written before they are deleted.
+    pub(crate) fn note_snapshot_size(&self, bytes: u64) {
+        self.account.lock().snapshot_bytes = bytes;
+    }
+
+    /// Notes that the store is being imported, and how much its indices must leave free for the rest of that.
+    pub(crate) fn keep_for_import(&self, bytes: u64) {
+        self.account.lock().import_bytes = Some(bytes);
+    }
+
+    /// Makes room for a write that is allowed: out of the reserve, if the disk has no other.
+    pub(crate) fn lend(&self, bytes: u64) -> Loan<'_> {
+        self.begin_loan(bytes, false)
+    }
+
+    /// As [`Self::lend`], for one compaction at a time. The caller keeps the loan until it has deleted the old files.
+    pub(crate) fn lend_to_compaction(&self, bytes: u64) -> Loan<'_> {
+        self.begin_loan(bytes, true)
+    }
+
+    fn begin_loan(&self, bytes: u64, is_compaction: bool) -> Loan<'_> {
+        let mut account = self.account.lock();
+        account.lent_bytes += bytes + SLACK_BYTES;
+        if let Some(space) = self.measure(&mut account) {
+            if is_compaction {
+                let available_bytes = account.available_bytes(space);
+                account.compaction = Some(RunningCompaction { bytes, available_bytes });
+            }
+            // The size of a compaction is an estimate.
+            if space.free_bytes < account.lent_bytes + if is_compaction { bytes } else { 0 } {
+                account.file.resize(0);
+            }
+        }
+        Loan { room: self, bytes, is_compaction }
+    }
+
+    fn refill_reserve(&self, account: &mut Account) {
+        let Some(space) = self.measure(account) else { return };
+        if account.lent_bytes > 0 || account.import_bytes.is_some() || account.segment_bytes == 0 {
+            return;
+        }
+        let available_bytes = account.available_bytes(space);
+        let possible_bytes = account.reserve_bytes.max(available_bytes.saturating_sub(CURSOR_BYTES));
+        account.reserve_bytes = account.wanted_reserve_bytes().min(possible_bytes);
+        let bytes = account.reserve_bytes.min(available_bytes);
+        account.file.resize(bytes);
+        self.last_reserve_bytes.store(bytes, Ordering::Relaxed);
+    }
+}
+
+/// Room for a write that is under way. The reserve is filled again when the last loan is dropped.
+#[must_use]
+pub(crate) struct Loan<'a> {
+    room: &'a Room,
+    bytes: u64,
+    is_compaction: bool,
+}
+
+impl Drop for Loan<'_> {
+    fn drop(&mut self) {
+        let mut account = self.room.account.lock();
+        account.lent_bytes -= self.bytes + SLACK_BYTES;
+        if self.is_compaction {
+            account.compaction = None;
+        } else {
+            account.store_bytes += self.bytes;
+            if let Some(running) = &mut account.compaction {
+                running.available_bytes = running.available_bytes.saturating_sub(self.bytes);
+            }
+        }
+        self.room.refill_reserve(&mut account);
+    }
+}

@@ -1,0 +1,70 @@
+//! The file `reserve`, which keeps other programs from taking the room that the store needs to free space.
+//!
+//! Its blocks are allocated beyond its end. So it is empty for every program that reads or copies it, and nothing is ever written to it.
+
+use std::fs::File;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
+use sorcha_pki::files::inherit_owner;
+
+pub(crate) const RESERVE_FILE: &str = "reserve";
+/// The file grows and shrinks by whole multiples of this, which is a multiple of the usual block sizes.
+const STEP_BYTES: u64 = 64 * 1024;
+
+pub(super) struct ReserveFile {
+    path: PathBuf,
+    bytes: u64,
+    /// The process's limit of a file's size, or 0 if the file system cannot allocate blocks in advance.
+    bytes_max: u64,
+}
+
+impl ReserveFile {
+    /// Finds the file in the folder of a store, and changes nothing.
+    pub(super) fn find(folder: &Path) -> Self {
+        let bytes_max = getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX);
+        let mut file = Self { path: folder.join(RESERVE_FILE), bytes: 0, bytes_max };
+        file.measure();
+        file
+    }
+
+    /// What it has taken on the disk at the last measurement.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Reads its size again, because an administrator may have deleted it.
+    pub(super) fn measure(&mut self) {
+        let bytes = self.path.symlink_metadata().map_or(0, |file| file.blocks() * 512);
+        self.bytes = bytes - bytes % STEP_BYTES;
+    }
+
+    /// Makes it take so many bytes, as far as the disk allows.
+    pub(super) fn resize(&mut self, bytes: u64) {
+        let bytes = bytes.min(self.bytes_max) / STEP_BYTES * STEP_BYTES;
+        if bytes == self.bytes {
+            return;
+        }
+        if bytes < self.bytes {
+            // Not every file system frees blocks beyond the end of a file in another way.
+            let _measured_below = std::fs::remove_file(&self.path);
+        }
+        if bytes > 0
+            && let Ok(file) =
+                File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.path)
+        {
+            inherit_owner(&file, &self.path);
+            let allocated = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, bytes);
+            self.measure();
+            // ZFS reports a success and allocates nothing.
+            if allocated == Err(Errno::OPNOTSUPP) || allocated.is_ok() && self.bytes == 0 {
+                self.bytes_max = 0;
+            }
+        } else {
+            self.measure();
+        }
+    }
+}
