@@ -42,6 +42,7 @@ const JSON_MESSAGES: &[(&str, &str)] = &[
     ("RemovedWriterTransaction", "RemovedWriterTransaction"),
     ("RestoreRefusal", "RestoreRefusal"),
     ("Status", "Status"),
+    ("StoreRoom", "StoreRoom"),
     ("SubmitResponse", "Submitted"),
     ("Trace", "Trace"),
     ("Transaction", "Transaction"),

@@ -8,7 +8,8 @@ use std::time::Duration;
 use rustix::process::Signal;
 use sorcha_e2e::network::kill;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{plain, programs, skip, store_files, wait};
+use sorcha_e2e::small_disk::SmallDisk;
+use sorcha_e2e::{load, plain, programs, skip, store_files, wait};
 
 /// Checks that the peer fails to start with this exit code and logs all of `expected`.
 fn check_refused(solo: &Solo, code: i32, expected: &[&str]) -> anyhow::Result<()> {
@@ -173,6 +174,57 @@ fn fill_and_free(solo: &Solo) -> anyhow::Result<()> {
     assert_eq!(output.json()?["id"], id, "what was acknowledged is still the first");
     assert!(!solo.log().contains("panicked"), "{}", solo.log());
     Ok(())
+}
+
+#[test]
+fn a_file_system_that_reports_no_size_takes_transactions() -> anyhow::Result<()> {
+    let solo = Solo::prepare("unsized")?;
+    std::fs::create_dir(solo.state())?;
+    let Some(_disk) = SmallDisk::mount(&solo.state(), 0) else {
+        skip!("a_file_system_that_reports_no_size_takes_transactions", "mounting a tmpfs needs root");
+    };
+    let _running = solo.start()?;
+    solo.submit("accepted")?.ok()?;
+    assert_eq!(solo.status()?["room"]["measured"], false);
+    Ok(())
+}
+
+#[test]
+fn a_disk_that_another_program_has_filled_is_freed_without_more_room() -> anyhow::Result<()> {
+    let solo = Solo::prepare("filled")?;
+    std::fs::create_dir(solo.state())?;
+    let Some(disk) = SmallDisk::mount(&solo.state(), 128) else {
+        skip!(
+            "a_disk_that_another_program_has_filled_is_freed_without_more_room",
+            "mounting a tmpfs needs root"
+        );
+    };
+    let running = solo.start()?;
+    solo.cli(&["register", "create", "scans"])?.ok()?;
+    let (name, body) = (
+        solo.cli(&["register", "show", "scans", "-o", "json"])?.ok()?.json()?["name"].clone(),
+        vec![7; 400_000],
+    );
+    let (name, file) = (name.as_str().expect("a name"), solo.path().join("scan"));
+    std::fs::write(&file, &body)?;
+    let mut ids = Vec::new();
+    for _ in 0..25 {
+        assert_eq!(load::submit(&solo.api(), None, &body)?.code, 201);
+        let answer =
+            solo.cli(&["submit", "--register", name, "-o", "json", &file.to_string_lossy()])?.ok()?.json()?;
+        ids.push(answer["id"].as_str().expect("an id").to_owned());
+    }
+    running.stop()?;
+    disk.fill(0)?;
+
+    let _running = solo.start()?;
+    assert_eq!(load::submit(&solo.api(), None, &body)?.code, 507);
+    let mut erase = vec!["register", "erase", name, "--reason", "room"];
+    erase.extend(ids.iter().map(String::as_str));
+    solo.cli(&erase)?.ok()?;
+    wait::until("it accepts again", Duration::from_secs(60), || {
+        load::submit(&solo.api(), None, &body).ok().filter(|answer| answer.code == 201).map(drop)
+    })
 }
 
 #[test]

@@ -15,6 +15,8 @@ use crate::client::{Ask, Client};
 const BOOTSTRAP_LINES_MAX: usize = 5;
 /// A certificate that expires within this time is shown as a warning. Renewal starts 10 days before expiry, or earlier.
 const CERTIFICATE_WARNS_MS: u64 = 7 * 24 * 3600 * 1000;
+/// The room on the disk is shown once it is less than this.
+const ROOM_SHOWN_BYTES: u64 = 1 << 30;
 
 /// `status`.
 pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
@@ -40,6 +42,9 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         (sites, rows) => format!("row {} of {rows} in this site, one of {sites} sites", status.row),
     };
     let store = match status.store_fault.as_str() {
+        "" if status.room.as_ref().is_some_and(|room| room.measured && room.free_bytes == 0) => {
+            toned(console, Tone::Bad, "its disk is full")
+        }
         "" => toned(console, Tone::Good, "accepts"),
         fault => toned(console, Tone::Bad, fault),
     };
@@ -80,6 +85,8 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         ("quarantine", warning_if(status.quarantined, &untrusted)),
         ("banned", warning_if(status.bans.into(), &banned)),
         ("store", store),
+        ("room", room(console, &status)),
+        ("compaction", compaction(console, &status)),
         ("disk", disk(console, &status)),
         ("files", toned(console, Tone::Warning, &status.disk_warning)),
         ("backup", status.backup.as_ref().map(|report| backup(console, report)).unwrap_or_default()),
@@ -108,6 +115,39 @@ async fn hide_spare_addresses(client: &Client, status: &mut Status) {
     let members = client.answer(client.node().list_members(ListMembersRequest {})).await;
     if members.is_ok_and(|answer| answer.members.iter().any(|member| member.issuer)) {
         status.bootstrap.retain(|at| !is_spare(at));
+    }
+}
+
+/// The room for further transactions, if it is short.
+fn room(console: &Console<'_>, status: &Status) -> String {
+    let Some(room) = status.room.as_ref().filter(|room| room.measured && room.free_bytes < ROOM_SHOWN_BYTES)
+    else {
+        return String::new();
+    };
+    let (free, reserve) = (text::bytes(room.free_bytes), text::bytes(room.reserve_bytes));
+    let mut parts = vec![format!("{free} for transactions, {reserve} in reserve")];
+    if room.key_bytes > 0 {
+        parts.push(format!("idempotency keys take {}", text::bytes(room.key_bytes)));
+    }
+    if room.unfetched_body_bytes > 0 {
+        let size = text::bytes(room.unfetched_body_bytes);
+        parts.push(toned(
+            console,
+            Tone::Bad,
+            &format!("a transaction of {size} is not fetched: make room for it"),
+        ));
+    }
+    parts.join("; ")
+}
+
+/// The bytes that wait for a compaction, and why they wait.
+fn compaction(console: &Console<'_>, status: &Status) -> String {
+    let Some(room) = &status.room else { return String::new() };
+    let bytes = text::bytes(room.reclaimable_bytes);
+    match room.compaction_fault.as_str() {
+        "" if room.reclaimable_bytes == 0 => String::new(),
+        "" => format!("{bytes} wait for their turn: they are freed within the hour, sooner on a full disk"),
+        fault => toned(console, Tone::Bad, &format!("{bytes} cannot be freed: {fault}")),
     }
 }
 

@@ -52,6 +52,9 @@ pub(crate) struct Lifecycle {
     pub(crate) is_stopping: bool,
 }
 
+/// A store with less room than this counts as full when a body does not fit. With more, it still takes most transactions (guess).
+const USABLE_ROOM_BYTES_MIN: u64 = 1024 * 1024;
+
 /// What is known of the store.
 #[derive(Debug)]
 pub(crate) struct StoreStatus {
@@ -68,12 +71,24 @@ pub(crate) struct StoreStatus {
     pub(crate) removed_before: WallTime,
     /// Why nothing can be written.
     pub(crate) fault: Option<StoreFault>,
+    /// The size of the largest body that the disk has room for.
+    room_bytes: u64,
+    /// The size of the smallest body that was left at other peers for lack of room, until there is room for it.
+    pub(crate) unfetched_bytes: Option<u64>,
 }
 
 impl StoreStatus {
     /// The status of a store that was just opened.
     pub(crate) fn new(held: u64, floor: WallTime) -> Self {
-        Self { held, open_changes: 0, floor, removed_before: WallTime::default(), fault: None }
+        Self {
+            held,
+            open_changes: 0,
+            floor,
+            removed_before: WallTime::default(),
+            fault: None,
+            room_bytes: u64::MAX,
+            unfetched_bytes: None,
+        }
     }
 
     /// Records that a transaction was written. `private`: the id of its register, if that is private.
@@ -217,6 +232,33 @@ impl Context {
             self.store.fault = fault.cloned();
             self.event(Event::StoreFault { fault: fault.cloned() });
         }
+    }
+
+    /// Notes the room on the store's disk, and looks for the bodies that fit now.
+    pub(crate) fn note_room(&mut self, body_bytes: u64) {
+        let has_grown = std::mem::replace(&mut self.store.room_bytes, body_bytes) < body_bytes;
+        if has_grown
+            && body_bytes >= USABLE_ROOM_BYTES_MIN
+            && matches!(self.store.fault, Some(StoreFault::Full(_)))
+        {
+            self.note_written(&Ok(()));
+        }
+        if self.store.unfetched_bytes.take_if(|bytes| *bytes <= body_bytes).is_some() {
+            self.signal(Signal::Compare);
+        }
+    }
+
+    /// Whether the store has room for a body that is about to be downloaded. If it has not, the status reports that.
+    pub(crate) fn check_room(&mut self, body_bytes: u64) -> bool {
+        if body_bytes <= self.store.room_bytes {
+            return true;
+        }
+        self.store.unfetched_bytes = Some(body_bytes.min(self.store.unfetched_bytes.unwrap_or(u64::MAX)));
+        if self.store.room_bytes < USABLE_ROOM_BYTES_MIN && self.store.fault.is_none() {
+            let detail = "there is no room for the transactions of other peers; accepting again as soon as there is space";
+            self.note_written(&Err(StoreFault::Full(detail.to_owned())));
+        }
+        false
     }
 
     /// The timer fires at the earlier of `at` and what it was set to.

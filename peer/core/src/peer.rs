@@ -265,6 +265,7 @@ impl Peer {
                 dissemination.verified(op, verdict, &mut membership.network(links, ctx));
             }
             Input::Persisted { op, result } => writes::write_completed(self, op, result),
+            Input::StoreRoom { body_bytes } => ctx.note_room(body_bytes),
             Input::Loaded { op, found } if durability.operations.contains(op) => {
                 if let Some((envelope, body)) = durability.loaded(op, found, ctx) {
                     let network = &mut membership.network(links, ctx);

@@ -58,6 +58,8 @@ pub struct StatusView {
     pub fetches_pending: usize,
     /// Why the store refuses; `None` while it accepts.
     pub store_fault: Option<String>,
+    /// The size of the smallest body that is not fetched because the disk has no room for it.
+    pub unfetched_body_bytes: Option<u64>,
     /// Transactions accepted here that no other peer is known to hold durably.
     pub outbox: u64,
     /// The part of `outbox` that is in open registers, as far as it is tracked in memory.

@@ -271,6 +271,29 @@ fn a_full_disk_refuses_and_recovers() {
 }
 
 #[test]
+fn a_body_is_downloaded_only_when_the_disk_has_room_for_it() {
+    const MIB: u64 = 1024 * 1024;
+    for (room_bytes, is_full) in [(MIB, false), (0, true)] {
+        let mut network = linked(3);
+        network.input(0, Input::StoreRoom { body_bytes: room_bytes });
+        network.submit(1, 1, vec![7; 2 * MIB as usize]);
+        let id = network.accepted(1, 1);
+        network.run_for(120 * SECOND);
+        let to_first = || network.trace.iter().filter(|(_, to, _)| *to == 0).map(|(_, _, message)| message);
+        assert_eq!(to_first().filter(|message| matches!(message, Message::Chunk { .. })).count(), 0);
+        assert!(to_first().filter(|message| matches!(message, Message::Push(_))).count() < 120);
+        let status = network.nodes[0].peer().view().status();
+        assert_eq!((status.unfetched_body_bytes, status.store_fault.is_some()), (Some(2 * MIB), is_full));
+        assert_eq!(network.holders(&id), 2);
+
+        network.input(0, Input::StoreRoom { body_bytes: 2 * MIB });
+        let status = network.nodes[0].peer().view().status();
+        assert_eq!((status.unfetched_body_bytes, status.store_fault), (None, None));
+        network.run_until(5 * SECOND, "the body has come", |network| network.holders(&id) == 3);
+    }
+}
+
+#[test]
 fn an_idempotency_key_makes_one_transaction_of_two_submissions() {
     let mut network = linked(2);
     network.nodes[0].disk.slow = true;

@@ -51,6 +51,7 @@ pub fn status_view() -> StatusView {
         submissions_pending: 0,
         fetches_pending: 0,
         store_fault: None,
+        unfetched_body_bytes: None,
         outbox_open: 0,
         outbox: 2,
         caught_up: true,

@@ -178,6 +178,11 @@ pub enum Input {
         /// Durable, or why nothing was stored.
         result: Result<(), StoreFault>,
     },
+    /// The room on the store's disk has changed. Until the first such input, every body is taken to fit.
+    StoreRoom {
+        /// The size of the largest body that the store would accept.
+        body_bytes: u64,
+    },
     /// Answer to [`Output::Load`].
     Loaded {
         /// The effect's token.

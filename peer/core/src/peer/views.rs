@@ -46,6 +46,7 @@ impl Views<'_> {
             submissions_pending: submissions.waiting.len(),
             fetches_pending: dissemination.bodies.len(),
             store_fault: ctx.store.fault.as_ref().map(ToString::to_string),
+            unfetched_body_bytes: ctx.store.unfetched_bytes,
             outbox: durability.outbox.len(),
             outbox_open: durability.outbox.len_open(),
             caught_up: sync.catch_up.is_caught_up || is_alone,

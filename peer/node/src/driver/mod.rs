@@ -7,6 +7,7 @@
 mod completions;
 mod effects;
 mod refusal_filter;
+mod room_watch;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -26,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::completions::Completions;
 pub use self::effects::{Batch, Effects};
 use self::refusal_filter::RefusalFilter;
+use self::room_watch::RoomWatch;
 use crate::handle::history::{EventHistory, NodeEvent};
 use crate::handle::{Command, PeerWithTraffic};
 use crate::telemetry::log_event;
@@ -67,6 +69,7 @@ pub struct Driver {
     effects: Effects,
     history: EventHistory,
     refusals: RefusalFilter,
+    room: RoomWatch,
     pressure: ProcessorPressure,
     /// Reset only when the next deadline changes, because setting a timer may take a system call.
     timer: Pin<Box<Sleep>>,
@@ -91,6 +94,7 @@ impl Driver {
             effects,
             history,
             refusals: RefusalFilter::default(),
+            room: RoomWatch::new(),
             pressure: ProcessorPressure::default(),
             timer: Box::pin(tokio::time::sleep(SLEEP_MAX)),
             inputs_since_yield: 0,
@@ -169,8 +173,12 @@ impl Driver {
             self.inputs_since_yield = rest;
             tokio::task::yield_now().await;
         }
-        let wake =
-            self.deadline().into_iter().chain(self.effects.signer.due_at(now)).fold(until, Instant::min);
+        let wake = self
+            .deadline()
+            .into_iter()
+            .chain(self.effects.signer.due_at(now))
+            .chain(self.room.due_at())
+            .fold(until, Instant::min);
         if self.timer.deadline() != wake.into() {
             self.timer.as_mut().reset(wake.into());
         }
@@ -189,6 +197,9 @@ impl Driver {
         }
         // While this guard lives the store starts no commit, so that the writes of this turn share one.
         let _one_group = self.effects.store.gather();
+        if let Some(input) = self.room.poll(&self.effects.store, &self.core) {
+            self.handle(input);
+        }
         let network = input.into_iter().chain(std::iter::from_fn(|| inputs.network.try_recv().ok()));
         for input in self.effects.completions.take().into_iter().chain(network.take(NETWORK_INPUTS_PER_TURN))
         {

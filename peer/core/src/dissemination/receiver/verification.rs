@@ -83,7 +83,11 @@ pub(crate) fn finish(
                     net,
                 );
             }
-            None => accept_header(id, sender, tables, net),
+            None if net.ctx.check_room(incoming.push.envelope.header().body_bytes) => {
+                accept_header(id, sender, tables, net);
+            }
+            // Reconciliation brings the header again.
+            None => tables.give_up(id, net.ctx),
         },
         Verdict::Forged(detail) => {
             net.ctx.report(from, EvidenceKind::BadSignature, detail);
