@@ -28,6 +28,8 @@ const WAIT_MAX: Duration = Duration::from_secs(45 * 60);
 const SMALL_SEGMENT_BYTES: u64 = 64 * 1024;
 /// On a full disk a segment is rewritten at once if that copies at most so many bytes for each that it frees (guess).
 const FULL_DISK_COST_MAX: u64 = 32;
+/// A disk counts as full for so long after it was, so that compaction does not stop at the first free megabytes (guess).
+const FULL_DISK_HURRY: Duration = Duration::from_secs(120);
 /// On a full disk a segment is rewritten for so many bytes of old cursors and keys: an open one, which costs a snapshot, and a sealed one.
 const OPEN_OBSOLETE_BYTES_MIN: u64 = 512 * 1024;
 const SEALED_OBSOLETE_BYTES_MIN: u64 = 16 * 1024;
@@ -45,6 +47,8 @@ pub(super) struct Compactor {
     pub(super) compacts_all: bool,
     /// Since when each segment has had bytes to free, by number.
     waiting_since: BTreeMap<u64, Instant>,
+    /// Until when the disk counts as full.
+    hurries_until: Option<Instant>,
     /// Segments that are no longer used, and could not be deleted yet.
     undeleted: Vec<FileName>,
     /// A segment whose end is no longer used, and could not be cut off yet.
@@ -118,7 +122,10 @@ impl Compactor {
         open_segment: u64,
         now: Instant,
     ) -> Vec<(Instant, usize)> {
-        let (is_full, is_nearly_full) = (shared.folder.room.is_full(), shared.folder.room.is_nearly_full());
+        if shared.folder.room.is_full() {
+            self.hurries_until = Some(now + FULL_DISK_HURRY);
+        }
+        let (is_full, is_nearly_full) = (self.hurries_until > Some(now), shared.folder.room.is_nearly_full());
         let (earlier, mut waiting) = (std::mem::take(&mut self.waiting_since), Vec::new());
         for (index, usage) in segments.iter().enumerate() {
             let is_sealed = usage.number() < open_segment;

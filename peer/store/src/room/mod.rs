@@ -203,9 +203,10 @@ impl Room {
         self.last_reserve_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether transactions lacked room at the last measurement.
+    /// Whether transactions lacked room at the last measurement, or had less than a megabyte.
     pub(crate) fn is_full(&self) -> bool {
-        self.account.lock().refused_bytes > 0 || self.last_transaction_bytes() == Some(0)
+        self.account.lock().refused_bytes > 0
+            || self.last_transaction_bytes().is_some_and(|bytes| bytes < MIB)
     }
 
     /// Whether transactions lack room, or soon will.
