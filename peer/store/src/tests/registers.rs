@@ -65,7 +65,7 @@ fn transactions_of_a_removed_writer_are_set_aside_and_restored_as_new_arrivals()
         assert_eq!(
             recovered.registers,
             [StoredRegister {
-                reports: bytes::Bytes::new(),
+                reports: Bytes::new(),
                 declarations,
                 bases: vec![Basis::Own],
                 has_transactions: true,
@@ -113,7 +113,7 @@ fn a_forgotten_register_sets_all_aside_also_two_transactions_of_one_number() {
             participation: Participation::Declared,
             declarations: Vec::new(),
             bases: Vec::new(),
-            reports: bytes::Bytes::new(),
+            reports: Bytes::new(),
             last_valid: Vec::new(),
         },
     );
