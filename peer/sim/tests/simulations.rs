@@ -359,3 +359,12 @@ fn every_scenario_file_can_be_read() {
     let bar = cells.iter().find(|cell| cell.reach.peers == 10_000).and_then(|cell| cell.bars.p95_ms);
     assert_eq!(bar, Some(215.0));
 }
+
+/// In seed 3, trust returns while the signatures of refused transactions are being checked.
+#[test]
+fn newcomers_get_all_trusted_history_past_what_they_refuse() {
+    let scenario = Soak { sites: true, erasures: true, peers: None, seconds: 1, ..soak(1, 16, None) };
+    for run in scenario.run().expect("no file is written").runs {
+        assert!(run.violations.is_empty(), "{}: {:?}", run.reproduce, run.violations);
+    }
+}
