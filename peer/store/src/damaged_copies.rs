@@ -6,8 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use crate::directory::write_synced;
-use crate::folder::Folder;
+use crate::folder::{Folder, write_synced};
 use crate::log::name::{FileName, SEGMENT};
 use crate::room::Purpose;
 

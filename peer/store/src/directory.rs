@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use crate::error::OpenError;
-use crate::folder::{ignore_missing, inherit_owner_of_tree, open_or_create, sync_directory};
+use crate::folder::{ignore_missing, inherit_owner_of_tree, open_or_create, sync_directory, write_synced};
 use crate::log::tail::{TAIL_FILE, Tail};
 use crate::recovery::listing::{FORMAT, FORMAT_PREFIX};
 
@@ -61,12 +61,4 @@ pub(crate) fn create_store(folder: &Path) -> io::Result<()> {
 pub(crate) fn install_store(directory: &Path) -> io::Result<()> {
     std::fs::rename(directory.join(NEW_STORE_FOLDER), directory.join(STORE_FOLDER))?;
     sync_directory(directory)
-}
-
-/// Writes a small file, and makes it and its name durable.
-pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = open_or_create(path, true)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    path.parent().map_or(Ok(()), sync_directory)
 }

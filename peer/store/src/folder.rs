@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
@@ -383,4 +383,12 @@ fn visit_tree(path: &Path, visit: &mut impl FnMut(&Path, &std::fs::Metadata)) {
             visit_tree(&entry.path(), visit);
         }
     }
+}
+
+/// Writes a small file, and makes it and its name durable.
+pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = open_or_create(path, true)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    path.parent().map_or(Ok(()), sync_directory)
 }
