@@ -8,6 +8,7 @@
 //! | `messages.rs` | a frame arrives |
 //! | `link_events.rs` | a link opens, becomes active or ends |
 //! | `writes.rs` | a transaction is submitted, or a write to the store completes |
+//! | `verdicts.rs` | a signature has been verified |
 //! | `rounds.rs` | a round of reconciliation starts or ends |
 //! | `participation.rs` | the peer leaves, suspends or rejoins a private register |
 //! | `bans.rs` | a ban is added or lifted |
@@ -25,6 +26,7 @@ mod shutdown;
 mod start;
 #[cfg(test)]
 mod tests;
+mod verdicts;
 mod views;
 mod writes;
 
@@ -245,25 +247,7 @@ impl Peer {
                 }
             }
             Input::IdempotencyKeyLookedUp { op, result } => submissions.key_looked_up(op, result, ctx),
-            Input::Verified { op, verdict } if membership.verifications.operations.contains(op) => {
-                membership.record_verified(op, verdict, links, ctx);
-            }
-            Input::Verified { op, verdict } if registers.operations.contains(op) => {
-                registers.verified(op, verdict, links, ctx);
-            }
-            Input::Verified { op, verdict } if self.erasures.operations.contains(op) => {
-                if let Some(register) = self.erasures.verified(op, verdict, ctx) {
-                    participation::suspend(self, register);
-                }
-            }
-            Input::Verified { op, verdict } if self.restores.operations.contains(op) => {
-                for id in self.restores.verified(op, verdict, ctx) {
-                    registers.spread_reports(id, links, ctx);
-                }
-            }
-            Input::Verified { op, verdict } => {
-                dissemination.verified(op, verdict, &mut membership.network(links, ctx));
-            }
+            Input::Verified { op, verdict } => verdicts::deliver_verdict(self, op, verdict),
             Input::Persisted { op, result } => writes::write_completed(self, op, result),
             Input::StoreRoom { body_bytes } => ctx.note_room(body_bytes),
             Input::Loaded { op, found } if durability.operations.contains(op) => {
