@@ -363,7 +363,7 @@ fn every_scenario_file_can_be_read() {
 /// In seed 3, trust returns while the signatures of refused transactions are being checked.
 #[test]
 fn newcomers_get_all_trusted_history_past_what_they_refuse() {
-    let scenario = Soak { sites: true, erasures: true, peers: None, seconds: 1, ..soak(1, 16, None) };
+    let scenario = Soak { sites: true, erasures: true, peers: None, seconds: 1, ..soak(3, 6, None) };
     for run in scenario.run().expect("no file is written").runs {
         assert!(run.violations.is_empty(), "{}: {:?}", run.reproduce, run.violations);
     }
