@@ -45,7 +45,7 @@ pub struct ProtocolConfig {
     /// Overrides the row count of the grid (the groups of peers through which transactions spread), which otherwise follows from the number
     /// of members; a power of two. For tests and simulations of peers whose views differ.
     pub rows: Option<u32>,
-    /// The total length of the bodies that are being fetched or wait for the disk; further ones wait. With their compressed forms they
+    /// The memory for the plain bytes of bodies that are being fetched or wait for the disk; further ones wait. With their compressed forms they
     /// take up to twice as much memory.
     pub fetch_bytes_max: u64,
     /// Transactions published longer ago are removed; `None`: no age limit.

@@ -100,6 +100,13 @@ impl Payload {
         Self { plain, ..self }
     }
 
+    /// Copies the compressed form out of the receive buffer, all of which it would otherwise keep in memory.
+    #[must_use]
+    pub(crate) fn with_packed_copied(mut self) -> Self {
+        self.packed = self.packed.map(|(coding, bytes)| (coding, Bytes::copy_from_slice(&bytes)));
+        self
+    }
+
     /// Drops the compressed form unless its coding is in `codings`.
     #[must_use]
     pub fn for_reader_of(mut self, codings: Codings) -> Self {

@@ -40,7 +40,7 @@ pub(crate) enum ChunkOutcome {
 #[derive(Debug)]
 pub(crate) struct Bodies {
     transfers: BTreeMap<TxId, Transfer>,
-    /// The lengths of complete bodies that wait for the disk. They still count in `bytes`.
+    /// What is reserved for complete bodies that wait for the disk. It still counts in `bytes`.
     unwritten: BTreeMap<TxId, u64>,
     bytes: u64,
     bytes_max: u64,
@@ -156,10 +156,10 @@ impl Bodies {
     /// Starts the waiting transfers that fit into the memory budget. A body larger than the budget starts when no other is active.
     fn activate(&mut self, now: Time) {
         for transfer in self.transfers.values_mut().filter(|transfer| !transfer.active) {
-            if self.bytes == 0 || self.bytes + transfer.length <= self.bytes_max {
+            if self.bytes == 0 || self.bytes + transfer.reserved_bytes() <= self.bytes_max {
                 transfer.active = true;
                 transfer.progress = now;
-                self.bytes += transfer.length;
+                self.bytes += transfer.reserved_bytes();
             }
         }
     }
@@ -183,7 +183,7 @@ impl Bodies {
     fn remove(&mut self, id: &TxId, now: Time) -> Option<Transfer> {
         let transfer = self.transfers.remove(id)?;
         if transfer.active {
-            self.bytes -= transfer.length;
+            self.bytes -= transfer.reserved_bytes();
         }
         self.activate(now);
         Some(transfer)
@@ -215,7 +215,7 @@ impl Bodies {
             return ChunkOutcome::Progress(waiting);
         }
         let transfer = self.transfers.remove(id).expect("it was there a moment ago");
-        *self.unwritten.entry(*id).or_default() += transfer.length;
+        *self.unwritten.entry(*id).or_default() += transfer.reserved_bytes();
         let (body, pieces) = transfer.into_body();
         ChunkOutcome::Whole(body, pieces, waiting)
     }
@@ -295,7 +295,7 @@ mod tests {
                         && let ChunkOutcome::Whole(whole, ..) = bodies.chunk(&id, &good, index, piece, now)
                     {
                         assert_eq!(*whole, body);
-                        assert_eq!(bodies.bytes, of.0, "it waits for the disk");
+                        assert_eq!(bodies.bytes, 2 * of.0, "it waits for the disk");
                         bodies.release(&id, now);
                         assert_eq!(bodies.bytes, 0);
                         return;
@@ -336,7 +336,7 @@ mod tests {
         let id = |number| TxId::from_bytes([number; 32]);
         let root = Hash::from_bytes([0; 32]);
         for number in 1..=3 {
-            assert!(bodies.start(id(number), (60, root), &holder, &[holder], Time::ZERO));
+            assert!(bodies.start(id(number), (30, root), &holder, &[holder], Time::ZERO));
         }
         assert_eq!(bodies.bytes, 60);
         assert_eq!(bodies.requests(Time::ZERO, link).len(), 1);

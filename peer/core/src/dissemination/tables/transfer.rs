@@ -52,7 +52,7 @@ struct Holder {
 pub(super) struct Transfer {
     /// The peer that published the transaction. It is asked last, because all other peers would ask it too.
     pub(super) origin: PeerId,
-    pub(super) length: u64,
+    length: u64,
     root: Hash,
     count: u32,
     pieces: Vec<Option<(Hash, VerifiedChunk)>>,
@@ -87,6 +87,11 @@ impl Transfer {
             progress: now,
             ..Self::default()
         }
+    }
+
+    /// What the transfer counts in the memory budget. A body that is assembled at the end needs room for its chunks and for their copy.
+    pub(super) fn reserved_bytes(&self) -> u64 {
+        if self.length > ASSEMBLED_AT_END_BYTES_MAX { self.length } else { 2 * self.length }
     }
 
     pub(super) fn add_holder(&mut self, holder: PeerId) {
@@ -187,6 +192,7 @@ impl Transfer {
         if self.pieces.len() <= index as usize {
             self.pieces.resize(index as usize + 1, None);
         }
+        piece.data = piece.data.with_packed_copied();
         if self.length > ASSEMBLED_AT_END_BYTES_MAX {
             if self.buffer.is_empty() {
                 // The system provides zeroed pages only when they are written.
