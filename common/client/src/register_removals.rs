@@ -100,7 +100,8 @@ pub(crate) fn print_removals(console: &mut Console<'_>, register: &RegisterInfo)
         );
         writeln!(console.out, "\n{}", escape::text(&note))?;
     }
-    let void = "Void transactions at this peer. They are delivered only if their writer is added again with --writer:";
+    let void =
+        "Void transactions at this peer. They can be read only if their writer is added again with --writer:";
     print_transactions(console, void, &register.void_transactions)?;
     let late = "Valid transactions that this peer stored after their writer was removed. Check them if the writer was stolen:";
     print_transactions(console, late, &register.stored_after_removal)?;

@@ -264,8 +264,9 @@ async fn list(client: &Client, format: Format, console: &mut Console<'_>) -> Res
     let found = client.answer(node.list_registers(ListRegistersRequest::default())).await?;
     let row = |register: &RegisterInfo| {
         // A warning begins with the condition, and goes on with advice.
-        let conditions: Vec<&str> =
+        let mut conditions: Vec<&str> =
             register.warnings.iter().filter_map(|warning| warning.split(':').next()).collect();
+        conditions.dedup();
         let state = match (conditions.is_empty(), register.caught_up) {
             (true, true) => Cell::toned("ok", Tone::Good),
             (true, false) => Cell::toned("catching up", Tone::Dim),

@@ -93,7 +93,10 @@ fn a_forced_removal_says_what_it_voids_and_the_member_lists_it() -> anyhow::Resu
     ensure!(shown.contains("Void") && confirmed.iter().all(|id| shown.contains(id)), "{shown}");
     ensure!(stored_ids(shop, ORDERS)?.is_empty());
 
-    run_register_command(office, &["add", "orders", "laptop", "--writer"])?;
+    ensure!(
+        run_register_command(office, &["add", "orders", "laptop", "--writer"])?
+            .contains("become valid again")
+    );
     await_delivered(office, ORDERS, &confirmed).map(drop)
 }
 

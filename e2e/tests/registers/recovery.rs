@@ -108,3 +108,17 @@ fn a_member_takes_over_from_an_owner_that_is_lost_for_good() -> anyhow::Result<(
     })
     .map(drop)
 }
+
+#[test]
+fn a_second_claim_by_mistake_reaches_the_first_claimant_and_splits_nothing() -> anyhow::Result<()> {
+    let [lost, first, second] = &network(["lost", "first", "second"])?;
+    let [lost_runs, _first_runs, _second_runs] = start_linked([lost, first, second])?;
+    create(lost, ORDERS, &[first, second])?;
+    lost_runs.stop()?;
+    for (claimant, other) in [(first, second), (second, first)] {
+        run_register_command(claimant, &["recover", "orders", "--force"])?;
+        await_register(other, ORDERS, |known| known["warnings"].to_string().contains("claimed: "))?;
+    }
+    run_register_command(first, &["recover", "orders", "--owner", "second"])?;
+    await_register(first, ORDERS, |known| contains_peer(&known["owners"], second)).map(drop)
+}

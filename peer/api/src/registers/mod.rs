@@ -103,7 +103,11 @@ pub(crate) async fn add(
 ) -> Result<v1::RegisterInfo, ApiError> {
     let v1::AddToRegisterRequest { name, peers, writer, owner } = request;
     check_peers(&peers)?;
-    apply(context, &name, RegisterChange::Add { peers, is_writer: writer, is_owner: owner }).await
+    let mut info =
+        apply(context, &name, RegisterChange::Add { peers, is_writer: writer, is_owner: owner }).await?;
+    let warning = removals::returning_writer_warning(&info).filter(|_| writer);
+    info.warnings.extend(warning);
+    Ok(info)
 }
 
 /// Removes members, or takes one role from them.

@@ -105,3 +105,16 @@ pub(super) fn warnings(view: &RegisterView) -> Vec<String> {
     }));
     warnings
 }
+
+/// The warning for a register whose latest change has made a removed writer a writer again.
+pub(super) fn returning_writer_warning(info: &v1::RegisterInfo) -> Option<String> {
+    let changes = |action: &'static str| {
+        info.history.iter().filter(move |it| it.role == "writer" && it.action == action)
+    };
+    let granted = changes("granted").filter(|grant| grant.number == info.number);
+    let returning = granted.filter(|grant| changes("removed").any(|removal| removal.peer == grant.peer));
+    let peers = summarize_names(returning.map(|grant| grant.peer.as_str()))?;
+    Some(format!(
+        "a writer returns: any void transactions of {peers} become valid again, also those of an earlier machine of that name"
+    ))
+}

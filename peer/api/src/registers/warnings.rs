@@ -49,7 +49,10 @@ pub(super) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
         }));
     }
     warnings.extend(super::removals::warnings(view));
-    warnings.extend(absent_owner_warning(view, own, shut_out));
+    // The warning about a claim advises consent, and this one would advise a second claim.
+    if view.offered.iter().all(|one| one.declaration.id() != view.id) {
+        warnings.extend(absent_owner_warning(view, own, shut_out));
+    }
     if view.declaration.has(own, Role::Owner) {
         let members = view.declaration.with_role(Role::Member);
         let pending =

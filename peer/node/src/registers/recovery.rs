@@ -33,6 +33,10 @@ pub async fn recover_register(
         // A grant counts only if it is dated after the network's last removal of this peer, which another clock has dated.
         let earliest = shut_out.last_removal(own).map_or(0, |removed| removed + 1);
         let mut claim = view.for_claim.recovered(own, wall_now().as_unix_ms().max(earliest))?;
+        // Two claims of the same rank would ignore each other, and split the register.
+        for rival in view.offered.iter().filter(|one| one.declaration.id() == view.id) {
+            claim.recoveries = claim.recoveries.max(rival.declaration.recoveries.min(u32::MAX / 2) + 1);
+        }
         if shut_out.ends_roles(&claim, own) && !shut_out.excludes(own) {
             renew_membership(&mut claim);
         }
@@ -81,7 +85,7 @@ async fn consent(locked: LockedRegister<'_>, view: &RegisterView, owner: &str) -
             }
             None => format!(
                 "no claim of {owner} to register {name} has arrived: run `sorcha-peer register recover {name}` there, and try again when \
-             `sorcha-peer register show {name}` here names the claim"
+             `sorcha-peer register show {name}` here names the claim; if both peers have claimed it, add --force there"
             ),
         },
     ))

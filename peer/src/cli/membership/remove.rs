@@ -95,6 +95,8 @@ fn no_member(roster: &Roster, name: &str, is_invited: bool) -> Failure {
     let names: Vec<&str> = members.map(|member| member.name.as_str()).collect();
     let advice = if is_invited {
         format!(". `sorcha-peer invite --cancel {name}` ends its invitation")
+    } else if roster.member(name).is_some() {
+        ". It was removed earlier".to_owned()
     } else {
         String::new()
     };
@@ -162,6 +164,16 @@ impl RemovalPlan<'_> {
                 Some(format!("{} stops being a {} of {name}.", name_of(peer), before.of(peer)?.words()))
             })
             .collect();
+        for pending in &register.pending_removals {
+            let leaving = pending
+                .awaited_members
+                .iter()
+                .filter(|peer| before.of(peer).is_some() && after.of(peer).is_none());
+            lines.extend(leaving.map(|peer| {
+                let (peer, writer) = (name_of(peer), name_of(&pending.writer));
+                format!("Warning: transactions of {writer} in {name} that only {peer} holds will reach no member, unless {peer} becomes one again.")
+            }));
+        }
         if after.owners().is_empty() && !before.owners().is_empty() {
             let owners = before.owners();
             let subject = if let [only] = owners[..] {
