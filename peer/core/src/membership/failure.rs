@@ -27,6 +27,9 @@ pub(crate) const RECONNECT_DIVISOR: u32 = 8;
 const SUPERSEDED_WAIT_MIN: Duration = Duration::from_secs(2);
 const SUPERSEDED_WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 
+/// How long no member is forgotten after a cut may have ended: a dial from before times out, and two further addresses are tried.
+const GRACE_AFTER_CUT: Duration = Duration::from_secs(8);
+
 /// Link duration after which a member is never evicted from a full member table. Guess: a peer must serve this long to earn that.
 pub(crate) const ANCHORED_AFTER: Duration = Duration::from_secs(10 * 60);
 
@@ -47,6 +50,8 @@ pub(crate) struct Contact {
     awaits_reconnect: bool,
     /// How many times in a row the member closed a link in favour of another process with this peer's identity.
     superseded: u8,
+    /// The member is not forgotten before this time. It is set once while the member is unreachable.
+    grace_ends: Option<Time>,
     /// When another peer last reported the member missing.
     missed: Option<Time>,
     pub(crate) last_error: Option<String>,
@@ -152,6 +157,7 @@ impl Contacts {
             for other in &self.suspected {
                 if let Some(contact) = self.all.get_mut(other).filter(|contact| contact.is_gone) {
                     contact.retry.end_backoff(now);
+                    contact.grace_ends.get_or_insert(now + GRACE_AFTER_CUT);
                 }
             }
         }
@@ -270,6 +276,7 @@ impl Contacts {
         self.suspected.remove(peer);
         if let Some(contact) = self.all.get_mut(peer) {
             (contact.unreachable, contact.is_gone, contact.awaits_reconnect) = (None, false, false);
+            contact.grace_ends = None;
         }
     }
 
@@ -293,7 +300,7 @@ impl Contacts {
                 (true, false) => forget_after,
                 (false, _) => forget_after * SLOW_MEMBER_FACTOR,
             };
-            now.since(since) >= after
+            now.since(since) >= after && contact.grace_ends.is_none_or(|end| end <= now)
         };
         self.suspected().filter(|(_, contact)| expired(contact)).map(|(peer, _)| *peer).collect()
     }
