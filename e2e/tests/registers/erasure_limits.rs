@@ -60,7 +60,9 @@ fn a_partner_that_uses_up_its_erasures_suspends_only_its_own_register_and_nothin
     partner.cli(&erase)?.ok()?;
     await_register(ours, DEALS, |known| known["withdrawal"] == "suspended" && known["transactions"] == 0)?;
     drop(ours_runs);
-    let _ours_runs = ours.start()?;
+    // An unoptimised peer takes longer than a usual start to load so many erased ids.
+    let _ours_runs = ours.spawn()?;
+    wait::until("the peer answers", 3 * SOON, || ours.cli(&["status"]).ok()?.ok().ok())?;
     ensure!(contains_text(&get(ours, "/v1/status")?["refusedRegisters"][0], "cannot follow an erasure"));
     ensure!(stored_ids(ours, DEALS)?.is_empty() && ours.cli(&["get", &erased])?.out.is_empty());
 
