@@ -87,9 +87,10 @@ async fn concurrent_changes_of_one_register_follow_each_other() {
     assert!(join_all((0..8).map(add)).await.iter().all(Result::is_ok));
 
     // No other member is linked, so this peer cannot know the last transaction of a writer.
-    let refused = editor(&alice).change("orders", remove("shop-0", false)).await;
-    assert!(matches!(refused, Err(RegisterError::NotReady(_))), "{refused:?}");
+    let view = editor(&alice).change("orders", remove("shop-0", false)).await.expect("cut off");
+    assert_eq!(view.removals.writers().count(), 1);
     let view = editor(&alice).change("orders", remove("shop-0", true)).await.expect("forced");
+    assert_eq!(view.removals.writers().count(), 0);
     assert_eq!((view.declaration.number, view.declaration.with_role(Role::Member).count()), (10, 8));
 }
 
