@@ -160,13 +160,6 @@ impl Plan {
                 plan.act(at, Some("changes of registers"), move |world, _| register.change(world, draw));
             }
         });
-        // Once, and early, so that it ends few of the other partitions.
-        let rng = &mut random::child(self.seed, "soak unseen", 0);
-        let (register, draw) = (*registers::PRIVATE.choose(rng).expect("there are some"), rng.random());
-        let at = self.length / 8;
-        self.act(at, None, move |world, client| register.publish_unseen(world, client, draw));
-        self.act(at + 500_000, Some("changes of registers"), move |world, _| register.remove_writer(world));
-        self.act(at + 600_000, None, |world, _| world.set_partition(Partition::none()));
         self.each("soak cutoffs", rates.change_every_seconds / 2.0, |plan, rng, at, _| {
             let (register, draw) = (*registers::PRIVATE.choose(rng).expect("there are some"), rng.random());
             plan.act(at, None, move |world, _| register.sign_cutoffs(world, draw));

@@ -7,7 +7,7 @@ use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::register::{Declaration, OpenRegisters, RegisterId, Role};
 use sorcha_registers::{Cutoff, Edit, Roles, operator_uri, trust_domain_of};
 
-use super::client::{Client, Draft};
+use super::client::Client;
 use super::mix::RegisterMix;
 use crate::injected_fault::InjectedFault;
 use crate::peers::Machine;
@@ -154,35 +154,10 @@ impl Register {
             (Some(roles), 0..6) => roles.is_writer ^= true,
             (Some(_), _) => drop(edit.members.remove(&peer)),
         }
+        if world.state.settings.injected == Some(InjectedFault::RemovalNotAwaited) {
+            edit.cutoffs.insert(machine.identity.uri.clone(), Cutoff { last_valid: None, is_final: true });
+        }
         self.sign(world, at, &known, edit);
-    }
-
-    /// An owner with what it knows, and another running peer that it takes for a writer.
-    fn find_owner_and_writer(self, world: &World) -> Option<(usize, Declaration, usize)> {
-        let (owner, known) = self.editors(world).into_iter().next()?;
-        let is_writer = |it: &&Machine| {
-            it.number != owner && it.runs() && !it.is_old && known.has(&it.identity.uri, Role::Writer)
-        };
-        let writer = world.state.machines.iter().rfind(is_writer)?.number;
-        Some((owner, known, writer))
-    }
-
-    /// Cuts an owner off, and lets a writer publish, so that only other members can confirm the transaction.
-    pub(super) fn publish_unseen(self, world: &mut World, client: &mut Client, draw: u64) {
-        let Some((owner, _, writer)) = self.find_owner_and_writer(world) else { return };
-        world.cut_off(owner);
-        client.submit(
-            world,
-            Draft { peer: writer, number: draw, bytes: 100, keyed: false, register: self.name },
-        );
-    }
-
-    /// That owner removes that writer.
-    pub(super) fn remove_writer(self, world: &mut World) {
-        let Some((owner, known, writer)) = self.find_owner_and_writer(world) else { return };
-        let mut edit = Edit::of(&known);
-        edit.members.remove(&world.state.machines[writer].identity.uri);
-        self.sign(world, owner, &known, edit);
     }
 
     /// A random owner signs what the members have reported of removed writers. Now and then its administrator forces a removal.
@@ -230,10 +205,6 @@ impl Register {
             Some((writer.identity.uri.clone(), *machine.disk.store.last_numbers.get(&(id, writer.id))?))
         };
         edit.last_numbers = world.state.machines.iter().filter_map(last_of).collect();
-        if world.state.settings.injected == Some(InjectedFault::RemovalNotAwaited) {
-            let cutoff = Cutoff { last_valid: None, is_final: true };
-            edit.cutoffs.extend(known.with_role(Role::Writer).map(|writer| (writer.to_owned(), cutoff)));
-        }
         if let Ok(next) =
             known.edited(&edit, &self.signer(machine, world), machine.now(world.state.now).wall.as_unix_ms())
         {
