@@ -155,9 +155,36 @@ fn the_checker_catches_the_faults_injected_into_registers() {
     for injected in InjectedFault::value_variants()
         .iter()
         .filter(|fault| fault.shows_with_registers() && !fault.shows_with_erasures())
+        // Few random runs return a confirmed transaction to an outbox, so the next test makes that happen.
+        .filter(|fault| **fault != InjectedFault::NotReturned)
     {
         let report = soak(1, 20, Some(*injected)).run().expect("no file is written");
         assert!(report.caught().is_some(), "{report}");
+    }
+}
+
+#[test]
+fn a_removed_writer_finds_in_its_outbox_what_the_owner_had_not_seen_and_the_checker_notices_if_not() {
+    for injected in [None, Some(InjectedFault::NotReturned)] {
+        let mut world = World::new(Settings { checked: true, injected, ..Settings::default() });
+        for peer in 0..3 {
+            world.add(Vec::from_iter((peer > 0).then_some(0)));
+            world.start(peer, &KnownRecords::default());
+        }
+        wait(&mut world, 10);
+        change(&mut world, 0, &[(0, Some(OWNER)), (1, Some(WRITER)), (2, Some(WRITER))]);
+        wait(&mut world, 2);
+        world.cut_off(0);
+        world.submit_to(2, NAME, "order".into(), "");
+        wait(&mut world, 20);
+        change(&mut world, 0, &[(2, None)]);
+        world.set_partition(Partition::none());
+        wait(&mut world, 90);
+        assert_eq!(world.state.machines[0].disk.store.transactions.len(), 1);
+        let checker = world.state.checker.as_mut().expect("it is checked");
+        checker.expect_settled(world.state.now, &world.state.machines);
+        let violated: Vec<_> = checker.violations.iter().map(|violation| violation.property).collect();
+        assert_eq!(violated, injected.map_or(&[][..], InjectedFault::properties));
     }
 }
 
