@@ -164,6 +164,30 @@ fn a_restored_home_holds_the_submissions_of_that_register_until_its_dockets_are_
 }
 
 #[test]
+fn a_home_does_not_wait_for_a_copy_to_send_dockets_that_its_own_peer_has_supplied() -> anyhow::Result<()> {
+    skip_without_redis!();
+    let [home, copy] = &mut site::start_sharing(Sharing::Private, ["home", "copy"])?;
+    let backup = back_up_and_seal(home, copy)?;
+    home.bridge.await_register(REGISTER, "the copy has reported", |it| it["copies"][0]["dockets"] == 5)?;
+    home.bridge.process.kill();
+    home.installation.registers.restore(&backup);
+    home.installation.registers.with_store(|store| store.dropped_writes = u32::MAX);
+    home.bridge.start()?;
+    home.bridge.await_error(REGISTER, "did not store it")?;
+
+    home.bridge.cli(&["recover", REGISTER, "--from", "copy"])?;
+    home.installation.registers.with_store(|store| store.dropped_writes = 0);
+    await_recovered(home, copy)?;
+    ensure_no_recall_timed_out(home)
+}
+
+fn ensure_no_recall_timed_out(home: &Site) -> anyhow::Result<()> {
+    let log = home.bridge.process.log();
+    ensure!(!log.contains("has not sent docket"), "{log}");
+    Ok(())
+}
+
+#[test]
 fn dockets_that_retention_has_removed_are_recovered_from_a_named_copy() -> anyhow::Result<()> {
     skip_without_redis!();
     let folder = tempfile::tempdir()?;
@@ -206,7 +230,18 @@ fn dockets_that_retention_has_removed_are_recovered_from_a_named_copy() -> anyho
         Ok(())
     })?;
     home.bridge.cli(&["recover", REGISTER, "--from", "copy"])?;
-    await_recovered(home, copy)
+    await_recovered(home, copy)?;
+
+    // While the home waits for a copy that is down, it notices that a newer backup was restored.
+    let newer = home.installation.registers.backup();
+    copy.bridge.process.kill();
+    home.installation.registers.restore(&backup);
+    home.bridge.await_error(REGISTER, "--from COPY")?;
+    home.bridge.cli(&["recover", REGISTER, "--from", "copy"])?;
+    std::thread::sleep(A_WHILE / 2);
+    home.installation.registers.restore(&newer);
+    home.bridge.await_state(REGISTER, "current")?;
+    ensure_no_recall_timed_out(home)
 }
 
 #[test]

@@ -73,6 +73,11 @@ impl DocketWriter {
         })
     }
 
+    /// Whether a register of this height is as the writer has left it.
+    pub(super) fn expects_height(&self, height: u64) -> bool {
+        height == self.next || Some(height) == self.height_over_gap
+    }
+
     /// Whether dockets wait for earlier ones.
     pub(super) fn has_parked(&self) -> bool {
         !self.parked.is_empty()
@@ -144,9 +149,7 @@ impl DocketWriter {
         }
         for attempt in 1..=WRITES_MAX {
             // The Register Service accepts a gap, and a docket that it has would lower the height.
-            let is_next =
-                |record: Register| record.height == number || Some(record.height) == self.height_over_gap;
-            if !self.context.record().await?.is_some_and(is_next) {
+            if !self.context.record().await?.is_some_and(|record| self.expects_height(record.height)) {
                 return Err(TaskError::Moved);
             }
             // The status is not reliable: it may be 201 for a docket that was dropped, and 500 for one that was stored.

@@ -1,6 +1,7 @@
 //! Writes dockets back to a home that was restored from a backup: those that its own peer has signed, or those of a named replica.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use sorcha_cli::text::now_unix_ms;
@@ -18,6 +19,8 @@ const FORK_SEARCH_MAX: u64 = 10_000;
 const CLOCK_MARGIN_MS: u64 = 3_600_000;
 /// How long a replica may take for each recalled docket.
 const RECALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often the register is read while a recalled docket is awaited. Guess: as quick as the publisher otherwise notices a restore.
+const RECALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Writes the published dockets that the register lacks, as far as the peer holds them. Returns the fork if the register has others.
 pub(super) async fn write_back(
@@ -81,7 +84,11 @@ pub(super) async fn recall(context: &RegisterContext, replica: &str) -> Result<(
         .progress(channel, context.home())
         .find(|it| it.0.origin == replica)
         .map(|it| it.1.height);
-    let mut height = reported.unwrap_or_default().max(writer.next + 1);
+    let mut height = reported.unwrap_or(writer.next + 1);
+    // The home's own peer may have supplied the dockets since the command was given.
+    if height <= writer.next {
+        return Ok(());
+    }
     let (labels, origins) = (vec![channel.label(Topic::Requests)], vec![replica.to_owned()]);
     let mut messages = bridge.peer.read_since(now_unix_ms() - 1_000, labels, origins).await?;
     bridge
@@ -92,7 +99,11 @@ pub(super) async fn recall(context: &RegisterContext, replica: &str) -> Result<(
         TaskError::Stuck(format!("the copy at {} {problem}", peer_name(replica, context.home())))
     };
     while writer.next < height {
-        let Ok(message) = tokio::time::timeout(RECALL_TIMEOUT, messages.next()).await else {
+        let received = tokio::select! {
+            received = tokio::time::timeout(RECALL_TIMEOUT, messages.next()) => received,
+            Err(error) = fail_on_other_height(context, &writer) => return Err(error),
+        };
+        let Ok(message) = received else {
             return Err(failure(format!(
                 "has not sent docket {}: see its status, and repeat the command",
                 writer.next
@@ -112,4 +123,18 @@ pub(super) async fn recall(context: &RegisterContext, replica: &str) -> Result<(
         }
     }
     Ok(())
+}
+
+/// Fails when a restore or the validator changes the register's height. The publisher must then tell the replicas, which would otherwise
+/// say `current` until the recall has timed out.
+async fn fail_on_other_height(
+    context: &RegisterContext,
+    writer: &DocketWriter,
+) -> Result<Infallible, TaskError> {
+    loop {
+        tokio::time::sleep(RECALL_CHECK_INTERVAL).await;
+        if !writer.expects_height(context.record().await?.map_or(0, |record| record.height)) {
+            return Err(TaskError::Moved);
+        }
+    }
 }
