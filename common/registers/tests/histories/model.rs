@@ -27,6 +27,8 @@ pub(crate) struct Confirmation {
     pub(crate) writer: usize,
     pub(crate) sequence: u64,
     pub(crate) member: usize,
+    /// All members that took the writer for a writer at that time.
+    pub(crate) knew_grant: Vec<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -40,15 +42,36 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    /// Whether the promise covers a transaction: no removal was forced, and its member has kept its disk and was removed neither as a
-    /// member nor as an owner. A removed owner may be alone in having taken the writer for one.
-    pub(crate) fn must_stay(&self, &Confirmation { writer, member, .. }: &Confirmation) -> bool {
-        let was_removed = self
-            .decisions
-            .iter()
-            .flat_map(|one| &one.removals)
-            .any(|(peer, role)| *peer == member && *role != Role::Writer);
-        !was_removed && !self.replaced_disks.contains(&member) && !self.forced.contains(&writer)
+    /// Whether the promise covers a transaction: no removal was forced, its member remains, and a credible member knew that the writer
+    /// was one. An owner that has lost its office is not credible, because it could make up a grant afterwards.
+    pub(crate) fn must_stay(&self, Confirmation { writer, member, knew_grant, .. }: &Confirmation) -> bool {
+        let remains =
+            |peer: &usize| !self.was_removed(*peer, Role::Member) && !self.replaced_disks.contains(peer);
+        let former_owners = self.former_owners();
+        remains(member)
+            && !self.forced.contains(writer)
+            && knew_grant.iter().any(|peer| remains(peer) && !former_owners.contains(peer))
+    }
+
+    fn was_removed(&self, peer: usize, role: Role) -> bool {
+        self.decisions.iter().any(|one| one.removals.contains(&(peer, role)))
+    }
+
+    /// The owners that were removed, and those that such an owner appointed without the knowledge of its remover.
+    fn former_owners(&self) -> BTreeSet<usize> {
+        let owners = |changes: &BTreeSet<(usize, Role)>| -> Vec<usize> {
+            changes.iter().filter(|(_, role)| *role == Role::Owner).map(|(peer, _)| *peer).collect()
+        };
+        let mut wrongly_appointed = BTreeSet::new();
+        for (id, one) in self.decisions.iter().enumerate() {
+            let is_unseen_by = |other: &Decision| {
+                other.removals.contains(&(one.signer, Role::Owner)) && !other.knew.contains(&id)
+            };
+            if wrongly_appointed.contains(&one.signer) || self.decisions.iter().any(is_unseen_by) {
+                wrongly_appointed.extend(owners(&one.grants));
+            }
+        }
+        self.decisions.iter().flat_map(|one| owners(&one.removals)).chain(wrongly_appointed).collect()
     }
 
     /// These decisions, and all that they knew of.

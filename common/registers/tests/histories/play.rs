@@ -59,7 +59,10 @@ impl Game {
         network.machines[writer].disk.last_stored.insert(uri(writer), number(sequence));
         if writer != member && network.shares(member, writer) && network.has(member, writer, Role::Writer) {
             network.machines[member].disk.last_stored.insert(uri(writer), number(sequence));
-            network.model.confirmations.push(Confirmation { writer, sequence, member });
+            let knows_grant =
+                |at: &usize| network.shares(*at, writer) && network.has(*at, writer, Role::Writer);
+            let knew_grant = (0..MACHINES).filter(knows_grant).collect();
+            network.model.confirmations.push(Confirmation { writer, sequence, member, knew_grant });
             self.story.push(format!("m{member} confirms transaction {sequence} of m{writer}"));
         }
     }

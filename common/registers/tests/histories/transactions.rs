@@ -17,7 +17,7 @@ fn last_valid(network: &Network, at: usize, writer: usize) -> Option<Transaction
 
 /// A transaction that a remaining member has confirmed is valid there, and at the members that have the same declarations.
 fn confirmed_stays_valid(network: &Network) -> Result<(), String> {
-    for confirmation @ Confirmation { writer, sequence, member } in &network.model.confirmations {
+    for confirmation @ Confirmation { writer, sequence, member, .. } in &network.model.confirmations {
         if !network.has(*member, *member, Role::Member) || !network.model.must_stay(confirmation) {
             continue;
         }
