@@ -178,7 +178,15 @@ fn state_directory(config: &Config, checks: &mut Checks) {
                 format!("{shown}, but retention.bytes is {}: lower it, or add space", text::bytes(wanted)),
             );
         }
-        _ if free < FREE_BYTES_MIN => {
+        Some(_) if free < FREE_BYTES_MIN => {
+            checks.warn(
+                "state directory",
+                format!(
+                    "{shown}, and retention.bytes does not limit private registers or the outbox: add space"
+                ),
+            );
+        }
+        None if free < FREE_BYTES_MIN => {
             checks.warn(
                 "state directory",
                 format!("{shown}, which may fill up within days: set retention.bytes, or add space"),

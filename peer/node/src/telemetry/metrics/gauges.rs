@@ -82,7 +82,7 @@ const GAUGES: &[(&str, &str, ReadValue)] = &[
         |snapshot| Some(snapshot.status?.outbox as f64)),
     ("outbox_oldest_age_seconds", "For how long the oldest transaction has been in the outbox, in this run; 0 where it is empty.",
         |snapshot| snapshot.status.map(|_| snapshot.outbox_age.as_secs_f64())),
-    ("caught_up", "1 once a reconciliation has found no missing transactions.",
+    ("caught_up", "1 while the peer lacks nothing that its linked peers are known to hold, except what it refuses.",
         |snapshot| Some(f64::from(snapshot.status?.caught_up))),
     ("quarantine_transactions", "Transactions in quarantine because their signers are not trusted here.",
         |snapshot| Some(snapshot.status?.quarantined as f64)),
