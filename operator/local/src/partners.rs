@@ -1,6 +1,5 @@
 //! The background task that asks the peers of a local network about its partners (`spec.partners`), and reports changes as events.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -15,20 +14,23 @@ use tokio::sync::{mpsc, watch};
 
 use crate::dashboard::LocalNetwork;
 use crate::event::Event;
+use crate::state::StateDirectory;
 
 /// Between two rounds of calls (a guess).
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A peer waits up to 2 s for its partners before it answers.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs until the supervisor ends. `root_file` holds the network's own root.
+/// Runs until the supervisor ends.
 pub(super) async fn watch_partners(
     manifest: watch::Receiver<Validated>,
     source: LocalNetwork,
-    root_file: PathBuf,
+    directory: StateDirectory,
     events: mpsc::Sender<Event>,
 ) {
     let connections = Connections::default();
+    let show_command = format!("cat {}", directory.partner_file().display());
+    let root_file = directory.ca().join(sorcha_pki::files::TRUST_FILE);
     let own_root = tokio::fs::read_to_string(root_file).await.unwrap_or_default();
     let (mut before, mut shared_before) = (PartnersState::default(), None);
     loop {
@@ -37,7 +39,8 @@ pub(super) async fn watch_partners(
         let is_alone = network.spec.partners.is_empty() && network.spec.bootstrap.addresses.is_empty();
         let reports = if is_alone { Vec::new() } else { collect_reports(&connections, &source).await };
         let reports: Vec<&ObservedPeer> = reports.iter().collect();
-        let state = assess(&network, &reports, &before.partners, Timestamp::now().as_millisecond());
+        let state =
+            assess(&network, &reports, &before.partners, Timestamp::now().as_millisecond(), &show_command);
         source.set_partners(state.partners.clone());
 
         let mut news = Vec::new();
@@ -45,7 +48,7 @@ pub(super) async fn watch_partners(
             let (reason, message) = (state.reason.to_owned(), state.message.clone());
             news.push(Event::Partners { reason, message, partners: state.partners.clone() });
         }
-        let shared = find_shared_identity(&network, &reports, &own_root);
+        let shared = find_shared_identity(&network, &reports, &own_root, &show_command);
         let reason = shared.as_ref().map(|finding| finding.reason.clone());
         news.extend(
             shared.filter(|_| reason != shared_before).map(|it| Event::Warning { message: it.message }),

@@ -102,8 +102,7 @@ pub async fn run(options: Options) -> Result<(), Failure> {
     supervisor.start()?;
     supervisor.serve_enrolment(&mut servers).await;
     let (applied, source) = (supervisor.applied.subscribe(), supervisor.dashboard_source.clone());
-    let root_file = supervisor.state.ca().join(sorcha_pki::files::TRUST_FILE);
-    servers.spawn(watch_partners(applied, source, root_file, events_sender.clone()));
+    servers.spawn(watch_partners(applied, source, supervisor.state.clone(), events_sender.clone()));
     servers.spawn(keep_declared(registers_target, supervisor.dashboard_source.clone(), events_sender));
     // Dropping `servers` ends them.
     supervisor.supervise(updates, events, manifest_watcher, signals, kill_sender).await

@@ -10,10 +10,12 @@ const REMEDY: &str = "If this manifest is applied in two clusters, create the ne
                       and the same spec.networkId, and join the two with `kubectl sorcha partner`.";
 
 /// The strongest sign, as a finding. `own_roots`: this network's current and retired roots as PEM; empty if they are unknown.
+/// `show_command`: the command that prints this network's entry for its partners.
 pub fn find_shared_identity(
     network: &Validated,
     reports: &[&ObservedPeer],
     own_roots: &str,
+    show_command: &str,
 ) -> Option<Finding> {
     let domain = &network.spec.tls.trust_domain;
     let (reason, message) = if let Some(duplicate) = reports.iter().find_map(|peer| peer.duplicate.as_ref()) {
@@ -28,8 +30,7 @@ pub fn find_shared_identity(
     } else if has_foreign_own_entry(network, own_roots) {
         let sign = format!(
             "The entry {domain} of spec.partners is skipped as this network's own, but lists none of its roots. If the entry is only \
-             outdated, move its roots to its retiredRoots, and list those that `kubectl sorcha partner show {}` prints.",
-            network.name
+             outdated, move its roots to its retiredRoots, and list those that `{show_command}` prints."
         );
         ("TrustDomainShared", sign)
     } else {

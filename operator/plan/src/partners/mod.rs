@@ -17,6 +17,11 @@ use crate::model::network::Validated;
 /// Peers of a pool whose addresses partners get. Three, so that one may be down and one may be slow (a guess); they tell of the rest.
 pub const ADDRESSES_SHOWN: usize = 3;
 
+/// The command that prints a network's entry for its partners in a cluster.
+pub(crate) fn show_command(network: &Validated) -> String {
+    format!("kubectl sorcha partner show {}", network.name)
+}
+
 /// Content of the file: a line for each partner that may link, with its addresses. Empty if there is none.
 pub fn file_text(network: &Validated) -> String {
     let mut text = String::new();

@@ -45,12 +45,14 @@ impl LinkState {
     }
 }
 
-/// The state of all partners. `before` keeps the time of the last contact, which peers forget.
+/// The state of all partners. `before` keeps the time of the last contact, which peers forget. `show_command`: the command that
+/// prints this network's entry for its partners.
 pub fn assess(
     network: &Validated,
     reports: &[&ObservedPeer],
     before: &[PartnerStatus],
     now_unix_ms: i64,
+    show_command: &str,
 ) -> PartnersState {
     let (mut partners, mut problems) = (Vec::new(), Vec::new());
     for partner in network.partners() {
@@ -73,7 +75,7 @@ pub fn assess(
             last_contact: last_contact.filter(|_| !linked),
             behind: lags.min().and_then(|lag| i64::try_from(lag).ok()),
         });
-        problems.extend(describe_problem(network, partner, state, &views));
+        problems.extend(describe_problem(show_command, partner, state, &views));
     }
     let (are_linked, reason, message) = if network.active_partners().next().is_none() {
         (None, "", String::new())
@@ -118,13 +120,13 @@ fn link_state(
 
 /// What is wrong with a partner and what to do; `None` if nothing is.
 fn describe_problem(
-    network: &Validated,
+    show_command: &str,
     partner: &Partner,
     state: LinkState,
     views: &[(&ObservedPeer, &ObservedPartner)],
 ) -> Option<String> {
     let domain = &partner.trust_domain;
-    let exchange = format!("`kubectl sorcha partner show {}`", network.name);
+    let exchange = format!("`{show_command}`");
     let failed_dial = views.iter().filter_map(|(_, view)| view.failed_dial.as_ref()).min();
     Some(match (state, failed_dial) {
         (LinkState::RootNotTrusted, _) => format!(

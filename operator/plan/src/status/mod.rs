@@ -53,8 +53,13 @@ pub fn status(
     }
     verdicts.extend(exposed.map(|verdict| ("Exposed", verdict)));
     let partners_before = before.map(|status| status.partners.as_slice()).unwrap_or_default();
-    let partners::PartnersState { partners, are_linked, reason, message } =
-        partners::assess(network, &members.reports(), partners_before, observed.now_unix_ms);
+    let partners::PartnersState { partners, are_linked, reason, message } = partners::assess(
+        network,
+        &members.reports(),
+        partners_before,
+        observed.now_unix_ms,
+        &partners::show_command(network),
+    );
     if !reason.is_empty() {
         let verdict = match are_linked {
             Some(true) => yes(reason, message),

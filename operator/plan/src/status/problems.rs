@@ -47,7 +47,12 @@ pub(super) fn find(network: &Validated, observed: &ObservedNetwork, members: &Me
     found.extend(find_quarantined(network, observed, members));
     found.extend(find_quarantined_of_partners(network, members));
     let own_roots = observed.authority.root.usable().map(|root| root.trusted_with(&root.retired));
-    found.extend(partners::find_shared_identity(network, &members.reports(), &own_roots.unwrap_or_default()));
+    found.extend(partners::find_shared_identity(
+        network,
+        &members.reports(),
+        &own_roots.unwrap_or_default(),
+        &partners::show_command(network),
+    ));
     found.extend(observed.failure.as_ref().map(failed));
     found
 }
