@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use sorcha_rate_limit::RateLimit;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -41,19 +42,24 @@ struct Entry {
     again: bool,
     due: Option<Instant>,
     not_before: Instant,
-    /// When a whole burst is allowed again (the generic cell rate algorithm, ITU-T I.371).
-    full_at: Instant,
+    rate: RateLimit,
 }
 
 impl Entry {
     fn new(now: Instant) -> Self {
-        Self { running: false, again: false, due: None, not_before: now, full_at: now }
+        Self {
+            running: false,
+            again: false,
+            due: None,
+            not_before: now,
+            rate: RateLimit::new(Duration::ZERO, now.into_std()),
+        }
     }
 
     /// The earliest time of a reconcile after a change.
     fn soonest(&self, now: Instant) -> Instant {
-        let allowed = self.full_at.checked_sub(INTERVAL * (BURST - 1)).unwrap_or(now);
-        now.max(allowed).max(self.not_before)
+        let allowed = now + self.rate.wait_for(INTERVAL, INTERVAL * BURST, now.into_std());
+        allowed.max(self.not_before)
     }
 }
 
@@ -115,7 +121,9 @@ impl<K: Ord + Clone> State<K> {
             return Err(Some(due));
         }
         (entry.due, entry.running) = (None, true);
-        entry.full_at = (entry.full_at.max(now) + INTERVAL).min(now + INTERVAL * BURST);
+        // A reconcile that was scheduled does not wait for the rate limit, and must not delay later ones beyond one interval.
+        let excess = entry.rate.take(INTERVAL, INTERVAL * BURST, now.into_std());
+        entry.rate.refund(excess);
         Ok(key.clone())
     }
 

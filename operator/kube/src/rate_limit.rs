@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sorcha_rate_limit::RateLimit;
 use tokio::time::Instant;
 
 /// Size of a burst, as a time at the current rate.
@@ -25,23 +26,25 @@ pub(crate) struct AdaptiveRateLimiter {
     /// When the rate was last updated.
     counted: Instant,
     throttled_at: Option<Instant>,
-    /// When the bucket would be full again (the theoretical arrival time of the generic cell rate algorithm, ITU-T
-    /// I.371).
-    full_at: Instant,
+    bucket: RateLimit,
 }
 
 impl AdaptiveRateLimiter {
     pub(crate) fn new(requests_per_second: u16, now: Instant) -> Self {
         let most = f64::from(requests_per_second.max(1));
-        Self { most, rate: most, counted: now, throttled_at: None, full_at: now }
+        Self {
+            most,
+            rate: most,
+            counted: now,
+            throttled_at: None,
+            bucket: RateLimit::new(Duration::ZERO, now.into_std()),
+        }
     }
 
     /// Takes one token. Returns how long to wait before the request.
     pub(crate) fn take(&mut self, now: Instant) -> Duration {
         self.recover(now);
-        let full_at = self.full_at.max(now) + Duration::from_secs_f64(1.0 / self.rate);
-        self.full_at = full_at;
-        full_at.checked_sub(BURST).unwrap_or(now).saturating_duration_since(now)
+        self.bucket.take(Duration::from_secs_f64(1.0 / self.rate), BURST, now.into_std())
     }
 
     /// Lowers the rate after a 429 response.
@@ -53,7 +56,7 @@ impl AdaptiveRateLimiter {
         self.throttled_at = Some(now);
         self.rate = (self.rate / 2.0).max(RATE_MIN.min(self.most));
         // Empty the bucket, so that the next requests are not sent in a burst.
-        self.full_at = self.full_at.max(now + BURST);
+        self.bucket.charge(BURST.saturating_sub(self.bucket.used(now.into_std())), now.into_std());
     }
 
     fn recover(&mut self, now: Instant) {

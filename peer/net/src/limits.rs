@@ -1,45 +1,17 @@
-//! Rate limits and concurrency limits, also one for each of many keys (a peer, a source address).
+//! A rate limit or a concurrency limit for each of many keys (a peer, a source address).
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use sorcha_rate_limit::{RateLimit, address_key};
 
 /// Keys of one rate limit, about 64 bytes each. Further keys are not rate-limited; only the handshake queue bounds their connections.
 const KEYS_MAX: usize = 65_536;
-
-/// A rate limit, kept as the time at which its whole burst is available again (generic cell rate algorithm, ITU-T I.371).
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct RateLimit {
-    full_at: Instant,
-}
-
-impl RateLimit {
-    /// `used`: the part of the burst that is spent at the start, given as the time that it takes to refill.
-    pub(crate) fn new(used: Duration, now: Instant) -> Self {
-        Self { full_at: now + used }
-    }
-
-    /// Charges `cost`, given as the time that it takes to refill. Returns how long the caller has to wait to stay within `burst`.
-    pub(crate) fn take(&mut self, cost: Duration, burst: Duration, now: Instant) -> Duration {
-        self.full_at = self.full_at.max(now) + cost;
-        self.full_at.saturating_duration_since(now + burst)
-    }
-
-    /// Charges `cost` only if the caller need not wait. Returns whether it was charged.
-    pub(crate) fn try_take(&mut self, cost: Duration, burst: Duration, now: Instant) -> bool {
-        let mut taken = *self;
-        let is_allowed = taken.take(cost, burst, now).is_zero();
-        if is_allowed {
-            *self = taken;
-        }
-        is_allowed
-    }
-}
 
 /// A rate limit for each key.
 #[derive(Debug)]
@@ -71,7 +43,7 @@ impl<K: Eq + Hash> RateCharge<K> {
             return;
         }
         if let Some(limit) = self.limit.keys.lock().by_key.get_mut(&self.key) {
-            limit.full_at = limit.full_at.checked_sub(self.limit.interval).unwrap_or(limit.full_at);
+            limit.refund(self.limit.interval);
         }
     }
 }
@@ -87,14 +59,12 @@ impl<K: Eq + Hash + Clone> KeyedRateLimit<K> {
         let mut keys = self.keys.lock();
         let RateLimits { by_key, last_cleanup } = &mut *keys;
         if by_key.len() >= KEYS_MAX && last_cleanup.is_none_or(|at| now >= at + self.burst) {
-            by_key.retain(|_, limit| limit.full_at > now);
+            by_key.retain(|_, limit| !limit.used(now).is_zero());
             *last_cleanup = Some(now);
         }
         if by_key.len() < KEYS_MAX || by_key.contains_key(&key) {
             let limit = by_key.entry(key.clone()).or_insert_with(|| RateLimit::new(Duration::ZERO, now));
-            if !limit.try_take(self.interval, self.burst, now) {
-                return None;
-            }
+            limit.try_take(self.interval, self.burst, now).ok()?;
         }
         drop(keys);
         Some(RateCharge { key, limit: Arc::clone(self), is_refunded: AtomicBool::new(false) })
@@ -145,14 +115,9 @@ impl<K: Ord> Drop for KeyedPermit<K> {
     }
 }
 
-/// The key of a source address: one IPv4 address, or the 64-bit prefix that one site has of IPv6 (RFC 6177).
-/// `None` for this machine, where many peers may start at once.
+/// The key of a source address. `None` for this machine, where many peers may start at once.
 pub(crate) fn source_network(address: IpAddr) -> Option<IpAddr> {
-    match address.to_canonical() {
-        address if address.is_loopback() => None,
-        IpAddr::V6(address) => Some(Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into()),
-        IpAddr::V4(address) => Some(address.into()),
-    }
+    (!address.to_canonical().is_loopback()).then(|| address_key(address))
 }
 
 #[cfg(test)]

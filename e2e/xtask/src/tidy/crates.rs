@@ -30,7 +30,14 @@ const PROGRAM_FOLDERS: [&str; 2] = ["peer", "operator"];
 /// Crates, and what their normal dependencies must not reach, with everything that these pull in.
 const NEVER: [(&[&str], &[&[&str]]); 11] = [
     (
-        &["sorcha-text", "sorcha-settings", "sorcha-registers", "sorcha-peer-core", "sorcha-operator-plan"],
+        &[
+            "sorcha-text",
+            "sorcha-settings",
+            "sorcha-rate-limit",
+            "sorcha-registers",
+            "sorcha-peer-core",
+            "sorcha-operator-plan",
+        ],
         &[NETWORK, CLUSTER_CLIENT, DATABASE, IMPURE],
     ),
     (

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use sorcha_rate_limit::RateLimit;
 use sorcha_text::format_size;
 use tokio::time::Instant;
 
@@ -74,12 +75,10 @@ pub(crate) struct Quota {
     rate: Mutex<Option<SubmissionRate>>,
 }
 
-/// The generic cell rate algorithm (ITU-T I.371).
 #[derive(Debug)]
 struct SubmissionRate {
     per_second: NonZeroU32,
-    /// When the submissions so far are within the rate.
-    paid_until: Instant,
+    limit: RateLimit,
 }
 
 impl Quota {
@@ -89,21 +88,18 @@ impl Quota {
 
     pub(crate) fn set_rate(&self, per_second: Option<NonZeroU32>) {
         let mut rate = self.rate.lock();
-        let paid_until = rate.as_ref().map_or_else(Instant::now, |rate| rate.paid_until);
-        *rate = per_second.map(|per_second| SubmissionRate { per_second, paid_until });
+        let limit = rate
+            .as_ref()
+            .map_or_else(|| RateLimit::new(Duration::ZERO, Instant::now().into_std()), |rate| rate.limit);
+        *rate = per_second.map(|per_second| SubmissionRate { per_second, limit });
     }
 
     /// Counts a submission against the rate. The error says when the next one is allowed.
     pub(crate) fn admit_submission(&self) -> Result<(), ApiError> {
         let mut rate = self.rate.lock();
-        let Some(SubmissionRate { per_second, paid_until }) = rate.as_mut() else { return Ok(()) };
-        let now = Instant::now();
-        let next = now.max(*paid_until) + Duration::from_secs(1) / per_second.get();
-        let wait = next.saturating_duration_since(now + RATE_BURST);
-        if wait.is_zero() {
-            *paid_until = next;
-            return Ok(());
-        }
+        let Some(SubmissionRate { per_second, limit }) = rate.as_mut() else { return Ok(()) };
+        let cost = Duration::from_secs(1) / per_second.get();
+        let Err(wait) = limit.try_take(cost, RATE_BURST, Instant::now().into_std()) else { return Ok(()) };
         let list = if self.pool.is_some() { PORT_LIST } else { "listen.applicationsFile" };
         let message = format!(
             "application '{}' may submit {per_second} transactions a second at this peer: slow down, or raise submissionsPerSecond in {list}",

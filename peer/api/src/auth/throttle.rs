@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sorcha_rate_limit::RateLimit;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -15,26 +16,25 @@ const COST_MAX: Duration = Duration::from_millis(10);
 /// Runs short pieces of work one at a time, in the order of arrival, within a share of one processor.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// When the work so far is within its share.
-    paid_until: Mutex<Instant>,
+    limit: Mutex<RateLimit>,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self { paid_until: Mutex::new(Instant::now()) }
+        Self { limit: Mutex::new(RateLimit::new(Duration::ZERO, Instant::now().into_std())) }
     }
 }
 
 impl Throttle {
     pub(crate) async fn run<T>(&self, work: impl FnOnce() -> T) -> T {
-        let mut paid_until = self.paid_until.lock().await;
-        let ahead = paid_until.saturating_duration_since(Instant::now());
-        if ahead > BURST {
-            tokio::time::sleep(ahead.saturating_sub(BURST)).await;
+        let mut limit = self.limit.lock().await;
+        let wait = limit.wait_for(Duration::ZERO, BURST, Instant::now().into_std());
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
         }
         let began = std::time::Instant::now();
         let result = work();
-        *paid_until = Instant::now().max(*paid_until) + began.elapsed().min(COST_MAX) * PROCESSOR_PARTS;
+        limit.charge(began.elapsed().min(COST_MAX) * PROCESSOR_PARTS, Instant::now().into_std());
         result
     }
 }

@@ -8,11 +8,11 @@ use std::hash::BuildHasher as _;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use sorcha_rate_limit::RateLimit;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep};
 
 use super::message::{self, MESSAGE_BYTES_MAX};
-use crate::limits::RateLimit;
 
 /// Between two answers to one source on average. A peer sends three requests each few minutes; guess: for a thousand peers behind one
 /// carrier's NAT.
@@ -66,7 +66,7 @@ impl RateLimits {
             IpAddr::V6(source) => (u128::from(source) >> 64) as u64,
         };
         let source = &mut self.sources[self.hasher.hash_one(key) as usize % SOURCE_BUCKETS];
-        source.try_take(SOURCE_INTERVAL, SOURCE_BURST, now)
-            && self.total.try_take(TOTAL_INTERVAL, TOTAL_BURST, now)
+        source.try_take(SOURCE_INTERVAL, SOURCE_BURST, now).is_ok()
+            && self.total.try_take(TOTAL_INTERVAL, TOTAL_BURST, now).is_ok()
     }
 }

@@ -9,9 +9,8 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use sorcha_rate_limit::RateLimit;
 use tokio::time::Sleep;
-
-use crate::limits::RateLimit;
 
 /// The largest single write, so that a slow limit delays an urgent frame little: 60 ms at 256 KiB a second.
 const PART_BYTES_MAX: usize = 16 * 1024;

@@ -16,6 +16,7 @@ use sorcha_peer_core::event::TransportKind;
 use sorcha_peer_core::message::LinkPeer;
 use sorcha_peer_core::types::{Address, PeerId};
 use sorcha_pki::PublicKey;
+use sorcha_rate_limit::RateLimit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::TlsStream;
@@ -26,7 +27,7 @@ use super::bandwidth::{BandwidthLimits, Throttle};
 use super::error::ConnectionError;
 use super::http2_frames::ControlFrameCounter;
 use super::socket::{self, Socket};
-use crate::limits::{KeyedPermit, RateCharge, RateLimit};
+use crate::limits::{KeyedPermit, RateCharge};
 
 /// HTTP/2 frames without requests or data. Guess: a correct peer sends a few a minute.
 const CONTROL_FRAMES_PER_SECOND: u32 = 1_000;

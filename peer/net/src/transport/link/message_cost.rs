@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 use sorcha_peer_core::message::{Message, Sync};
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::SYNC_LISTS_MAX;
-
-use crate::limits::RateLimit;
+use sorcha_rate_limit::RateLimit;
 
 /// Cost units a second. One unit is a transaction that the remote peer lacks and asks for; the other costs are relative to it.
 /// Guess: more than a peer that catches up can store. `cargo xtask bench attacks` measures the effect on an attacker,
