@@ -7,6 +7,7 @@ use axum::body::Body;
 use http::{StatusCode, Uri, header};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
+use sorcha_peer_node::handle::Command;
 use sorcha_proto::v1::SubmitRequest;
 use sorcha_proto::v1::node_server::SERVICE_NAME;
 use tokio::runtime::{Builder, Runtime};
@@ -63,8 +64,8 @@ const METHODS: [&str; 39] = [
 ];
 /// A body that the test peer refuses as busy: accepted transactions would fill the store.
 const REFUSED_BODY: &[u8] = b"busy";
-/// Longer than any request may wait, in virtual time.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3600);
+/// A request that waits, such as a subscription, is dropped after this time. Guess: the others take about a millisecond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(50);
 /// Frames that are read of a response, because some are endless.
 const PARTS_MAX: usize = 8;
 
@@ -83,7 +84,7 @@ pub struct Request<'a> {
     pub body: &'a [u8],
 }
 
-/// The handlers and their test peer, in virtual time.
+/// The handlers and their test peer.
 #[derive(Debug)]
 pub struct Api {
     runtime: Runtime,
@@ -93,12 +94,17 @@ pub struct Api {
 
 impl Default for Api {
     fn default() -> Self {
-        let runtime =
-            Builder::new_current_thread().enable_all().start_paused(true).build().expect("a runtime");
+        let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         let app = runtime.block_on(async {
             // Fuzzing is killed and cannot clean up, so the files are unlinked at once.
             let peer = Box::leak(Box::new(TestPeer::start().await));
-            std::fs::remove_dir_all(peer.state()).expect("the directory was just made");
+            std::fs::remove_dir_all(peer.network.directory()).expect("the directory was just made");
+            // Registers would fill the store.
+            peer.set_hook(|command| {
+                let Command::Admit(_, reply) = command else { return Some(command) };
+                drop(reply.send(Err("the fuzzer's peer admits no declaration".to_owned())));
+                None
+            });
             let api = LocalApi::new(peer.node.clone(), peer.readiness.clone(), peer.shutdown.clone());
             grpc::router(api.clone(), &HealthReporter::default()).merge(rest::router(api))
         });

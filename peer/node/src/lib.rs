@@ -2,6 +2,7 @@
 //!
 //! | folder | does |
 //! |---|---|
+//! | `assembly/` | creates the parts of a peer from its configuration, and connects them |
 //! | `certificates/` | applies new certificates; `sources/` gets them from an operator or from the roster |
 //! | `driver/` | the main loop: passes inputs to the core, and carries out its effects |
 //! | `members/` | keeps and exchanges the roster of a network without an operator |
@@ -14,6 +15,7 @@
 //!
 //! A folder imports only those listed after it.
 
+pub mod assembly;
 pub mod bans;
 pub mod certificates;
 pub mod driver;

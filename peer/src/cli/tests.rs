@@ -1,10 +1,13 @@
 //! The command line as a whole: arguments in, output and exit code out, against a real local API or none.
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::Value;
 use sorcha_cli::Console;
-use sorcha_peer_api::testing::{TestPeer, get, noise};
+use sorcha_peer_api::testing::{TestPeer, amend_reply, get, noise};
+use sorcha_peer_node::handle::{Command, PeerWithTraffic};
+use sorcha_peer_node::testing::status_view;
 
 /// The result of a command.
 struct CommandResult {
@@ -225,9 +228,26 @@ async fn output_for_programs_has_the_names_of_rest() {
     }
 }
 
+/// Gives the first of two linked peers a fixed round trip and a site with an escape sequence, and takes the link from the second.
+fn spoil_peers(peers: &mut [PeerWithTraffic]) {
+    peers.sort_by_key(|known| known.peer.uri.clone());
+    peers[0].peer.site += "\x1b[2J";
+    let link = peers[0].peer.link.as_mut().expect("linked");
+    (link.dialled, link.rtt) = (true, Some(Duration::from_micros(1_234)));
+    (peers[1].peer.link, peers[1].peer.last_error) = (None, Some("connection refused".to_owned()));
+}
+
 #[tokio::test]
 async fn tables_are_readable_and_escape_control_characters() {
     let peer = TestPeer::start().await;
+    let _linked = (peer.add_linked_peer("test-peers-1").await, peer.add_linked_peer("test-peers-2").await);
+    peer.set_hook(|command| {
+        Some(match command {
+            Command::Peers(reply) => Command::Peers(amend_reply(reply, |peers| spoil_peers(peers))),
+            Command::Status(reply) => Command::Status(amend_reply(reply, |status| *status = status_view())),
+            other => other,
+        })
+    });
     let peers = at(&peer, &["peers"]).await.text();
     let lines: Vec<_> = peers.lines().collect();
     assert!(lines[0].starts_with("NAME          LINK        RTT"), "{peers}");
@@ -421,8 +441,8 @@ async fn a_submission_that_fewer_hold_than_asked_for_ends_with_5_and_its_id() {
     );
     let id = result.text().trim().to_owned();
     assert_eq!(get(&peer.api, &format!("/v1/transactions/{id}")).await.code.as_u16(), 200);
-    let result =
-        at(&peer, &["submit", "--text", "b", "--register", "held", "--ack", "2", "-o", "json"]).await;
+    let _holders = (peer.add_linked_peer("test-peers-1").await, peer.add_linked_peer("test-peers-2").await);
+    let result = at(&peer, &["submit", "--text", "b", "--ack", "2", "-o", "json"]).await;
     assert_eq!(result.code, 0, "{}", result.err);
     let answer: Value = serde_json::from_str(&result.text()).expect("JSON");
     assert_eq!((&answer["holders"], &answer["pending"]), (&2.into(), &false.into()));
@@ -436,17 +456,19 @@ async fn a_submission_that_fewer_hold_than_asked_for_ends_with_5_and_its_id() {
 #[tokio::test]
 async fn outbox_quarantine_and_cursors_are_shown_as_tables() {
     let peer = TestPeer::start().await;
+    peer.submit("r", "a").await;
+    peer.submit("r", "b").await;
+    peer.fail_second_delivery();
     let shown = at(&peer, &["outbox", "list"]).await.text();
     assert!(
         shown.contains("undeliverable: linked peers do not take it")
             && shown.contains("waits, or is on its way"),
         "{shown}"
     );
+    peer.quarantine_one().await;
     let shown = at(&peer, &["quarantine"]).await.text();
-    assert!(shown.contains("its certificate expired"), "{shown}");
+    assert!(shown.contains("revoked"), "{shown}");
     assert_eq!(at(&peer, &["cursors", "list"]).await.text(), "there is no cursor\n");
-    peer.submit("r", "a").await;
-    peer.submit("r", "b").await;
     let result = at(&peer, &["tail", "--cursor", "app", "--count", "1", "--from", "1h"]).await;
     assert_eq!(result.code, 0, "{}", result.err);
     let shown = at(&peer, &["cursors", "show", "app"]).await.text();

@@ -11,6 +11,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("sorcha_peer_api", "::api*"),
     ("sorcha_peer_identity", "*"),
     ("sorcha_peer_net", "*"),
+    ("sorcha_peer_node::assembly", "::run"),
     ("sorcha_peer_node::bans", "::bans"),
     ("sorcha_peer_node::certificates::sources::enrolment", "::enrolment*"),
     ("sorcha_peer_node::certificates::sources::roster", "::members::upkeep"),

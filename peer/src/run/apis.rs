@@ -8,12 +8,12 @@ use sorcha_peer_api::application_port::ApplicationPort;
 use sorcha_peer_api::auth::ApiAuth;
 use sorcha_peer_api::listen::{BindError, BoundAddress, Listener};
 use sorcha_peer_api::{LocalApi, dashboard, serve_admin, serve_local};
+use sorcha_peer_node::assembly::Parts;
 use sorcha_peer_node::presence::reports::Reports;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::error::RunError;
-use super::parts::Parts;
 
 /// The sockets of the APIs, and their addresses with the actual ports.
 pub(super) struct ApiListeners {

@@ -1,6 +1,7 @@
 //! Why a peer does not start, and the exit code for that.
 
 use sorcha_cli::console::Failure;
+use sorcha_peer_node::assembly::AssemblyError;
 use sorcha_peer_node::certificates::sources::CertificateSourceError;
 
 /// Why a peer does not run. Nothing was changed, except possibly the incarnation in the state directory.
@@ -20,9 +21,15 @@ impl From<CertificateSourceError> for RunError {
     }
 }
 
+impl From<AssemblyError> for RunError {
+    fn from(error: AssemblyError) -> Self {
+        Self::Machine(error.to_string())
+    }
+}
+
 impl From<std::io::Error> for RunError {
     fn from(error: std::io::Error) -> Self {
-        Self::Machine(format!("the process could not be set up: {error}"))
+        AssemblyError::Process(error).into()
     }
 }
 

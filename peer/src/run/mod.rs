@@ -3,10 +3,9 @@
 
 mod addresses_file;
 mod apis;
+mod config_file;
 mod error;
-mod parts;
 mod serve;
-mod settings;
 mod signals;
 mod tasks;
 
@@ -16,15 +15,16 @@ use std::time::{Duration, Instant};
 
 use sorcha_cli::console::Failure;
 use sorcha_config::{Config, DENIED_FILE, LoadedConfig, PARTNERS_FILE};
+use sorcha_peer_node::assembly::count_processors;
 use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::handle::NodeHandle;
 use tokio::runtime::{Builder, Runtime};
 
+pub(crate) use self::config_file::ConfigFile;
+use self::config_file::spiffe_id;
 pub use self::error::RunError;
 use self::serve::CLOSE_TIME;
 pub(crate) use self::serve::serve;
-pub(crate) use self::settings::ConfigFile;
-use self::settings::{count_processors, spiffe_id};
 use self::signals::SignalHandler;
 pub(crate) use self::signals::StopSignals;
 use crate::{log, systemd};

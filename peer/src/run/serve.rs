@@ -4,19 +4,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use sorcha_config::Config;
+use sorcha_peer_api::grpc::peer_port_router;
+use sorcha_peer_node::assembly::{MainLoop, Parts, SavedState, connect_parts};
 use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::handle::{HAND_OVER_MAX, NodeHandle};
 use sorcha_peer_node::members::RosterExchange;
 use sorcha_peer_node::presence::reports::Reports;
+use sorcha_peer_store::Store;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::apis::{ApiListeners, ApiServers};
+use super::config_file::{ConfigFile, spiffe_id};
 use super::error::RunError;
-use super::parts::{MainLoop, Parts, SavedState, connect_parts};
-use super::settings::{ConfigFile, spiffe_id};
 use super::signals::StopSignals;
 use super::tasks::BackgroundTasks;
+use crate::systemd;
 
 /// The part of the shutdown deadline that is reserved for API streams and the store, after the links are closed.
 pub(super) const CLOSE_TIME: Duration = Duration::from_secs(2);
@@ -40,7 +43,7 @@ pub(crate) async fn serve(
     let deadline = config.shutdown_deadline.saturating_sub(hand_over_time.unwrap_or_default());
     let signals = hand_over_first(signals, &peer.parts.node, hand_over_time);
     let links_deadline = deadline.saturating_sub(CLOSE_TIME).max(deadline / 2);
-    let stop_requested_at = main_loop.run(signals, links_deadline).await;
+    let stop_requested_at = main_loop.run(signals.stop, signals.stop_now, links_deadline).await;
     Ok(peer.stop(stop_requested_at + deadline, &stop_now).await)
 }
 
@@ -78,9 +81,12 @@ impl RunningPeer {
         let tls = sources.load_tls(config, file.denied.clone())?;
         let roster_exchange = sources.roster().map(|roster| RosterExchange::new(roster, Arc::clone(&tls)));
         let listeners = ApiListeners::bind(config).await?;
-        let state = SavedState::open(config, &own).await?;
-        let transactions = state.recovered.transactions;
-        let (parts, main_loop) = connect_parts(config, file, tls, roster_exchange, state)?;
+        let state =
+            systemd::extend_start("opening the store", SavedState::open(config, &own, Store::open)).await?;
+        let transactions = state.count_transactions();
+        let services = |parts| peer_port_router(parts, file.sha256);
+        let (parts, main_loop) = connect_parts(config, tls, roster_exchange, state, services)?;
+        parts.readiness.set_config_warnings(file.warnings.clone());
         tracing::info!(
             uri = parts.node.identity().uri,
             incarnation = parts.node.identity().incarnation,

@@ -6,6 +6,7 @@ use futures::future::OptionFuture;
 use sorcha_config::Config;
 use sorcha_peer_core::Input;
 use sorcha_peer_net::reach;
+use sorcha_peer_node::assembly::Parts;
 use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::certificates::{CertificateUsers, maintain_certificates};
 use sorcha_peer_node::handle::NodeHandle;
@@ -17,8 +18,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses_file;
-use super::parts::Parts;
-use super::settings::ConfigFile;
+use super::config_file::ConfigFile;
 
 /// The running tasks, by how they stop.
 pub(super) struct BackgroundTasks {

@@ -9,36 +9,26 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use sorcha_peer_api::grpc::operate::OperateService;
+use sorcha_peer_api::grpc::peer_port_router;
 use sorcha_peer_core::Input;
-use sorcha_peer_core::config;
 use sorcha_peer_core::event::RetentionLimits;
 use sorcha_peer_core::event::SubmitRefused;
-use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::types::{Address, LinkId, OpId, TxId};
 use sorcha_peer_identity::tls::TlsState;
-use sorcha_peer_identity::verify::{HeaderSigner, SignaturePool};
-use sorcha_peer_net::reach::ReachHandle;
 use sorcha_peer_net::transport::{Transport, TransportConfig};
-use sorcha_peer_node::driver::{Batch, Completions, Driver, Effects, INPUTS_PER_YIELD, InputChannels, Stop};
-use sorcha_peer_node::handle::{Identity, NodeHandle, RegisterSettings, SubmitSettings};
-use sorcha_peer_node::telemetry::metrics::Metrics;
-use sorcha_peer_node::telemetry::readiness::Readiness;
+use sorcha_peer_node::driver::INPUTS_PER_YIELD;
+use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_node::testing::{RunningNode, TestNetwork};
 use sorcha_peer_store::{Store, StoreOptions};
-use sorcha_peer_system::clock::{Clock, wall_now};
-use sorcha_pki::authority::ROOT_VALIDITY;
-use sorcha_pki::{Authority, IssueRequest, SpiffeId, files};
+use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
 use sorcha_proto::v1::operate_client::OperateClient;
 use sorcha_stopwatch::Stopwatch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{broadcast, watch};
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
 /// Far beyond what anything here takes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -46,39 +36,27 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 const HEARTBEAT: Duration = Duration::from_millis(200);
 
 struct World {
-    authority: Authority,
-    directory: tempfile::TempDir,
+    network: TestNetwork,
 }
 
 /// A peer without APIs.
 struct TestPeer {
+    running: RunningNode,
     node: NodeHandle,
     transport: Transport,
     at: SocketAddr,
+    /// Adds inputs to those of the transport.
     inputs: mpsc::Sender<Input>,
-    stop: Option<oneshot::Sender<Stop>>,
-    driver: JoinHandle<()>,
     state: PathBuf,
-}
-
-impl Drop for TestPeer {
-    fn drop(&mut self) {
-        self.driver.abort();
-        self.node.store().close();
-    }
 }
 
 impl World {
     fn new() -> Self {
-        let authority = Authority::generate("example.org", Timestamp::now(), ROOT_VALIDITY).expect("a CA");
-        Self { authority, directory: tempfile::tempdir().expect("a directory") }
+        Self { network: TestNetwork::new("example.org", "net") }
     }
 
     fn tls(&self, name: &str) -> Arc<TlsState> {
-        let uri = SpiffeId::new("example.org", "net", name).expect("an identity");
-        let issued = self.authority.issue(&IssueRequest::new(uri.clone(), Timestamp::now())).expect("issued");
-        let directory = self.directory.path().join(name).join("tls");
-        files::write_identity(&directory, &issued, self.authority.certificate_pem()).expect("written");
+        let (uri, directory) = self.network.issue_certificate(name);
         Arc::new(TlsState::load(&directory, uri, Timestamp::now()).expect("loaded"))
     }
 
@@ -91,91 +69,31 @@ impl World {
         (started.expect("started").0, network)
     }
 
-    /// Starts a peer. With `bootstrap` addresses it dials those and advertises none of its own.
-    #[expect(clippy::unused_async, reason = "sockets are opened within a runtime")]
+    /// Starts a peer. With `bootstrap` addresses it dials those, and advertises only a closed port, so that it cannot be dialled.
     async fn peer(&self, name: &str, bootstrap: &[SocketAddr], deadline: Duration) -> TestPeer {
-        let tls = self.tls(name);
-        let (inputs, network) = mpsc::channel(512);
-        let state = self.directory.path().join(name).join("state");
-        let uri = tls.current().uri.to_string();
-        let own = sorcha_peer_core::types::PeerId::of_uri(&uri);
-        let options = StoreOptions {
-            directory: state.clone(),
-            own,
-            cache_bytes_max: 8 << 20,
-            idempotency_key_age: Duration::from_secs(86_400),
-        };
-        let (store, recovered) = Store::open_counting(&options).expect("a store");
-        let (commands_in, commands) = mpsc::channel(1_024);
-        let (events, _) = broadcast::channel(1024);
-        let identity = Identity {
-            id: own,
-            uri: uri.clone(),
-            name: name.to_owned(),
-            network: "net".to_owned(),
-            site: String::new(),
-            zone: String::new(),
-            incarnation: recovered.incarnation,
-        };
-        let node = NodeHandle::new(
-            commands_in,
-            events,
-            identity,
-            store.clone(),
-            SubmitSettings::with_body_limit(1 << 20),
-            ReachHandle::new(true),
-        )
-        .with_registers(RegisterSettings { tls: Some(Arc::clone(&tls)), ..RegisterSettings::default() });
-        let operator = OperateService {
-            node: node.clone(),
-            tls: Arc::clone(&tls),
-            readiness: Readiness::default(),
-            partners: sorcha_peer_node::partners::Partners::default(),
-            config_sha256: [7; 32],
-            transport: Arc::default(),
-        };
-        let config = TransportConfig::on_loopback();
-        let started = Transport::start(config, Arc::clone(&tls), inputs.clone(), operator.router());
-        let (transport, at) = started.expect("started");
-        let clock = Clock::start();
-        let settings = config::ProtocolConfig {
-            network: "net".to_owned(),
-            advertise: if bootstrap.is_empty() { vec![Address::new(at.to_string())] } else { Vec::new() },
-            bootstrap: bootstrap.iter().map(|at| Address::new(at.to_string())).collect(),
-            heartbeat_interval: HEARTBEAT,
-            ..config::ProtocolConfig::default()
-        };
-        let start = sorcha_peer_core::Start {
-            incarnation: recovered.incarnation,
-            seed: 7,
-            known: recovered.records.into(),
-            held: recovered.transactions,
-            outbox: recovered.outbox,
-            floor: recovered.floor,
-            registers: recovered.registers,
-            ..sorcha_peer_core::Start::default()
-        };
-        let core = Peer::new(settings, config::Identity { uri }, start, clock.now());
+        let bootstrap: Vec<String> = bootstrap.iter().map(ToString::to_string).collect();
+        let advertise = if bootstrap.is_empty() { "" } else { "'127.0.0.1:1'" };
+        let settings = format!(
+            "bootstrap: {{addresses: {bootstrap:?}}}\nadvertise: [{advertise}]\ndiscovery: {{heartbeatInterval: {HEARTBEAT:?}}}"
+        );
+        let services = |parts| peer_port_router(parts, [7; 32]);
+        let (parts, mut main_loop) = self.network.assemble(name, &settings, Store::open, services).await;
 
-        let (stop_in, stop) = oneshot::channel();
-        let effects = Effects {
-            failover: watch::channel(sorcha_peer_node::handle::Failover::Unknown).1,
-            bans: watch::Sender::new(Vec::new()),
-            store,
-            transport: transport.clone(),
-            metrics: Metrics::default(),
-            signer: HeaderSigner::new(Arc::clone(&tls)),
-            signatures: SignaturePool::start(tls, 2).expect("threads"),
-            compresses: true,
-            completions: Completions::default(),
-            batch: Batch::default(),
-        };
-        let driver = Driver::new(core, clock, effects, node.history().clone());
-        let driver = tokio::spawn(async move {
-            let stop_now = CancellationToken::new();
-            driver.run(InputChannels { network, commands, stop, stop_now }, deadline).await;
+        let (inputs, merged) = mpsc::channel(main_loop.network.max_capacity());
+        let (mut of_transport, sender) = (std::mem::replace(&mut main_loop.network, merged), inputs.clone());
+        tokio::spawn(async move {
+            while let Some(input) = of_transport.recv().await
+                && sender.send(input).await.is_ok()
+            {}
         });
-        TestPeer { node, transport, at, inputs, stop: Some(stop_in), driver, state }
+        TestPeer {
+            node: parts.node.clone(),
+            transport: parts.transport.clone(),
+            at: parts.peer_address,
+            inputs,
+            state: self.network.directory().join(name).join("state"),
+            running: RunningNode::start(parts, main_loop, deadline),
+        }
     }
 }
 
@@ -210,18 +128,7 @@ impl TestPeer {
     }
 
     async fn until(&self, condition: &str, holds: impl Fn(&sorcha_peer_core::view::StatusView) -> bool) {
-        let waited = timeout(TEST_TIMEOUT, async {
-            while !holds(&self.node.status().await.expect("it runs")) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        });
-        waited.await.unwrap_or_else(|_| panic!("{condition} was awaited"));
-    }
-
-    /// Stops the peer.
-    async fn stop(&mut self) {
-        self.stop.take().expect("not stopped yet").send(Stop { leaving: false }).expect("it runs");
-        timeout(TEST_TIMEOUT, &mut self.driver).await.expect("it ends").expect("without a panic");
+        self.running.until(condition, holds).await;
     }
 }
 
@@ -308,7 +215,7 @@ async fn a_peer_that_leaves_is_forgotten_and_stops() {
     let bob = world.peer("bob", &[alice.at], TEST_TIMEOUT).await;
     bob.until("a link", |status| status.peers_linked == 1).await;
     alice.node.leave().await.expect("it runs");
-    timeout(TEST_TIMEOUT, &mut alice.driver).await.expect("it ends").expect("without a panic");
+    alice.running.await_end().await;
     assert_eq!(alice.node.status().await, Err(sorcha_peer_node::handle::Stopped));
     let refused = alice.node.submit("r".to_owned(), Bytes::new(), String::new()).await;
     assert_eq!(refused, Err(SubmitRefused::Draining));
@@ -328,7 +235,7 @@ async fn a_graceful_stop_hands_over_the_transactions_that_only_this_peer_holds()
     for _ in 0..20 {
         ids.push(bob.submit("the last before the stop").await);
     }
-    bob.stop().await;
+    bob.running.stop().await;
     for id in &ids {
         assert!(alice.node.store().body(id).expect("readable").is_some(), "{id} went with the stopped peer");
     }
@@ -344,7 +251,7 @@ async fn a_stop_waits_for_a_silent_peer_only_until_the_deadline() {
     alice.until("a link", |status| status.peers_linked == 1).await;
     open.send_replace(false);
     let started = Stopwatch::start();
-    alice.stop().await;
+    alice.running.stop().await;
     let took = started.elapsed();
     assert!(took >= short_deadline && started.elapsed_without_load() < short_deadline * 3, "{took:?}");
     let started = Stopwatch::start();
@@ -373,7 +280,7 @@ async fn a_stop_ends_two_hundred_links_in_time() {
         mute.push((transport, network));
     }
     let started = Stopwatch::start();
-    alice.stop().await;
+    alice.running.stop().await;
     alice.transport.shutdown(Duration::from_secs(5)).await;
     assert!(started.elapsed_without_load() < Duration::from_secs(5), "{:?}", started.elapsed());
 }
@@ -473,7 +380,7 @@ async fn only_the_operator_may_call_operate_and_it_is_not_listed_as_a_peer() {
     let renewed = report(operator.reload(v1::ReloadRequest::default()).await.expect("taken"));
     assert_ne!(renewed.certificate_digest, first.certificate_digest);
     assert_eq!(renewed.issuer_digest, first.issuer_digest);
-    let key = world.directory.path().join("bob/tls/tls.key");
+    let key = world.network.directory().join("bob/tls/tls.key");
     let good = std::fs::read(&key).expect("there");
     std::fs::write(&key, "no key").expect("written");
     let refused = operator.reload(v1::ReloadRequest::default()).await.expect_err("broken");

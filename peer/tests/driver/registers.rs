@@ -107,8 +107,8 @@ async fn an_owner_removes_a_revoked_peer_and_signs_again_under_a_new_root() {
 
     let new = Authority::generate("example.org", Timestamp::now(), ROOT_VALIDITY).expect("a CA");
     let issued = new.issue(&IssueRequest::new(tls.current().uri.clone(), Timestamp::now())).expect("issued");
-    let both = format!("{}{}", world.authority.certificate_pem(), new.certificate_pem());
-    files::write_identity(&world.directory.path().join("alice/tls"), &issued, &both).expect("written");
+    let both = format!("{}{}", world.network.authority.certificate_pem(), new.certificate_pem());
+    files::write_identity(&world.network.directory().join("alice/tls"), &issued, &both).expect("written");
     tls.reload(Timestamp::now()).expect("loaded");
     let certificate = tls.current().certificate.clone();
     wait_for_orders(&alice, |view| view.signed.iter().all(|one| one.certificate == certificate)).await;

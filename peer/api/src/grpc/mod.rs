@@ -12,6 +12,7 @@ mod submit_stream;
 
 use axum::Router;
 use axum::middleware::map_response;
+use sorcha_peer_node::assembly::PeerPortParts;
 use sorcha_proto::v1::node_server::NodeServer;
 use tonic::server::NamedService;
 use tonic::service::Routes;
@@ -22,6 +23,7 @@ use tonic_health::server::{HealthReporter, HealthService};
 
 use self::backup::BackupService;
 use self::node::{MESSAGE_BYTES_MAX, NodeService};
+use self::operate::OperateService;
 use crate::error::{ApiError, ErrorKind};
 use crate::state::LocalApi;
 
@@ -33,6 +35,13 @@ pub(crate) fn router(api: LocalApi, health: &HealthReporter) -> Router {
     let node = Routes::from(Router::new()).add_service(node).into_axum_router();
     let app = Routes::from(node.layer(map_response(explain_too_large)));
     reflection::add_routes(app.add_service(health).into_axum_router().merge(backup))
+}
+
+/// The gRPC services that the operator and its backup call at the peer port. `config_sha256`: the digest of the configuration file.
+pub fn peer_port_router(parts: PeerPortParts, config_sha256: [u8; 32]) -> Router {
+    let PeerPortParts { node, tls, readiness, partners, transport } = parts;
+    let backup = BackupService::new(node.clone()).peer_port_router();
+    OperateService { node, tls, readiness, partners, config_sha256, transport }.router().merge(backup)
 }
 
 /// Replaces tonic's error for a message that is too large by one with advice. No handler returns its code, `OutOfRange`.

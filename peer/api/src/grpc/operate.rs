@@ -14,6 +14,7 @@ use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{PeerInfo, Transport};
+use sorcha_peer_node::assembly::TEST_REGISTER;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::partners::Partners;
 use sorcha_peer_node::telemetry::readiness::Readiness;
@@ -39,8 +40,6 @@ const FAILED_DIALS_MAX: usize = 32;
 const REGISTERS_MAX: usize = 32;
 /// Peers of other trust domains in a report (`operate.proto`).
 const FOREIGN_PEERS_MAX: usize = 10_000;
-/// Register of test transactions.
-pub const TEST_REGISTER: &str = "sorcha.test";
 /// Body of test transactions.
 const TEST_BODY: &[u8] = b"A test of the network: how soon do all peers have this?";
 /// Enough for the longest list of leaving peers in a drain, with URIs of usual length.

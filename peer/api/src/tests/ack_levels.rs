@@ -13,15 +13,12 @@ use crate::auth::access::Access;
 use crate::publish::ack_level::AckLevel;
 use crate::publish::body_budget::BodyBudget;
 use crate::publish::submit::{self, CompleteSubmission};
-use crate::testing::{TestPeer, get, http, noise, outbox};
+use crate::testing::{TestPeer, get, http, noise};
 
 #[tokio::test]
 async fn a_submission_waits_for_its_holders_or_is_reported_as_pending() {
     let peer = TestPeer::start().await;
     let post = async |path: &str| http(Method::POST, &peer.api, path, &[], "a").await;
-    let reached = post("/v1/transactions?register=held&ack=2").await;
-    assert_eq!((reached.code, &reached.json()["holders"]), (StatusCode::CREATED, &2.into()));
-    assert_eq!(reached.json()["pending"], false);
     let pending = post("/v1/transactions?register=r&ack=1&wait=50ms").await;
     assert_eq!(pending.code, StatusCode::ACCEPTED);
     assert_eq!((&pending.json()["holders"], &pending.json()["pending"]), (&0.into(), &true.into()));
@@ -31,6 +28,11 @@ async fn a_submission_waits_for_its_holders_or_is_reported_as_pending() {
     assert_eq!((local.code, &local.json()["pending"]), (StatusCode::CREATED, &false.into()));
     let holders = get(&peer.api, &format!("/v1/transactions/{id}/holders")).await.json();
     assert_eq!(holders["holders"], 0);
+
+    let _holders = (peer.add_linked_peer("test-peers-1").await, peer.add_linked_peer("test-peers-2").await);
+    let reached = post("/v1/transactions?ack=2").await;
+    assert_eq!((reached.code, &reached.json()["holders"]), (StatusCode::CREATED, &2.into()));
+    assert_eq!(reached.json()["pending"], false);
 }
 
 #[tokio::test]
@@ -116,7 +118,8 @@ async fn a_level_outside_needs_the_label_and_is_repeated_in_the_answer() {
     assert_eq!(*peer.store.head().borrow(), 0, "nothing was stored");
     let pending = post("ack=site&wait=50ms").await;
     assert_eq!((pending.code, &pending.json()["outside"]), (StatusCode::ACCEPTED, &"site".into()));
-    assert_eq!(post("ack=site&register=held").await.code, StatusCode::CREATED);
+    let _linked = peer.add_linked_peer("test-peers-1").await;
+    assert_eq!(post("ack=site").await.code, StatusCode::CREATED);
 }
 
 #[tokio::test]
@@ -130,8 +133,6 @@ async fn levels_are_the_same_over_grpc() {
         wait_ms: 50,
         ..v1::SubmitRequest::default()
     };
-    let reached = node.submit(request("held", 2)).await.expect("accepted").into_inner();
-    assert_eq!((reached.holders, reached.pending), (2, false));
     let pending = node.submit(request("r", 2)).await.expect("accepted").into_inner();
     assert_eq!((pending.holders, pending.pending, pending.id.len()), (0, true, 32));
     let refused = node.submit(request("r", 65)).await.expect_err("refused");
@@ -144,17 +145,28 @@ async fn levels_are_the_same_over_grpc() {
     assert!(answer.pending);
     let asked = v1::GetHoldersRequest { id: answer.id, wanted: 1, wait_ms: 0 };
     assert_eq!(node.get_holders(asked).await.expect("answered").into_inner().holders, 0);
+
+    let _holders = (peer.add_linked_peer("test-peers-1").await, peer.add_linked_peer("test-peers-2").await);
+    let reached = node
+        .submit(v1::SubmitRequest { wait_ms: 60_000, ..request("r", 2) })
+        .await
+        .expect("accepted")
+        .into_inner();
+    assert_eq!((reached.holders, reached.pending), (2, false));
 }
 
 #[tokio::test]
 async fn the_outbox_lists_undeliverable_transactions() {
     let peer = TestPeer::start().await;
+    peer.submit("r", "a").await;
+    peer.submit("r", "b").await;
+    peer.fail_second_delivery();
     let listed = get(&peer.api, "/v1/outbox").await.json();
     assert_eq!(listed["entries"].as_array().expect("a list").len(), 2);
     assert_eq!(listed["entries"][1]["undeliverable"], "linked peers do not take it");
     let one = get(&peer.api, "/v1/outbox?limit=1").await.json();
     assert_eq!(one["entries"].as_array().expect("a list").len(), 1);
-    let id = outbox()[1].id;
+    let id = listed["entries"][0]["id"].as_str().expect("an id");
     for verb in ["retry", "discard"] {
         let path = format!("/v1/outbox/{verb}");
         let all = http(Method::POST, &peer.api, &path, &[], "").await;
@@ -164,8 +176,16 @@ async fn the_outbox_lists_undeliverable_transactions() {
         let other = http(Method::POST, &peer.api, &format!("{path}?id={}", "0".repeat(64)), &[], "").await;
         assert!(other.code == StatusCode::NOT_FOUND && other.text().contains("is not in the outbox"));
     }
+    assert!(!get(&peer.api, "/v1/outbox").await.text().contains(id), "it was discarded");
+}
+
+#[tokio::test]
+async fn the_quarantine_lists_the_transaction_of_a_revoked_peer() {
+    let peer = TestPeer::start().await;
+    let id = peer.quarantine_one().await;
     let kept = get(&peer.api, "/v1/quarantine").await.json();
-    assert_eq!(kept["entries"][0]["reason"], "its certificate expired");
+    assert_eq!(kept["entries"][0]["id"], id.to_string());
+    assert!(kept["entries"][0]["reason"].to_string().contains("revoked"), "{kept}");
     let again = http(Method::POST, &peer.api, "/v1/quarantine/retry", &[], "").await;
     assert_eq!(again.code, StatusCode::OK);
 }

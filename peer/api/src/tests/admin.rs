@@ -9,6 +9,7 @@ use crate::testing::{TestPeer, get, http};
 #[tokio::test]
 async fn metrics_are_served_in_prometheus_text_format() {
     let peer = TestPeer::start().await;
+    let _linked = peer.add_linked_peer("test-peers-1").await;
     peer.submit("r", "a").await;
     let answer = get(&peer.admin, "/metrics").await;
     assert!(

@@ -11,7 +11,13 @@ async fn bans_are_set_listed_and_lifted() {
     let post = async |query: &str| http(Method::POST, &peer.api, &format!("/v1/bans?{query}"), &[], "").await;
     let banned = post("who=bob&reason=it+floods&duration=60000").await;
     assert_eq!(banned.code, StatusCode::OK, "{}", banned.text());
-    let ban = &banned.json()["bans"][1];
+    let listed = banned.json();
+    let ban = listed["bans"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .find(|ban| ban["reason"] == "it floods")
+        .expect("listed");
     assert_eq!((&ban["who"], &ban["by"]), (&"spiffe://test.local/test/bob".into(), &"person".into()));
     assert_eq!(ban["untilUnixMs"].as_u64(), ban["sinceUnixMs"].as_u64().map(|since| since + 60_000));
 

@@ -1,6 +1,7 @@
 //! gRPC's `Node` beside subscriptions, health and reflection.
 
 use bytes::Bytes;
+use sorcha_peer_node::assembly::EVENTS_MAX;
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{
     GetStatusRequest, GetTransactionRequest, ListPeersRequest, SubmitEnd, SubmitPart, SubmitRequest,
@@ -278,18 +279,20 @@ async fn health_and_reflection_are_served() {
 #[tokio::test]
 async fn status_peers_and_events_are_served() {
     let peer = TestPeer::start().await;
+    let _linked = (peer.add_linked_peer("test-peers-1").await, peer.add_linked_peer("test-peers-2").await);
     let mut client = peer.client().await;
     let status = client.get_status(GetStatusRequest {}).await.expect("served").into_inner();
-    assert_eq!((status.name.as_str(), status.peers_known, status.peers_linked), ("test-peers-0", 2, 1));
+    assert_eq!((status.name.as_str(), status.peers_known, status.peers_linked), ("test-peers-0", 2, 2));
     let peers = client.list_peers(ListPeersRequest {}).await.expect("served").into_inner().peers;
     assert_eq!(peers.len(), 2);
     let mut events = client.watch_events(WatchEventsRequest::default()).await.expect("served").into_inner();
-    for _ in 0..20 {
-        peer.events.send(link_event()).expect("a client watches");
+    for _ in 0..EVENTS_MAX + 4 {
+        peer.node.history().publish(link_event());
     }
-    // The channel holds 16: four are missed, which an event reports.
-    let first = events.message().await.expect("open").expect("an event");
-    assert_eq!(first.kind, "events.missed", "{first:?}");
+    // More have come at once than a client may be behind, which an event reports.
+    let missed =
+        async { while events.message().await.expect("open").expect("an event").kind != "events.missed" {} };
+    tokio::time::timeout(TEST_TIMEOUT, missed).await.expect("in time");
     let second = events.message().await.expect("open").expect("an event");
     assert_eq!(
         (second.kind.as_str(), second.peer.as_str()),

@@ -4,10 +4,6 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::{Request, header};
-use jiff::Timestamp;
-use sorcha_peer_identity::tls::TlsState;
-use sorcha_pki::authority::ROOT_VALIDITY;
-use sorcha_pki::{Authority, IssueRequest, SpiffeId, files};
 use sorcha_proto::v1::operate_server::SERVICE_NAME;
 use tonic::Code;
 use tower::ServiceExt as _;
@@ -22,14 +18,9 @@ const EMPTY_MESSAGE: &[u8] = &[0; 5];
 #[tokio::test]
 async fn every_method_refuses_a_caller_without_a_certificate() {
     let peer = TestPeer::start().await;
-    let (directory, now) = (peer.state().join("tls"), Timestamp::now());
-    let authority = Authority::generate("example.org", now, ROOT_VALIDITY).expect("a CA");
-    let uri = SpiffeId::new("example.org", "net", "alice").expect("an identity");
-    let issued = authority.issue(&IssueRequest::new(uri.clone(), now)).expect("issued");
-    files::write_identity(&directory, &issued, authority.certificate_pem()).expect("written");
     let service = OperateService {
         node: peer.node.clone(),
-        tls: Arc::new(TlsState::load(&directory, uri, now).expect("loaded")),
+        tls: Arc::clone(&peer.running.parts.tls),
         readiness: peer.readiness.clone(),
         partners: sorcha_peer_node::partners::Partners::default(),
         config_sha256: [0; 32],

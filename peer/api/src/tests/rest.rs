@@ -1,12 +1,16 @@
 //! REST: every route, right and wrong.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::{Method, StatusCode, header};
+use http_body_util::BodyExt as _;
 use sorcha_peer_core::types::WallTime;
 
+use super::port_fixture::until;
 use crate::rest::openapi::document;
 use crate::rest::routes;
-use crate::testing::{BODY_BYTES_MAX, TestPeer, get, http, link_event, noise};
+use crate::testing::{BODY_BYTES_MAX, TEST_TIMEOUT, TestPeer, get, http, noise, send_request};
 
 #[tokio::test]
 async fn a_submitted_transaction_is_read_back_unchanged() {
@@ -212,43 +216,47 @@ async fn a_body_beyond_the_bound_is_refused_by_its_length_alone() {
 #[tokio::test]
 async fn status_and_peers_are_shown_in_json() {
     let peer = TestPeer::start().await;
+    let linked = peer.add_linked_peer("test-peers-1").await;
     peer.submit("r", "a").await;
     let status = get(&peer.api, "/v1/status").await.json();
     assert_eq!(status["name"], "test-peers-0");
     assert_eq!(status["state"], "online");
     assert_eq!((&status["transactions"], &status["position"]), (&1.into(), &1.into()));
     assert!(status["certificateNotAfterUnixMs"].as_u64().expect("a time") > 0);
+    peer.node.ping(linked.parts.node.identity().id).await.expect("it runs").expect("a round trip");
     let peers = get(&peer.api, "/v1/peers").await.json();
     assert_eq!(peers["peers"][0]["transport"], "stream");
-    assert_eq!(peers["peers"][0]["rttUs"], 1234);
-    assert_eq!(peers["peers"][1]["lastError"], "connection refused");
+    assert!(peers["peers"][0]["rttUs"].as_u64() > Some(0), "{peers}");
+    linked.parts.transport.shutdown(Duration::ZERO).await;
+    until("the reason why the link has ended", async || {
+        let peers = get(&peer.api, "/v1/peers").await.json();
+        peers["peers"][0]["lastError"].as_str().is_some_and(|error| !error.is_empty())
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn events_are_pushed_until_the_peer_stops() {
     let peer = TestPeer::start().await;
-    let (api, events) = (peer.api.clone(), peer.events.clone());
-    let watching = tokio::spawn(async move { get(&api, "/v1/events").await });
-    while events.receiver_count() == 0 {
-        tokio::task::yield_now().await;
+    let mut answer = send_request(Method::GET, &peer.api, "/v1/events", &[], "").await;
+    assert_eq!(answer.headers()[header::CONTENT_TYPE], "text/event-stream");
+    let _linked = peer.add_linked_peer("test-peers-1").await;
+    let mut text = String::new();
+    while let Some(frame) = tokio::time::timeout(TEST_TIMEOUT, answer.frame()).await.expect("in time") {
+        text += &String::from_utf8_lossy(&frame.expect("no error").into_data().expect("data"));
+        if text.contains("event: link.up") {
+            peer.shutdown.cancel();
+        }
     }
-    events.send(link_event()).expect("a client watches");
-    while !events.is_empty() {
-        tokio::task::yield_now().await;
-    }
-    peer.shutdown.cancel();
-    let answer = watching.await.expect("no panic");
-    assert_eq!(answer.headers[header::CONTENT_TYPE], "text/event-stream");
-    let text = answer.text();
-    assert!(text.contains("event: link.up") && text.contains("\"kind\":\"link.up\""), "{text}");
+    assert!(text.contains("\"kind\":\"link.up\""), "{text}");
 }
 
 #[tokio::test]
-async fn a_leave_request_reaches_the_driver() {
+async fn a_leave_request_ends_the_main_loop() {
     let mut peer = TestPeer::start().await;
     let answer = http(Method::POST, &peer.api, "/v1/leave", &[], "").await;
     assert_eq!(answer.code, StatusCode::ACCEPTED);
-    peer.left.take().expect("asked once").await.expect("the driver got the request");
+    peer.running.await_end().await;
 }
 
 #[tokio::test]
@@ -268,7 +276,13 @@ async fn every_operation_of_the_document_is_served_and_every_route_is_in_it() {
             }
             let method: Method = method.to_uppercase().parse().expect("a method");
             let concrete = path.replace("{id}", &"0".repeat(64));
-            let answer = http(method, &peer.api, &concrete, &[], "x").await;
+            // These two would leave the peer unable to answer the others.
+            let own_peer = if ["/v1/leave", "/v1/drain"].contains(&path.as_str()) {
+                Some(TestPeer::start().await)
+            } else {
+                None
+            };
+            let answer = http(method, &own_peer.as_ref().unwrap_or(&peer).api, &concrete, &[], "x").await;
             let code = answer.code.as_u16().to_string();
             assert!(described["responses"].get(&code).is_some(), "{path} answers {code}: {}", answer.text());
         }

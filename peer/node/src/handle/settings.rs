@@ -45,15 +45,6 @@ pub struct SubmitSettings {
     pub domains: FailureDomains,
 }
 
-impl SubmitSettings {
-    /// The default settings with another limit for bodies.
-    #[cfg(any(test, feature = "testing"))]
-    pub fn with_body_limit(body_bytes_max: u64) -> Self {
-        let domains = FailureDomains { site: true, zone: false };
-        Self { body_bytes_max, total_bytes_max: 256 << 20, is_durable: true, compresses: true, domains }
-    }
-}
-
 /// Settings for registers.
 #[derive(Debug, Clone)]
 pub struct RegisterSettings {

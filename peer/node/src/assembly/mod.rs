@@ -1,37 +1,35 @@
 //! Opens the store, and creates and connects the parts of a peer: handle, transport, core and main loop.
 
+mod settings;
+
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use axum::Router;
 use sorcha_config::Config;
-use sorcha_peer_api::grpc::backup::BackupService;
-use sorcha_peer_api::grpc::operate::OperateService;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::peer::Peer;
-use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::{Input, Start};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_identity::verify::{HeaderSigner, SignaturePool};
 use sorcha_peer_net::reach::ReachHandle;
 use sorcha_peer_net::transport::Transport;
-use sorcha_peer_node::bans::{self, BanFile};
-use sorcha_peer_node::driver::{Batch, Completions, Driver, Effects, InputChannels};
-use sorcha_peer_node::handle::history::EventHistory;
-use sorcha_peer_node::handle::{Command, NodeHandle, OwnLabels};
-use sorcha_peer_node::members::RosterExchange;
-use sorcha_peer_node::partners::Partners;
-use sorcha_peer_node::telemetry::metrics::Metrics;
-use sorcha_peer_node::telemetry::readiness::Readiness;
-use sorcha_peer_store::{RecoveredState, Store, StoreOptions};
+use sorcha_peer_store::{OpenError, RecoveredState, Store, StoreOptions};
 use sorcha_peer_system::clock::{Clock, wall_now};
 use sorcha_pki::SpiffeId;
-use tokio::sync::{broadcast, mpsc, watch};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
 
-use super::error::RunError;
-use super::settings::{self, ConfigFile};
-use super::signals::StopSignals;
-use crate::systemd;
+pub use self::settings::{TEST_REGISTER, count_processors};
+use crate::bans::{self, BanFile};
+use crate::driver::{Batch, Completions, Driver, Effects, InputChannels, Stop};
+use crate::handle::history::EventHistory;
+use crate::handle::{Command, NodeHandle, OwnLabels};
+use crate::members::RosterExchange;
+use crate::partners::Partners;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::readiness::Readiness;
 
 /// Inputs from the network that wait for the driver; then sockets slow down (guess: a few ms of work, and at most 32 MiB where all peers send
 /// the largest frames).
@@ -39,88 +37,127 @@ const INPUTS_MAX: usize = 512;
 /// Requests of the local APIs that wait for the driver.
 const COMMANDS_MAX: usize = 1_024;
 /// Events that a slow receiver may be behind.
-const EVENTS_MAX: usize = 1_024;
+pub const EVENTS_MAX: usize = 1_024;
+
+/// Why the parts of a peer cannot be created on this machine.
+#[derive(Debug, thiserror::Error)]
+pub enum AssemblyError {
+    /// The store does not open.
+    #[error("state.directory: {0}")]
+    Store(#[from] OpenError),
+    /// The peer port does not open.
+    #[error("listen.peer: {0}")]
+    PeerPort(String),
+    /// The system refuses a thread or a signal handler.
+    #[error("the process could not be set up: {0}")]
+    Process(#[from] std::io::Error),
+}
+
+/// [`Store::open`], or a variant of it for tests.
+pub type OpenStore = fn(&StoreOptions) -> Result<(Store, RecoveredState), OpenError>;
 
 /// What a peer loads from its state directory.
-pub(super) struct SavedState {
+pub struct SavedState {
     store: Store,
-    pub(super) recovered: RecoveredState,
+    recovered: RecoveredState,
     own_labels: OwnLabels,
     bans: Vec<Ban>,
 }
 
 impl SavedState {
-    pub(super) async fn open(config: &Config, own: &SpiffeId) -> Result<Self, RunError> {
-        let (store, recovered, own_labels) =
-            systemd::extend_start("opening the store", open_store(config)).await?;
-        Ok(Self { store, recovered, own_labels, bans: bans::load_saved(&config.state_directory, own) })
+    /// Opens the store on a blocking thread, because a repair or an import can take minutes.
+    pub async fn open(config: &Config, own: &SpiffeId, open_store: OpenStore) -> Result<Self, AssemblyError> {
+        let (options, own) = (settings::store_options(config), own.clone());
+        let open = move || {
+            let (store, recovered) = open_store(&options)?;
+            let own_labels = OwnLabels::load(&options.directory, &store);
+            Ok(Self { store, recovered, own_labels, bans: bans::load_saved(&options.directory, &own) })
+        };
+        tokio::task::spawn_blocking(open).await.map_err(std::io::Error::from)?
+    }
+
+    /// The number of transactions in the store.
+    pub fn count_transactions(&self) -> u64 {
+        self.recovered.transactions
     }
 }
 
-async fn open_store(config: &Config) -> Result<(Store, RecoveredState, OwnLabels), RunError> {
-    let options = StoreOptions {
-        directory: config.state_directory.clone(),
-        own: PeerId::of_uri(&config.uri()),
-        cache_bytes_max: config.cache_bytes_max,
-        idempotency_key_age: config.idempotency_key_age,
-    };
-    let open = move || {
-        Store::open(&options).map(|(store, recovered)| {
-            let own_labels = OwnLabels::load(&options.directory, &store);
-            (store, recovered, own_labels)
-        })
-    };
-    let opened = tokio::task::spawn_blocking(open).await.map_err(std::io::Error::from)?;
-    opened.map_err(|error| RunError::Machine(format!("state.directory: {error}")))
+/// The handles that the APIs and the background tasks share.
+pub struct Parts {
+    /// Sends requests to the main loop, and reads the store.
+    pub node: NodeHandle,
+    /// The peer's certificate and the roots that it trusts.
+    pub tls: Arc<TlsState>,
+    /// What the probes report.
+    pub readiness: Readiness,
+    /// What `/metrics` reports.
+    pub metrics: Metrics,
+    /// The links to other peers.
+    pub transport: Transport,
+    /// Where the transport listens, with the actual port.
+    pub peer_address: SocketAddr,
+    /// Sends inputs to the core.
+    pub completions: Completions,
+    /// Saves the bans that are in force.
+    pub ban_file: BanFile,
+    /// The addresses of other trust domains.
+    pub partners: Partners,
+    /// Only in a network without an operator.
+    pub roster_exchange: Option<RosterExchange>,
 }
 
-/// The handles that the APIs and the background tasks share.
-pub(super) struct Parts {
-    pub(super) node: NodeHandle,
-    pub(super) tls: Arc<TlsState>,
-    pub(super) readiness: Readiness,
-    pub(super) metrics: Metrics,
-    pub(super) transport: Transport,
-    /// Where the transport listens, with the actual port.
-    pub(super) peer_address: SocketAddr,
-    /// Sends inputs to the core.
-    pub(super) completions: Completions,
-    pub(super) ban_file: BanFile,
-    pub(super) partners: Partners,
-    /// Only in a network without an operator.
-    pub(super) roster_exchange: Option<RosterExchange>,
+/// The parts that the services of the peer port need. They exist before the transport, which needs those services to start.
+#[derive(Debug, Clone)]
+pub struct PeerPortParts {
+    /// Sends requests to the main loop, and reads the store.
+    pub node: NodeHandle,
+    /// The peer's certificate and the roots that it trusts.
+    pub tls: Arc<TlsState>,
+    /// What the probes report.
+    pub readiness: Readiness,
+    /// The addresses of other trust domains.
+    pub partners: Partners,
+    /// Set as soon as the transport has started.
+    pub transport: Arc<OnceLock<Transport>>,
 }
 
 /// The core with its inputs and effects, before it runs.
-pub(super) struct MainLoop {
+pub struct MainLoop {
     core: Peer,
     clock: Clock,
     effects: Effects,
     history: EventHistory,
-    network: mpsc::Receiver<Input>,
-    commands: mpsc::Receiver<Command>,
+    /// Frames and changes of links.
+    pub network: mpsc::Receiver<Input>,
+    /// The requests of [`NodeHandle`].
+    pub commands: mpsc::Receiver<Command>,
 }
 
 impl MainLoop {
     /// Runs until a stop is requested and all links are closed, at most `links_deadline` after the request. Returns the time of the request.
-    pub(super) fn run(self, signals: StopSignals, links_deadline: Duration) -> impl Future<Output = Instant> {
+    pub fn run(
+        self,
+        stop: oneshot::Receiver<Stop>,
+        stop_now: CancellationToken,
+        links_deadline: Duration,
+    ) -> impl Future<Output = Instant> {
         let Self { core, clock, effects, history, network, commands } = self;
-        let inputs = InputChannels { network, commands, stop: signals.stop, stop_now: signals.stop_now };
+        let inputs = InputChannels { network, commands, stop, stop_now };
         Driver::new(core, clock, effects, history).run(inputs, links_deadline)
     }
 }
 
-/// Creates the parts. The peer port listens from here on; its inputs wait until the main loop runs.
-pub(super) fn connect_parts(
+/// Creates the parts. The peer port listens from here on, and also serves the roster and `services`. Its inputs wait until the main loop
+/// runs.
+pub fn connect_parts(
     config: &Config,
-    file: &ConfigFile,
     tls: Arc<TlsState>,
     roster_exchange: Option<RosterExchange>,
     state: SavedState,
-) -> Result<(Parts, MainLoop), RunError> {
+    services: impl FnOnce(PeerPortParts) -> Router,
+) -> Result<(Parts, MainLoop), AssemblyError> {
     let SavedState { store, recovered, own_labels, bans } = state;
     let readiness = Readiness::default();
-    readiness.set_config_warnings(file.warnings.clone());
     readiness.set_credentials(&tls.current());
 
     let current_bans = watch::Sender::new(bans.clone());
@@ -130,15 +167,20 @@ pub(super) fn connect_parts(
     let node = node.with_ban_file(ban_file.clone()).with_registers(registers);
 
     let partners = Partners::new(config.heartbeat_interval);
-    let operator = OperateService {
+    let port = PeerPortParts {
         node: node.clone(),
         tls: Arc::clone(&tls),
         readiness: readiness.clone(),
         partners: partners.clone(),
-        config_sha256: file.sha256,
         transport: Arc::default(),
     };
-    let (transport, peer_address, network) = start_transport(config, operator, roster_exchange.clone())?;
+    let routes =
+        roster_exchange.clone().map(RosterExchange::router).unwrap_or_default().merge(services(port.clone()));
+    let (inputs, network) = mpsc::channel(INPUTS_MAX);
+    let (transport, peer_address) =
+        Transport::start(settings::transport_config(config), port.tls, inputs, routes)
+            .map_err(|error| AssemblyError::PeerPort(error.to_string()))?;
+    port.transport.get_or_init(|| transport.clone());
     let parts = Parts {
         node,
         tls,
@@ -173,27 +215,6 @@ fn create_handle(config: &Config, store: Store, incarnation: u64) -> (NodeHandle
         ReachHandle::new(has_configured_address),
     );
     (node, commands)
-}
-
-/// Opens the peer port, which also serves the operator, its backup and the roster. Returns the transport, its address, and the receiver of its inputs.
-fn start_transport(
-    config: &Config,
-    operator: OperateService,
-    roster_exchange: Option<RosterExchange>,
-) -> Result<(Transport, SocketAddr, mpsc::Receiver<Input>), RunError> {
-    let (tls, operator_transport) = (Arc::clone(&operator.tls), Arc::clone(&operator.transport));
-    let (inputs, network) = mpsc::channel(INPUTS_MAX);
-    let backup = BackupService::new(operator.node.clone()).peer_port_router();
-    let routes = roster_exchange
-        .map(RosterExchange::router)
-        .unwrap_or_default()
-        .merge(operator.router())
-        .merge(backup);
-    let (transport, address) = Transport::start(settings::transport_config(config), tls, inputs, routes)
-        .map_err(|error| RunError::Machine(format!("listen.peer: {error}")))?;
-    // This is the only place that sets it.
-    let _set = operator_transport.set(transport.clone());
-    Ok((transport, address, network))
 }
 
 impl Parts {
@@ -233,7 +254,7 @@ impl Parts {
             store,
             transport: self.transport.clone(),
             metrics: self.metrics.clone(),
-            signatures: SignaturePool::start(Arc::clone(&self.tls), settings::count_processors())?,
+            signatures: SignaturePool::start(Arc::clone(&self.tls), count_processors())?,
             compresses: self.node.submit_settings().compresses,
             bans,
             failover: self.node.serving().failover.subscribe(),

@@ -1,5 +1,7 @@
 //! Sample values for the tests of this crate and of those above it.
 
+mod network;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +16,10 @@ use sorcha_peer_store::{Source, Store, StoreOptions};
 use sorcha_peer_system::clock::wall_now;
 use tokio::sync::oneshot;
 
+pub use self::network::{RunningNode, TestNetwork};
 use crate::handle::Identity;
 
-/// The incarnation (start number) of the test peer and of the origins of its transactions. As a time it is long ago.
+/// The incarnation (start number) of the sample peer and of the origins of sample transactions. As a time it is long ago.
 pub const INCARNATION: u64 = 3;
 
 /// A peer named `test-peers-0`.

@@ -1,11 +1,9 @@
 //! Converts the configuration into the settings of each part of a peer.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use sorcha_config::problem::Origin;
-use sorcha_config::{Compression, Config, Setting};
-use sorcha_peer_api::grpc::operate::TEST_REGISTER;
+use sorcha_config::{Compression, Config};
 use sorcha_peer_core::config::ProtocolConfig;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_peer_core::failure_domain::FailureDomains;
@@ -15,36 +13,25 @@ use sorcha_peer_core::types::bounds::LABEL_BYTES_MAX;
 use sorcha_peer_core::types::{Address, PeerId};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{Timeouts, TransportConfig};
-use sorcha_peer_node::handle::{Identity, OwnLabels, RegisterSettings, SubmitSettings};
-use sorcha_pki::SpiffeId;
+use sorcha_peer_store::StoreOptions;
 
-use super::error::RunError;
+use crate::handle::{Identity, OwnLabels, RegisterSettings, SubmitSettings};
 
-/// The configuration file, for the admin page and the operator.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ConfigFile {
-    /// SHA-256 of the file.
-    pub sha256: [u8; 32],
-    /// All settings with their sources.
-    pub settings: Vec<Setting>,
-    /// Its ignored and doubtful values.
-    pub warnings: Vec<String>,
-    /// The file `partners` beside it.
-    pub partners: Option<PathBuf>,
-    /// The file `denied` beside it.
-    pub denied: Option<PathBuf>,
-    /// The file `<name>.addresses` beside it.
-    pub addresses: Option<PathBuf>,
-}
+/// The register of the operator's test transactions.
+pub const TEST_REGISTER: &str = "sorcha.test";
 
-pub(super) fn count_processors() -> usize {
+/// The processors that this process may use.
+pub fn count_processors() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
-pub(super) fn spiffe_id(config: &Config) -> Result<SpiffeId, RunError> {
-    SpiffeId::new(&config.trust_domain, &config.network_id, &config.name).map_err(|error| {
-        RunError::Configuration(format!("trustDomain, networkId and name make no identity: {error}"))
-    })
+pub(super) fn store_options(config: &Config) -> StoreOptions {
+    StoreOptions {
+        directory: config.state_directory.clone(),
+        own: PeerId::of_uri(&config.uri()),
+        cache_bytes_max: config.cache_bytes_max,
+        idempotency_key_age: config.idempotency_key_age,
+    }
 }
 
 pub(super) fn transport_config(config: &Config) -> TransportConfig {

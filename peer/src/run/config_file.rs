@@ -1,0 +1,31 @@
+//! What `run` knows about its configuration beyond the values.
+
+use std::path::PathBuf;
+
+use sorcha_config::{Config, Setting};
+use sorcha_pki::SpiffeId;
+
+use super::error::RunError;
+
+/// The configuration file, for the admin page and the operator.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ConfigFile {
+    /// SHA-256 of the file.
+    pub sha256: [u8; 32],
+    /// All settings with their sources.
+    pub settings: Vec<Setting>,
+    /// Its ignored and doubtful values.
+    pub warnings: Vec<String>,
+    /// The file `partners` beside it.
+    pub partners: Option<PathBuf>,
+    /// The file `denied` beside it.
+    pub denied: Option<PathBuf>,
+    /// The file `<name>.addresses` beside it.
+    pub addresses: Option<PathBuf>,
+}
+
+pub(super) fn spiffe_id(config: &Config) -> Result<SpiffeId, RunError> {
+    SpiffeId::new(&config.trust_domain, &config.network_id, &config.name).map_err(|error| {
+        RunError::Configuration(format!("trustDomain, networkId and name make no identity: {error}"))
+    })
+}
