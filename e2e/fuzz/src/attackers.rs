@@ -3,7 +3,8 @@
 //! Uses two honest peers from the core's own test network, with simulated disks and clock. Every signature counts as valid, so the
 //! attackers' messages are as credible as possible.
 
-#[path = "../../../peer/core/tests/network/mod.rs"]
+#[expect(dead_code, reason = "the tests of the core use the rest")]
+#[path = "../../../peer/core/tests/integration/network/mod.rs"]
 mod network;
 
 use std::time::Duration;

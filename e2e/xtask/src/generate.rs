@@ -94,7 +94,17 @@ const VECTORS_PASSES: usize = 2;
 
 /// Tests write the vectors, since these come from several crates, and the same tests check them.
 fn update_vectors(workspace: &Workspace, check: bool) -> Result<()> {
-    let tests = ["test", "--quiet", "--workspace", "--no-fail-fast", "--test", "vectors"];
+    let tests = [
+        "test",
+        "--quiet",
+        "--workspace",
+        "--no-fail-fast",
+        "--test",
+        "integration",
+        "--test",
+        "extended",
+        "vectors::",
+    ];
     if !check {
         for _ in 0..VECTORS_PASSES {
             // Failures are ignored here: a test may read a vector before another has written it. The run below decides.

@@ -1,0 +1,4 @@
+//! Tests of the peer's configuration, through the public interface of the crate.
+
+mod loading;
+mod spellings;

@@ -1,0 +1,7 @@
+//! Tests of certificates and signatures, through the public interface of the crate.
+
+mod bundles;
+mod checking;
+mod constraints;
+mod issuing;
+mod vectors;

@@ -1,0 +1,100 @@
+//! `register leave`: a member discards its copy, stays out against owners, restarts and restores, and can come back.
+
+use anyhow::ensure;
+use sorcha_e2e::plain;
+
+use crate::backup::harness::{
+    ORDERS, SOON, await_answer, await_count, create_orders, ensure_delivers, ensure_one_message,
+    erase_and_wait, find_marker, get, items, lose_disks, network, request, run_register_command,
+    start_linked, submit, submit_marked,
+};
+use crate::backup::location::Location;
+
+#[test]
+fn a_member_that_has_left_holds_nothing_is_not_waited_for_and_is_not_added_again() -> anyhow::Result<()> {
+    let [owner, member] = &network(["owner", "member"])?;
+    let [_owner_runs, member_runs] = start_linked([owner, member])?;
+    create_orders(owner, &[member])?;
+    let (orders, news) = (submit_marked(member)?, submit(member, "news", b"stays")?);
+    await_count(owner, 4)?;
+    ensure_one_message(&owner.cli(&["register", "leave", "orders"])?, &["only owner", "--force"])?;
+    ensure!(run_register_command(member, &["leave", "orders"])?.contains("discarded 3 transactions"));
+    drop(member_runs);
+    let _member_runs = member.start()?;
+
+    let path = format!("/v1/registers/{ORDERS}");
+    await_answer(owner, &path, |known| known["warnings"].to_string().contains("a member has left"))?;
+    ensure!(find_marker(member)?.is_empty());
+    erase_and_wait(owner, &orders[..1])?;
+    ensure_one_message(&owner.cli(&["register", "leave", "orders"])?, &["only copy"])?;
+    run_register_command(owner, &["remove", "orders", "member"])?;
+    run_register_command(owner, &["add", "orders", "member", "--writer"])?;
+    let later = submit(owner, ORDERS, b"later")?;
+    let barrier = submit(owner, "news&ack=1", b"arrives after the declarations")?;
+    assert_eq!(get(member, &path)?["withdrawal"], "left");
+    ensure_one_message(
+        &member.cli(&["submit", "--register", ORDERS, "--text", "x"])?,
+        &["has left", "rejoin"],
+    )?;
+    ensure_delivers(member, &[&news, &barrier])?;
+
+    run_register_command(member, &["rejoin", "orders"])?;
+    await_count(member, 6)?;
+    ensure_delivers(member, &[&news, &barrier, &orders[1], &orders[2], &later])?;
+    await_answer(owner, &path, |known| items(&known["warnings"]).is_empty()).map(drop)
+}
+
+#[test]
+fn a_member_is_told_of_its_only_copies_and_gets_the_others_back_without_a_restart() -> anyhow::Result<()> {
+    let [owner, member] = &network(["owner", "member"])?;
+    let [owner_runs, _member_runs] = start_linked([owner, member])?;
+    create_orders(owner, &[member])?;
+    let query = format!("{ORDERS}&ack=1");
+    let shared = [submit(owner, &query, b"theirs")?, submit(member, &query, b"ours")?];
+    owner_runs.stop()?;
+    submit(member, ORDERS, b"only here")?;
+    let leave = |body: &str| {
+        plain::request(
+            &member.api(),
+            "POST",
+            &format!("/v1/registers/{ORDERS}/leave"),
+            None,
+            body.as_bytes(),
+            SOON,
+        )
+    };
+    assert_eq!(leave("{}")?.code, 409);
+    let told = leave(r#"{"dryRun": true, "force": true}"#)?.json();
+    ensure!(
+        told["transactions"] == 3 && told["risks"].to_string().contains("1 in `sorcha-peer outbox list`"),
+        "{told}"
+    );
+    await_count(member, 3)?;
+    assert_eq!(leave(r#"{"force": true}"#)?.code, 200);
+    await_answer(member, "/v1/status", |status| status["transactions"] == 0 && status["outbox"] == 0)?;
+
+    let _owner_runs = owner.start()?;
+    assert_eq!(request(member, "POST", &format!("/v1/registers/{ORDERS}/rejoin"))?.code, 200);
+    await_count(member, 2)?;
+    ensure_delivers(member, &[&shared[0], &shared[1]])
+}
+
+#[test]
+fn a_restore_brings_back_a_register_that_was_left_only_on_request() -> anyhow::Result<()> {
+    let ([peer], location) = (&network(["peer"])?, Location::directory()?);
+    let running = start_linked([peer])?;
+    create_orders(peer, &[])?;
+    let (order, news) = (submit(peer, ORDERS, b"order")?, submit(peer, "news", b"stays")?);
+    location.back_up(peer, &[])?;
+    run_register_command(peer, &["leave", "orders", "--force"])?;
+    location.back_up(peer, &[])?;
+    let _running = lose_disks([peer], running)?;
+    location.restore(peer, &[])?;
+    assert_eq!(get(peer, &format!("/v1/registers/{ORDERS}"))?["withdrawal"], "left");
+    ensure_delivers(peer, &[&news])?;
+
+    run_register_command(peer, &["rejoin", "orders"])?;
+    location.restore(peer, &["--register", ORDERS])?;
+    location.restore(peer, &[])?;
+    ensure_delivers(peer, &[&news, &order])
+}

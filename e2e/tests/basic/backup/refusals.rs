@@ -1,0 +1,109 @@
+//! A restore reports the transactions of unknown roots and revoked signers, and brings them back once the cause is removed.
+
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::wait;
+
+use crate::backup::harness::{
+    History, ORDERS, SOON, await_answer, await_count, await_membership, create_orders, ensure_delivers,
+    ensure_one_message, items, network, start_linked, submit, text,
+};
+use crate::backup::location::Location;
+
+/// Restores, which must end with a refusal. Returns the report.
+pub(crate) fn restore_in_part(location: &Location, peer: &Solo) -> anyhow::Result<Value> {
+    let output = location.run(peer, "restore", &["-o", "json"])?;
+    ensure!(output.code != Some(0) && output.err.contains("was refused"), "{}{}", output.text(), output.err);
+    output.json()
+}
+
+/// How many things a restore has refused for this cause.
+pub(crate) fn count_refused(report: &Value, cause: &str) -> u64 {
+    let refusals = items(&report["refusals"]).iter().filter(|refusal| refusal["cause"] == cause);
+    refusals.filter_map(|refusal| refusal["count"].as_u64()).sum()
+}
+
+#[test]
+fn a_network_with_a_new_ca_restores_once_the_old_root_is_confirmed() -> anyhow::Result<()> {
+    let (location, old) = (Location::directory()?, &Solo::prepare("owner")?);
+    let running = old.start()?;
+    run_old_network(old)?;
+    location.back_up(old, &[])?;
+    let history = History::of(old)?;
+    drop(running);
+
+    let [owner, member] = &network(["owner", "member"])?;
+    let _running = start_linked([owner, member])?;
+    let roots = location.inspect("roots", &["-o", "json"])?.ok()?.json()?;
+    let [root] = items(&roots) else { anyhow::bail!("not one root: {roots}") };
+    let fingerprint = text(&root["fingerprint"]);
+    let refused = location.run(owner, "restore", &[])?;
+    ensure!(refused.code != Some(0) && refused.err.contains(fingerprint), "{}", refused.err);
+    ensure!(refused.text().contains("(untrusted)"), "{}", refused.text());
+    let report = restore_in_part(&location, owner)?;
+    ensure!(report["stored"] == 0 && count_refused(&report, "untrusted") == 2, "{report}");
+    ensure_one_message(&location.inspect("roots", &["--confirm", &"0".repeat(64)])?, &["has no root"])?;
+
+    let pem = location.inspect("roots", &["--confirm", &fingerprint.to_uppercase()])?.ok()?.out;
+    assert_eq!(pem, std::fs::read(old.path().join("ca/ca.crt"))?);
+    std::fs::write(owner.path().join("tls/retired.crt"), &pem)?;
+    wait::until("the owner reads the file", SOON, || {
+        owner.log().contains("loaded new certificate files").then_some(())
+    })?;
+    location.restore(owner, &[])?;
+    // The member gets the root late. It must not wait the minute after which the owner offers the register again.
+    wait::until("the member refuses the declaration", SOON, || {
+        member.log().contains("refused a declaration").then_some(())
+    })?;
+    std::fs::write(member.path().join("tls/retired.crt"), &pem)?;
+    let began = Instant::now();
+    await_membership(member, true)?;
+    assert!(began.elapsed() < Duration::from_secs(40), "{:?}", began.elapsed());
+    for peer in [owner, member] {
+        history.await_at(peer)?;
+    }
+    submit(member, &format!("{ORDERS}&ack=1"), b"under the new root").map(drop)
+}
+
+fn run_old_network(owner: &Solo) -> anyhow::Result<()> {
+    create_orders(owner, &[])?;
+    owner.cli(&["register", "add", ORDERS, "member", "--writer"])?.ok()?;
+    ["news", ORDERS]
+        .into_iter()
+        .try_for_each(|register| submit(owner, register, b"under the old root").map(drop))
+}
+
+#[test]
+fn transactions_of_a_signer_that_the_peer_or_the_backup_has_revoked_are_reported() -> anyhow::Result<()> {
+    let [before, after] = [Location::directory()?, Location::directory()?];
+    let [first, stolen] = &network(["first", "stolen"])?;
+    let [first_runs, stolen_runs] = start_linked([first, stolen])?;
+    let [own, doubtful] = [submit(first, "news&ack=1", b"1")?, submit(stolen, "news&ack=1", b"2")?];
+    before.back_up(first, &[])?;
+    let denied = first.path().join("denied");
+    std::fs::write(&denied, format!("revoke stolen {}\n", Timestamp::now() - SignedDuration::from_secs(1)))?;
+    await_answer(first, "/v1/status", |status| status["peersLinked"] == 0)?;
+    after.back_up(first, &[])?;
+    drop((first_runs, stolen_runs));
+
+    std::fs::remove_dir_all(first.state())?;
+    let running = first.start()?;
+    let report = restore_in_part(&before, first)?;
+    ensure!(report["stored"] == 1 && count_refused(&report, "untrusted") == 1, "{report}");
+    ensure!(text(&report["refusals"][0]["reason"]).contains("revoked"), "{report}");
+    drop(running);
+
+    // The file is lost with the machine.
+    std::fs::remove_file(denied)?;
+    std::fs::remove_dir_all(first.state())?;
+    let _running = first.start()?;
+    let report = restore_in_part(&after, first)?;
+    ensure!(count_refused(&report, "revoked") == 1 && report.to_string().contains(&stolen.uri()), "{report}");
+    await_count(first, 1)?;
+    after.restore(first, &["--ignore-revocations"])?;
+    ensure_delivers(first, &[&own, &doubtful])
+}

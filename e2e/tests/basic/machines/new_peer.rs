@@ -1,0 +1,184 @@
+//! What `init` and `join` write and say.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context as _, ensure};
+use sorcha_e2e::lab::{self, Host, Lab};
+use sorcha_e2e::programs::{self, ProgramOutput};
+use sorcha_e2e::{skip, wait};
+
+use crate::machines::{SOON, lacks_program};
+
+/// Runs `init` in the directory through a shell. `before` precedes the program on its command line.
+fn init(directory: &Path, before: &str, advertise: &str) -> anyhow::Result<ProgramOutput> {
+    let script = format!(
+        "{before} \"$0\" init acme --name office --no-start --config etc/sorcha/peer.yaml --state srv/state --advertise {advertise}"
+    );
+    let mut shell = programs::command_of(Path::new("sh"));
+    shell.args(["-c", &script]).arg(programs::directory().join("sorcha-peer")).current_dir(directory);
+    programs::run(&mut shell)?.ok()
+}
+
+#[test]
+fn the_umask_decides_no_mode() -> anyhow::Result<()> {
+    for umask in ["000", "027", "077"] {
+        let directory = tempfile::tempdir()?;
+        init(directory.path(), &format!("umask {umask};"), "office.test")?;
+        for (path, wanted) in [
+            ("etc", 0o755),
+            ("etc/sorcha", 0o755),
+            ("etc/sorcha/peer.yaml", 0o644),
+            ("srv", 0o755),
+            ("srv/state", 0o700),
+            ("srv/state/tls/tls.key", 0o600),
+        ] {
+            let mode = directory.path().join(path).metadata()?.mode() & 0o777;
+            ensure!(mode == wanted, "with umask {umask}, {path} has mode {mode:o}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn init_keeps_the_roster_of_an_earlier_network_and_warns() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    ensure!(!init(directory.path(), "", "office.test")?.err.contains("a network already"));
+    let earlier = std::fs::read(directory.path().join("srv/state/members/roster"))?;
+    let output = init(directory.path(), "rm etc/sorcha/peer.yaml;", "office.test")?;
+    let copy = output.err.lines().find_map(|line| line.split_once("is kept in ")?.1.strip_suffix('.'));
+    ensure!(std::fs::read(copy.with_context(|| output.err.clone())?)? == earlier);
+    Ok(())
+}
+
+#[test]
+fn every_new_name_is_synced_with_its_directory() -> anyhow::Result<()> {
+    if let Some(reason) = lacks_program("strace") {
+        skip!("machines::synced", reason);
+    }
+    let directory = tempfile::tempdir()?;
+    let top = directory.path().canonicalize()?;
+    init(&top, "strace -f -y -o calls -e status=successful -e trace=/^mkdir,/^rename,fsync", "office.test")?;
+    let calls = std::fs::read_to_string(top.join("calls"))?;
+    let calls: Vec<&str> = calls.lines().collect();
+    let is_synced = |path: &Path, from: usize| {
+        calls[from..]
+            .iter()
+            .any(|call| call.contains("fsync(") && call.contains(&format!("<{}>", path.display())))
+    };
+    ensure!(calls.iter().any(|call| call.contains("fsync(") && call.contains("peer.yaml")), "{calls:#?}");
+    for (position, call) in calls.iter().enumerate() {
+        // The last path of both calls is the new name.
+        if let Some(created) = call.rsplit('"').nth(1) {
+            let created = top.join(created);
+            ensure!(is_synced(created.parent().context("a parent")?, position), "no sync follows {call}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn the_proxy_of_the_environment_is_saved_without_showing_its_password() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let variables = "HTTPS_PROXY=http://ann:s%3Acret@proxy.test:3128 NO_PROXY='.corp.test, 10.0.0.0/8,/run/x.sock|<local>,*.lan'";
+    let output = init(directory.path(), variables, "office.test")?;
+    let config = directory.path().join("etc/sorcha/peer.yaml");
+    ensure!(output.err.contains("proxy.test:3128") && !std::fs::read_to_string(&config)?.contains("cret"));
+    let password = directory.path().join("srv/state/proxy/password");
+    ensure!(std::fs::read_to_string(&password)? == "s:cret" && password.metadata()?.mode() & 0o777 == 0o600);
+    let shown =
+        programs::run(programs::command("sorcha-peer").args(["config", "show"]).arg(&config))?.ok()?.text();
+    for value in ["http://proxy.test:3128", ".corp.test, 10.0.0.0/8, <local>, *.lan", "srv/state/proxy"] {
+        ensure!(shown.contains(value), "{shown}");
+    }
+
+    for (variables, warning) in
+        [("HTTPS_PROXY=socks5://proxy.test", "is ignored"), ("HTTPS_PROXY=ann@proxy.test", "proxy.test:80")]
+    {
+        let directory = tempfile::tempdir()?;
+        let output = init(directory.path(), variables, "office.test")?;
+        ensure!(output.err.contains(warning), "{output:?}");
+        let config = directory.path().join("etc/sorcha/peer.yaml");
+        programs::run(programs::command("sorcha-peer").args(["config", "check"]).arg(config))?.ok()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_address_that_no_other_machine_can_dial_is_not_promised() -> anyhow::Result<()> {
+    for address in ["0.0.0.0:7450", "'[::]:7450'", "255.255.255.255:7450", "127.0.0.1"] {
+        let directory = tempfile::tempdir()?;
+        let output = init(directory.path(), "", &format!("{address} --advertise office.test"))?;
+        ensure!(output.text().contains("reach this one at office.test:7450.\n"), "{output:?}");
+        ensure!(output.err.contains("is ignored") == (address != "127.0.0.1"), "{output:?}");
+    }
+    // As the released `init` wrote it.
+    let directory = tempfile::tempdir()?;
+    init(directory.path(), "", "office.test")?;
+    let config = directory.path().join("etc/sorcha/peer.yaml");
+    std::fs::write(&config, std::fs::read_to_string(&config)?.replace("office.test", "0.0.0.0"))?;
+    let checked =
+        programs::run(programs::command("sorcha-peer").args(["config", "check"]).arg(config))?.ok()?;
+    ensure!(checked.err.contains("no other machine can dial 0.0.0.0:7450"), "{checked:?}");
+    Ok(())
+}
+
+/// A peer that `init` or `join` runs; dropping it kills it.
+struct Member {
+    child: Child,
+    directory: tempfile::TempDir,
+}
+
+impl Member {
+    fn start(host: &Host, arguments: &[&str]) -> anyhow::Result<Self> {
+        let directory = tempfile::tempdir()?;
+        let mut command = peer_on(host, arguments);
+        command.args(["--config", "peer.yaml", "--state", "state"]).current_dir(directory.path());
+        let member = Self { child: command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?, directory };
+        wait::until("the peer answers", SOON, || status(host, "table"))?;
+        Ok(member)
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let _gone = self.child.kill();
+        let _ended = self.child.wait();
+    }
+}
+
+fn peer_on(host: &Host, arguments: &[&str]) -> Command {
+    host.run(programs::command("sorcha-peer").args(arguments))
+}
+
+fn status(host: &Host, format: &str) -> Option<ProgramOutput> {
+    programs::run(&mut peer_on(host, &["status", "-o", format])).ok()?.ok().ok()
+}
+
+#[test]
+fn the_status_shows_failing_addresses_of_the_invitation_only_without_a_link() -> anyhow::Result<()> {
+    const OFFICE_LAN: &str = "192.168.77.2:7450";
+    if let Some(reason) = lab::lacks(&[]) {
+        skip!("machines::status", reason);
+    }
+    let lab = Lab::new()?;
+    let (office_host, shop_host) = (lab.public.host()?, lab.public.host()?);
+    let public = office_host.ipv4.to_string();
+    let office = Member::start(&office_host, &["init", "acme", "--name", "office", "--advertise", &public])?;
+    let mut invite =
+        peer_on(&office_host, &["invite", "shop", "--address", &public, "--address", OFFICE_LAN, "--config"]);
+    let invitation = programs::run(invite.arg(office.directory.path().join("peer.yaml")))?.ok()?.text();
+    let _shop = Member::start(&shop_host, &["join", invitation.trim()])?;
+    wait::until("the shop is linked, and has tried the other address", SOON, || {
+        let status = status(&shop_host, "json")?.json().ok()?;
+        let has_failed = status["bootstrap"].as_array()?.iter().any(|at| at["failures"].as_u64() > Some(0));
+        (has_failed && status["peersLinked"] == 1).then_some(())
+    })?;
+    let table = status(&shop_host, "table").context("a status")?.text();
+    ensure!(!table.contains(OFFICE_LAN), "{table}");
+    drop(office);
+    wait::until("the status says what was tried", SOON, || {
+        status(&shop_host, "table")?.text().contains(OFFICE_LAN).then_some(())
+    })
+}

@@ -1,0 +1,24 @@
+//! End-to-end tests that `cargo xtask test` runs on any machine. The few cases that need root, a release or another program are left
+//! to `cargo xtask test --all`.
+
+mod application;
+mod backup;
+mod bad_input;
+mod bandwidth;
+mod chaos;
+mod cli;
+mod clock;
+mod compression;
+mod damaged_store;
+mod failover;
+mod first_certificate;
+mod local_partners;
+mod local_registers;
+mod machines;
+mod network;
+mod overload;
+mod readers;
+mod registers;
+mod retention;
+mod traces;
+mod trust;

@@ -1,0 +1,62 @@
+//! What a peer lists: its private registers, and the members of the network.
+
+use anyhow::ensure;
+use sorcha_e2e::plain::Connection;
+
+use crate::registers::harness::{
+    ORDERS, SOON, await_answer, bootstrap, create, get, items, network, start_linked, submit,
+};
+
+#[test]
+fn registers_are_listed_by_name_up_to_a_limit_and_found_by_their_short_name() -> anyhow::Result<()> {
+    let [owner] = &network(["owner"])?;
+    let _running = start_linked([owner])?;
+    let names: Vec<String> = (10..80).map(|number| format!("solo.test/shop-{number}")).collect();
+    let mut connection = Connection::open(&owner.api(), SOON)?;
+    for name in names.iter().rev() {
+        let request = serde_json::json!({ "name": name, "members": ["owner"] }).to_string();
+        let answer = connection.send(
+            "POST",
+            "/v1/registers",
+            "content-type: application/json\r\n",
+            request.as_bytes(),
+        )?;
+        ensure!(answer.code < 300, "{answer:?}");
+    }
+    for (path, count) in [("/v1/registers", names.len()), ("/v1/registers?limit=3", 3)] {
+        let answer = get(owner, path)?;
+        let listed: Vec<&str> =
+            items(&answer["registers"]).iter().filter_map(|one| one["name"].as_str()).collect();
+        assert_eq!(listed, names[..count]);
+    }
+    let output = owner.cli(&["submit", "--register", "shop-79", "--text", "for all"])?.ok()?;
+    ensure!(output.err.contains("--register solo.test/shop-79"), "{output:?}");
+    Ok(())
+}
+
+#[test]
+fn neither_a_partial_peer_nor_one_outside_a_private_register_is_behind() -> anyhow::Result<()> {
+    let [owner, outsider, shop] = &network(["owner", "outsider", "shop"])?;
+    shop.configure(&format!("{}registers: {{hold: [news]}}\n", bootstrap([owner, outsider])))?;
+    let _running = start_linked([owner, outsider, shop])?;
+    create(owner, ORDERS, &[shop])?;
+    for register in [ORDERS, "news", "weather"] {
+        submit(owner, register, b"text")?;
+    }
+    for peer in [owner, outsider, shop] {
+        // By name: outsider, owner, shop.
+        let answer = await_answer(peer, "/v1/members", SOON, |answer| {
+            items(&answer["members"])
+                .iter()
+                .map(|member| member["transactions"].as_u64())
+                .eq([2, 2, 1].map(Some))
+        })?;
+        for member in items(&answer["members"]) {
+            assert_eq!(member["behind"], 0, "{answer}");
+            assert_eq!(member["partial"], member["name"] == "shop", "{answer}");
+        }
+    }
+    let table = owner.cli(&["members"])?.ok()?.text();
+    ensure!(table.contains("partial"), "{table}");
+    Ok(())
+}

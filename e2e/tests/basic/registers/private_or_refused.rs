@@ -1,0 +1,158 @@
+//! The ways to say "private or not at all": a route, two methods, an option, a right of an application and a setting.
+
+use anyhow::{Context as _, ensure};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::plain::{Answer, Connection};
+use sorcha_e2e::programs::ProgramOutput;
+use sorcha_e2e::programs_of_0_1_0;
+use sorcha_e2e::rest::runtime;
+
+use crate::registers::applications::{SHOP, require_tokens, send, start_with_tokens};
+use crate::registers::harness::{
+    ORDERS, SOON, contains_text, create, ensure_refused, get, submit, try_submit,
+};
+
+const PRIVATE_ROUTE: &str = "/v1/private-transactions";
+const OPEN_ROUTE: &str = "/v1/transactions";
+/// Status codes of gRPC.
+const FAILED_PRECONDITION: &str = "9";
+const UNIMPLEMENTED: &str = "12";
+
+fn post(peer: &Solo, route: &str, register: &str, key: &str) -> anyhow::Result<Answer> {
+    let key = if key.is_empty() { String::new() } else { format!("idempotency-key: {key}\r\n") };
+    Connection::open(&peer.api(), SOON)?.send("POST", &format!("{route}?register={register}"), &key, b"text")
+}
+
+/// Calls `SubmitPrivate` with an empty body, and returns the status code.
+fn call_submit_private(peer: &Solo, register: &str) -> anyhow::Result<String> {
+    // A frame of gRPC around field 1 of a `SubmitRequest`.
+    let bytes = u8::try_from(register.len())?;
+    let frame = [&[0, 0, 0, 0, bytes + 2, 0x0a, bytes][..], register.as_bytes()].concat();
+    let request = http::Request::post(format!("http://{}/sorcha.peer.v1.Node/SubmitPrivate", peer.api()))
+        .header("content-type", "application/grpc")
+        .body(Full::new(Bytes::from(frame)))?;
+    runtime().block_on(async {
+        let client = Client::builder(TokioExecutor::new()).http2_only(true).build_http();
+        let (head, body) = client.request(request).await?.into_parts();
+        let body = body.collect().await?;
+        let status = body.trailers().unwrap_or(&head.headers).get("grpc-status").context("no status")?;
+        Ok(status.to_str()?.to_owned())
+    })
+}
+
+/// `submit --private`, which calls `SubmitPrivateStream`.
+fn run_submit_private(peer: &Solo, register: &str) -> anyhow::Result<ProgramOutput> {
+    peer.cli(&["submit", "--private", "--register", register, "--text", "text", "-o", "json"])
+}
+
+#[test]
+fn a_submission_that_must_be_private_is_refused_under_any_other_label() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("owner")?;
+    peer.configure("registers: {open: [solo.test/listed]}\n")?;
+    let _running = peer.start()?;
+    create(peer, ORDERS, &[peer])?;
+    for label in ["", "orders", "news", "solo.test/listed", "partner.example/orders"] {
+        ensure_refused(&post(peer, PRIVATE_ROUTE, label, "")?, 409, "must stay private")?;
+        assert_eq!(call_submit_private(peer, label)?, FAILED_PRECONDITION);
+        let output = run_submit_private(peer, label)?;
+        ensure!(output.code == Some(4) && output.err.contains("must stay private"), "{output:?}");
+    }
+    assert_eq!(get(peer, "/v1/status")?["transactions"], 0);
+
+    let answer = post(peer, PRIVATE_ROUTE, ORDERS, "")?;
+    ensure!(answer.code == 201 && answer.json()["private"] == true, "{answer:?}");
+    assert_eq!(call_submit_private(peer, ORDERS)?, "0");
+    assert_eq!(run_submit_private(peer, ORDERS)?.ok()?.json()?["private"], true);
+    Ok(())
+}
+
+#[test]
+fn the_answer_to_a_repeated_key_describes_the_first_transaction() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("owner")?;
+    let _running = peer.start()?;
+    create(peer, ORDERS, &[peer])?;
+    post(peer, OPEN_ROUTE, "orders", "open")?;
+    post(peer, OPEN_ROUTE, ORDERS, "private")?;
+    ensure_refused(&post(peer, PRIVATE_ROUTE, ORDERS, "open")?, 409, "open to every peer")?;
+    for (route, label, key) in
+        [(OPEN_ROUTE, ORDERS, "open"), (OPEN_ROUTE, "news", "private"), (PRIVATE_ROUTE, ORDERS, "private")]
+    {
+        let answer = post(peer, route, label, key)?;
+        ensure!(answer.code == 200 && answer.json()["private"] == (key == "private"), "{answer:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn released_peers_refuse_a_submission_that_must_be_private() -> anyhow::Result<()> {
+    for released in programs_of_0_1_0!("released_peers_refuse_a_submission_that_must_be_private") {
+        let peer = &Solo::prepare("old")?.by(&released.peer);
+        let _running = peer.start()?;
+        for label in [ORDERS, "orders"] {
+            assert_eq!(post(peer, PRIVATE_ROUTE, label, "")?.code, 404);
+            assert_eq!(call_submit_private(peer, label)?, UNIMPLEMENTED);
+            let output = run_submit_private(peer, label)?;
+            ensure!(output.code == Some(4) && output.err.contains("older than 0.2.0"), "{output:?}");
+        }
+        assert_eq!(get(peer, "/v1/status")?["transactions"], 0);
+        let open = peer.submit("text")?.ok()?.json()?;
+        ensure!(open.get("private").is_none(), "a released peer does not say it: {open}");
+    }
+    Ok(())
+}
+
+#[test]
+fn an_application_with_a_private_right_publishes_nothing_open_under_it() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("till")?;
+    let running = peer.start()?;
+    for name in [ORDERS, "solo.test/salaries"] {
+        create(peer, name, &[peer])?;
+    }
+    running.stop()?;
+    require_tokens(peer)?;
+    let rights = "write: ['news*', 'solo.tset/*'], writePrivate: ['*/orders', news-internal]";
+    let applications = format!("applications:\n- {{name: shop, tokenFile: shop.token, {rights}}}\n");
+    std::fs::write(peer.path().join("applications.yaml"), applications)?;
+    let _running = start_with_tokens(peer)?;
+
+    let post = |route: &str, label: &str| send(peer, SHOP, &format!("POST {route}?register={label}"), "text");
+    for route in [OPEN_ROUTE, PRIVATE_ROUTE] {
+        assert_eq!(post(route, ORDERS)?.json()["private"], true);
+        for label in ["partner.example/orders", "news-internal"] {
+            ensure_refused(&post(route, label)?, 409, "must stay private")?;
+        }
+        assert_eq!(post(route, "solo.test/salaries")?.code, 403);
+    }
+    assert_eq!(post(OPEN_ROUTE, "news")?.json()["private"], false);
+    let near = post(OPEN_ROUTE, "solo.tset/salaries")?;
+    ensure!(
+        near.code == 409 && !contains_text(&near.json()["detail"], "solo.test"),
+        "it may not know the name: {near:?}"
+    );
+
+    let token = peer.path().join("shop.token").display().to_string();
+    let run = |label| {
+        peer.cli(&["--token-file", &token, "submit", "--private", "--register", label, "--text", "a"])
+    };
+    assert_eq!((run(ORDERS)?.code, run("news")?.code), (Some(0), Some(4)));
+    Ok(())
+}
+
+#[test]
+fn with_only_listed_registers_every_other_submission_is_private_or_refused() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("owner")?;
+    peer.configure("registers: {onlyListed: true, open: [news]}\n")?;
+    let _running = peer.start()?;
+    create(peer, ORDERS, &[peer])?;
+    for label in [ORDERS, "news"] {
+        submit(peer, label, b"text")?;
+    }
+    for label in ["", "orders", "News", "partner.example/orders"] {
+        ensure_refused(&try_submit(peer, label, b"secret")?, 409, "registers.onlyListed")?;
+    }
+    Ok(())
+}

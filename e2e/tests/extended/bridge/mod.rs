@@ -1,0 +1,34 @@
+//! Sorcha installations, for which programs stand in, share registers through real bridges and real peers.
+//!
+//! `site` builds the installations; the other modules are named after what they test.
+
+mod installation;
+mod line;
+mod process;
+mod program;
+mod site;
+
+mod caller;
+mod copying;
+mod guide;
+mod histories;
+mod measurements;
+mod outages;
+mod page;
+mod peer_routes;
+mod recorded;
+mod released;
+mod restores;
+mod rights;
+mod sharing;
+mod submissions;
+mod subscribing;
+mod workflows;
+
+use std::time::Duration;
+
+const REGISTER: &str = "0f6d2c1e8b5a4d3f9e7c6b5a49382716";
+/// Guess: far longer than anything here takes on a busy machine.
+const SOON: Duration = Duration::from_secs(40);
+/// How long a test watches for what must not happen: two polls of the Register Service, or two of the scaled heartbeats.
+const A_WHILE: Duration = Duration::from_secs(2);

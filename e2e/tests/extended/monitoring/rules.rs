@@ -1,0 +1,68 @@
+//! The alerts themselves: their form, their runbooks, and when they fire (`promtool test rules`).
+
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+use sorcha_e2e::prometheus::{alerts_file, is_installed};
+use sorcha_e2e::{helm, skip};
+
+use crate::monitoring::{read, repository, rules};
+
+const TESTS: &str = "e2e/fixtures/monitoring/alerts.test.yaml";
+
+#[test]
+fn every_alert_has_a_severity_a_description_and_a_runbook() -> anyhow::Result<()> {
+    let runbooks = read("docs/runbooks.md")?;
+    let sections: Vec<&str> = runbooks.lines().filter_map(|line| line.strip_prefix("### ")).collect();
+    let rules = rules()?;
+    for rule in &rules {
+        let name = rule["alert"].as_str().context("a rule is an alert")?;
+        let severity = &rule["labels"]["severity"];
+        ensure!(severity == "warning" || severity == "critical", "{name}: {severity}");
+        for text in ["summary", "description"] {
+            let annotation = rule["annotations"][text].as_str().unwrap_or_default();
+            ensure!(annotation.ends_with('.'), "{name}: its {text} is no sentence: {annotation}");
+        }
+        let url = format!("docs/runbooks.md#{}", name.to_lowercase());
+        ensure!(rule["annotations"]["runbook_url"] == *url, "{name}: its runbook is {url}");
+        let section = runbooks
+            .split(&format!("\n### {name}\n"))
+            .nth(1)
+            .with_context(|| format!("no section {name}"))?;
+        let section = section.split("\n### ").next().unwrap_or_default();
+        for part in ["**Means**", "**See**", "**Resolves when**"] {
+            ensure!(section.contains(part), "the runbook of {name} has no {part}");
+        }
+        ensure!(section.contains("**Do**") || section.contains("**do**"), "{name}: what is to be done?");
+    }
+    let alerts: Vec<&str> = rules.iter().filter_map(|rule| rule["alert"].as_str()).collect();
+    let left: Vec<&&str> = sections.iter().filter(|section| !alerts.contains(section)).collect();
+    ensure!(left.is_empty(), "runbooks of alerts that are gone: {left:?}");
+    Ok(())
+}
+
+#[test]
+fn each_alert_fires_when_it_should_and_not_otherwise() -> anyhow::Result<()> {
+    let tests = helm::documents(&read(TESTS)?)?.remove(0);
+    let tests = tests["tests"].as_array().context("there are tests")?.clone();
+    for rule in rules()? {
+        let name = &rule["alert"];
+        let of_it = tests.iter().filter(|test| test["name"] == *name);
+        let cases: Vec<_> =
+            of_it.flat_map(|test| test["alert_rule_test"].as_array().into_iter().flatten()).collect();
+        ensure!(cases.iter().any(|case| !case["exp_alerts"].is_null()), "no test in which {name} fires");
+        if !rule["for"].is_null() {
+            ensure!(cases.iter().any(|case| case["exp_alerts"].is_null()), "no test in which {name} waits");
+        }
+    }
+    if !is_installed() {
+        skip!("each_alert_fires_when_it_should_and_not_otherwise", "no promtool here (Debian: prometheus)");
+    }
+    let (rules, tests) = (alerts_file(), repository(TESTS));
+    for (verb, file) in [("check", &rules), ("test", &tests)] {
+        let output = Command::new("promtool").args([verb, "rules"]).arg(file).output()?;
+        let printed = [output.stdout, output.stderr].concat();
+        ensure!(output.status.success(), "promtool {verb} rules: {}", String::from_utf8_lossy(&printed));
+    }
+    Ok(())
+}

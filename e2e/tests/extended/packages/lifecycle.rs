@@ -1,0 +1,242 @@
+//! The Debian package from installation to purge, under dpkg and systemd.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+use sorcha_e2e::lab::Lab;
+use sorcha_e2e::released::{Release, Released};
+use sorcha_e2e::{programs, skip};
+
+use crate::packages::machine::{Machine, lacks, package};
+
+/// Builds `$0/released.deb` as the release did, from its packaging files below `$0`, its program `$1` and its version `$2`.
+const BUILD_RELEASED: &str = r#"cd "$0"
+install -D -m 755 "$1" package/usr/bin/sorcha-peer
+install -D -m 644 -t package/usr/lib/systemd/system peer/packaging/sorcha-peer.service
+install -D -m 755 -t package/DEBIAN peer/packaging/post* peer/packaging/pre*
+[ "$2" = 0.1.0 ] || install -D -m 644 peer/packaging/sysusers.conf package/usr/lib/sysusers.d/sorcha-peer.conf
+printf 'Package: sorcha-peer\nVersion: %s\nArchitecture: %s\nMaintainer: Sorcha Peer Network\nDescription: a peer\n' \
+    "$2" "$(dpkg --print-architecture)" >package/DEBIAN/control
+chmod -R go+rX,go-w package
+dpkg-deb -Znone --build package released.deb"#;
+
+/// The package of a release, with the directory that holds it.
+fn released_package(programs: &Released) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
+    let sources = programs.release.sources(&["peer/packaging"])?;
+    programs::run(
+        Command::new("sh")
+            .args(["-ec", BUILD_RELEASED])
+            .arg(sources.path())
+            .arg(&programs.peer)
+            .arg(programs.release.version()),
+    )?
+    .ok()?;
+    let package = sources.path().join("released.deb");
+    Ok((sources, package))
+}
+
+fn find_programs(release: Release) -> Result<&'static Released, String> {
+    lacks().map_or(Ok(()), Err)?;
+    if !release.is_in_history() {
+        return Err("this clone lacks the released commit".to_owned());
+    }
+    Ok(release.programs()?)
+}
+
+/// Fails if dpkg or a script has complained.
+fn without_complaint(output: String) -> anyhow::Result<String> {
+    let lower = output.to_lowercase();
+    ensure!(!["warning", "error", "failed", "cannot"].iter().any(|word| lower.contains(word)), "{output}");
+    Ok(output)
+}
+
+fn expect_service(machine: &Machine, wanted: &str) -> anyhow::Result<()> {
+    let found = machine.service_state()?;
+    ensure!(found == wanted, "the service is '{found}', not '{wanted}'");
+    Ok(())
+}
+
+#[test]
+fn a_released_peer_is_upgraded_removed_reinstalled_and_purged() -> anyhow::Result<()> {
+    for release in [Release::Second, Release::Third] {
+        upgrade_remove_reinstall_and_purge(release).with_context(|| format!("from {release}"))?;
+    }
+    Ok(())
+}
+
+fn upgrade_remove_reinstall_and_purge(release: Release) -> anyhow::Result<()> {
+    let programs = match find_programs(release) {
+        Ok(programs) => programs,
+        Err(reason) => skip!("packages::lifecycle", reason),
+    };
+    let ((_sources, released), current) = (released_package(programs)?, package("sorcha-peer_")?);
+    let lab = Lab::new()?;
+    let host = lab.public.host()?;
+    let machine = Machine::with_systemd(&host)?;
+    machine.install(&released)?;
+    machine.shell("sorcha-peer init acme --name office; sorcha-peer submit --text kept")?;
+
+    without_complaint(machine.install(&current)?)?;
+    expect_service(&machine, "active enabled")?;
+    machine.await_status("version", env!("CARGO_PKG_VERSION"))?;
+    machine.await_status("transactions", 1)?;
+
+    without_complaint(machine.shell("dpkg --remove sorcha-peer")?)?;
+    machine.shell("! systemctl is-active sorcha-peer")?;
+    without_complaint(machine.install(&current)?)?;
+    expect_service(&machine, "active enabled")?;
+    machine.await_status("transactions", 1)?;
+
+    let output = without_complaint(machine.shell("dpkg --purge sorcha-peer")?)?;
+    let (_, kept) = output.split_once("rm -r ").with_context(|| format!("no advice: {output}"))?;
+    let kept = kept.lines().next().context("a path")?;
+    let left = machine.shell(
+        "find /etc /usr/bin /usr/lib/systemd /var/lib/systemd /run -name 'sorcha-peer*'; find /etc /var/lib -maxdepth 1 -name 'sorcha*' ! -name sorcha-cluster",
+    )?;
+    ensure!(left == kept, "{left}");
+    ensure!(machine.shell(&format!("stat -c '%U %a' {kept}"))? == "root 700");
+
+    // The machine is free for a new peer.
+    without_complaint(machine.install(&current)?)?;
+    expect_service(&machine, "inactive disabled")?;
+    machine.shell("sorcha-peer init other --name office")?;
+    machine.await_status("transactions", 0)?;
+
+    // And the old one can return, as docs/operating/machines.md says.
+    machine.shell("dpkg --purge sorcha-peer")?;
+    machine.shell(&format!(
+        "mv -T {kept}/state /var/lib/sorcha; mkdir -p -m 755 /etc/sorcha; mv {kept}/config/* /etc/sorcha"
+    ))?;
+    machine.install(&current)?;
+    machine.await_status("network", "acme")?;
+    machine.await_status("transactions", 1)
+}
+
+#[test]
+fn an_upgrade_without_room_for_the_import_is_aborted_unless_the_peer_is_stopped() -> anyhow::Result<()> {
+    const STATE: &str = "/mnt/disk/100% \"state\"";
+    let programs = match find_programs(Release::Second) {
+        Ok(programs) => programs,
+        Err(reason) => skip!("packages::no_room", reason),
+    };
+    let ((_sources, released), current) = (released_package(programs)?, package("sorcha-peer_")?);
+    let lab = Lab::new()?;
+    let host = lab.public.host()?;
+    let machine = Machine::with_systemd(&host)?;
+    machine.install(&released)?;
+    // The released `init` does not open the service's sandbox for another state directory.
+    machine.shell(&format!(
+        "mkdir -p /mnt/disk /etc/systemd/system/sorcha-peer.service.d; mount -t tmpfs -o size=64m,mode=755 tmpfs /mnt/disk
+         printf '[Service]\\nReadWritePaths=/mnt/disk\\n' >/etc/systemd/system/sorcha-peer.service.d/disk.conf; systemctl daemon-reload
+         install -d -m 700 -o sorcha -g sorcha '{STATE}'; sorcha-peer init acme --name office --state '{STATE}'
+         sorcha-peer submit --text kept; fallocate --length 50M /mnt/disk/filler"
+    ))?;
+    let main_process = || machine.shell("systemctl show --property MainPID sorcha-peer");
+    let before = main_process()?;
+
+    machine.copy_in(&current, "package.deb")?;
+    let refused = machine.run(&["dpkg", "--install", "package.deb"])?;
+    ensure!(refused.code == Some(1), "{refused:?}");
+    for words in ["17 MiB of free space", "4 MiB more", STATE, "--via"] {
+        ensure!(refused.err.contains(words), "{refused:?}");
+    }
+    ensure!(main_process()? == before, "the peer was restarted");
+    let installed = machine.shell("dpkg-query --show --showformat '${Version} ${Status}' sorcha-peer")?;
+    ensure!(installed == "0.1.0 install ok installed", "{installed}");
+
+    // The way on, as docs/operating/machines.md says.
+    machine.shell("systemctl stop sorcha-peer")?;
+    let output = machine.install(&current)?;
+    ensure!(output.contains("before you start the peer"), "{output}");
+    // The filler stands for old files that are large enough to make room by moving away.
+    machine.shell(&format!(
+        "rm /mnt/disk/filler; mkdir /srv/spare; sorcha-peer store import '{STATE}' --via /srv/spare; systemctl start sorcha-peer"
+    ))?;
+    machine.await_status("version", env!("CARGO_PKG_VERSION"))?;
+    machine.await_status("transactions", 1)?;
+
+    // An imported store needs no room for further upgrades.
+    machine.shell(
+        "fallocate --length $(($(df --output=avail /mnt/disk | tail -n 1) - 12288))K /mnt/disk/filler",
+    )?;
+    without_complaint(machine.install(&current)?).map(drop)
+}
+
+#[test]
+fn a_peer_that_the_released_package_disabled_on_removal_returns() -> anyhow::Result<()> {
+    let programs = match find_programs(Release::Second) {
+        Ok(programs) => programs,
+        Err(reason) => skip!("packages::after_released_removal", reason),
+    };
+    let (_sources, released) = released_package(programs)?;
+    let lab = Lab::new()?;
+    let host = lab.public.host()?;
+    let machine = Machine::with_systemd(&host)?;
+    machine.install(&released)?;
+    machine.shell("sorcha-peer init acme --name office; dpkg --remove sorcha-peer")?;
+    without_complaint(machine.install(&package("sorcha-peer_")?)?)?;
+    expect_service(&machine, "active enabled")
+}
+
+#[test]
+fn a_stopped_or_disabled_peer_stays_so_through_upgrade_and_reinstallation() -> anyhow::Result<()> {
+    if let Some(reason) = lacks() {
+        skip!("packages::stopped", reason);
+    }
+    let (lab, current) = (Lab::new()?, package("sorcha-peer_")?);
+    let host = lab.public.host()?;
+    let machine = Machine::with_systemd(&host)?;
+    machine.install(&current)?;
+    machine.shell("sorcha-peer init acme --name office; systemctl stop sorcha-peer")?;
+    machine.install(&current)?;
+    expect_service(&machine, "inactive enabled")?;
+    machine.shell("systemctl disable sorcha-peer; dpkg --remove sorcha-peer")?;
+    without_complaint(machine.install(&current)?)?;
+    expect_service(&machine, "inactive disabled")
+}
+
+#[test]
+fn a_purge_leaves_nothing_of_an_unused_package_and_copies_nothing_off_a_data_disk() -> anyhow::Result<()> {
+    if let Some(reason) = lacks() {
+        skip!("packages::purge", reason);
+    }
+    let (lab, current) = (Lab::new()?, package("sorcha-peer_")?);
+    let host = lab.public.host()?;
+    let machine = Machine::without_systemd(&host)?;
+    // A group of that name may exist without the user.
+    machine.shell("groupadd --system sorcha")?;
+    without_complaint(machine.install(&current)?)?;
+    let output = without_complaint(machine.shell("dpkg --purge sorcha-peer")?)?;
+    let left = machine.shell("find /etc /var/lib -maxdepth 1 -name 'sorcha*' ! -name sorcha-cluster")?;
+    ensure!(left.is_empty() && !output.contains("moved"), "{left}\n{output}");
+
+    machine.shell("mkdir /var/lib/sorcha; mount -t tmpfs tmpfs /var/lib/sorcha")?;
+    machine.install(&current)?;
+    machine.shell("sorcha-peer init acme --name office --no-start; touch /etc/sorcha/shop.token")?;
+    let output = without_complaint(machine.shell("dpkg --purge sorcha-peer")?)?;
+    ensure!(
+        output.contains("rm -r /var/lib/sorcha/purged-") && output.contains("files of your own"),
+        "{output}"
+    );
+    machine.install(&current)?;
+    machine.shell("sorcha-peer init other --name office --no-start; test -e /etc/sorcha/shop.token")?;
+    ensure!(machine.shell("stat -c '%U %a' /var/lib/sorcha/purged-*")? == "root 700");
+    Ok(())
+}
+
+#[test]
+fn lintian_reports_no_error() -> anyhow::Result<()> {
+    if let Some(reason) = lacks() {
+        skip!("packages::lintian", reason);
+    }
+    if Command::new("lintian").arg("--version").output().is_err() {
+        skip!("packages::lintian", "lintian is not installed (`apt-get install lintian`)");
+    }
+    let mut lintian = Command::new("lintian");
+    lintian.args(["--no-cfg", "--allow-root", "--fail-on", "error"]);
+    for name in ["sorcha-peer_", "sorcha-operator_", "sorcha-bridge_"] {
+        lintian.arg(package(name)?);
+    }
+    programs::run(&mut lintian)?.ok().map(drop)
+}

@@ -1,0 +1,94 @@
+//! Released and current programs together: as peers of one network, and as CLI and peer.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+use sorcha_e2e::network::Network;
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::programs::{ProgramOutput, command_of, directory, run};
+use sorcha_e2e::wait;
+
+use crate::released::all_released_programs;
+
+const SOON: Duration = Duration::from_secs(60);
+
+#[test]
+fn released_peers_and_todays_exchange_everything() -> anyhow::Result<()> {
+    let [first, second, third] = all_released_programs!("released_peers_and_todays_exchange_everything");
+    let today = Solo::prepare("today")?;
+    let peers = [
+        today.beside("first")?.by(&first.peer),
+        today.beside("second")?.by(&second.peer),
+        today.beside("third")?.by(&third.peer),
+        today,
+    ];
+    for old in &peers[..3] {
+        old.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", peers[3].peer_address()))?;
+    }
+    let large = peers[3].path().join("large.bin");
+    let body: Vec<u8> = (0..300_000_u32).flat_map(|number| (number * 7919).to_le_bytes()).collect();
+    std::fs::write(&large, &body)?;
+    let large = large.to_string_lossy().into_owned();
+    let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
+    for from in &peers {
+        let small = from.submit("from one to the others")?.ok()?.json()?["id"].clone();
+        let whole =
+            from.cli(&["submit", &large, "--ack", "3", "--wait", "60s", "-o", "json"])?.ok()?.json()?;
+        assert_eq!(whole["holders"], 3, "the others have acknowledged it: {whole}");
+        let id = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        for to in &peers {
+            wait::until("both are there", SOON, || {
+                let got = to.cli(&["get", &id(&whole["id"])]).ok()?;
+                (got.out == body && to.cli(&["get", &id(&small)]).ok()?.out == b"from one to the others")
+                    .then_some(())
+            })?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_released_command_asks_todays_peer_and_the_other_way_round() -> anyhow::Result<()> {
+    for released in all_released_programs!("a_released_command_asks_todays_peer_and_the_other_way_round") {
+        let today = directory().join("sorcha-peer");
+        for (command, peer) in [(&released.peer, &today), (&today, &released.peer)] {
+            let solo = Solo::prepare("asked")?.by(peer);
+            let _running = solo.start()?;
+            let ask = |args: &[&str]| -> anyhow::Result<ProgramOutput> {
+                run(command_of(command).args(["--api", &solo.api()]).args(args))?.ok()
+            };
+            let id = ask(&["submit", "--text", "asked", "--register", "orders"])?.text();
+            assert_eq!(ask(&["get", id.trim()])?.out, b"asked");
+            assert_eq!(ask(&["tail", "--raw", "--count", "1", "--cursor", "reader"])?.out, b"asked");
+            let position = ask(&["tail", "--count", "1", "-o", "json"])?.json()?["position"].clone();
+            assert_eq!(ask(&["cursors", "list", "-o", "json"])?.json()?["cursors"][0]["position"], position);
+            ask(&["ban", "192.0.2.7", "--reason", "a sample"])?;
+            assert_eq!(ask(&["bans", "-o", "json"])?.json()?["bans"][0]["who"], "192.0.2.7");
+            for verb in [&["status"][..], &["peers"], &["links"], &["outbox", "list"], &["quarantine"]] {
+                ask(&[verb, &["-o", "json"]].concat())?.json()?;
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_released_peer_reads_the_configuration_that_todays_operator_writes() -> anyhow::Result<()> {
+    let releases =
+        all_released_programs!("a_released_peer_reads_the_configuration_that_todays_operator_writes");
+    let network = Network::start("configured", 2)?;
+    for peer in network.endpoints()? {
+        let file = configuration(&peer.directory)?;
+        for released in releases {
+            run(command_of(&released.peer).args(["config", "check"]).arg(&file))?.ok()?;
+        }
+    }
+    Ok(())
+}
+
+fn configuration(directory: &Path) -> anyhow::Result<std::path::PathBuf> {
+    let files = std::fs::read_dir(directory)?.filter_map(|entry| Some(entry.ok()?.path()));
+    let mut found = files.filter(|path| path.extension().is_some_and(|end| end == "yaml"));
+    found.next().ok_or_else(|| anyhow::anyhow!("no configuration in {}", directory.display()))
+}

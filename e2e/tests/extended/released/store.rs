@@ -1,0 +1,123 @@
+//! Stores written by the released version open intact: two peers that were killed resume with the current programs.
+
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::Value;
+use sorcha_e2e::network::Network;
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::programs::{directory, run};
+use sorcha_e2e::released::Release;
+use sorcha_e2e::{programs_of_0_1_0, released_programs, wait};
+
+const SOON: Duration = Duration::from_secs(30);
+
+/// Uses the maximum retention, because the stored transactions have fixed timestamps and grow older.
+const MANIFEST: &str = "apiVersion: sorcha.org/v1alpha1\nkind: SorchaPeerNetwork\nmetadata: {name: released}\n\
+                        spec: {replicas: 2, retention: {age: 87600h}}\n";
+
+#[test]
+fn a_released_store_opens_with_everything_that_was_in_it() -> anyhow::Result<()> {
+    let directory = tempfile::Builder::new().prefix("sorcha-released-").tempdir()?;
+    std::fs::write(directory.path().join("network.yaml"), MANIFEST)?;
+    let state = directory.path().join("state");
+    std::fs::create_dir(&state)?;
+    let archive = crate::released::released("780105f/network-of-two.tar.xz");
+    run(Command::new("tar").arg("-xJf").arg(archive).arg("-C").arg(&state))?.ok()?;
+    let network = Network::start_in(directory)?;
+
+    let held = std::fs::read_to_string(crate::released::released("780105f/held-by-peers-0.jsonl"))?;
+    let held: Vec<Value> = held.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let tail = |arguments: &[&str]| -> anyhow::Result<Vec<Value>> {
+        let text = network
+            .cli("peers-0", &[&["tail", "--no-follow", "-o", "json"], arguments].concat())?
+            .ok()?
+            .text();
+        Ok(text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+    };
+    let found = tail(&["--from", "earliest"])?;
+    assert_eq!(found.len(), held.len());
+    for (found, held) in found.iter().zip(&held) {
+        for (field, value) in held.as_object().into_iter().flatten() {
+            assert_eq!(found[field], *value, "{field} of {}", held["id"]);
+        }
+    }
+    assert_eq!(tail(&["--cursor", "billing"])?[0]["position"], 13, "the cursor stands where it stood");
+    let bans = network.cli("peers-0", &["bans", "-o", "json"])?.ok()?.json()?;
+    assert_eq!(bans["bans"][0]["who"], "10.9.8.0/24");
+
+    // Transactions that only one peer held reach the other intact.
+    let ids: Vec<String> = held.iter().map(|it| it["id"].as_str().unwrap_or_default().to_owned()).collect();
+    network.await_held("peers-1", &ids, SOON)?;
+    for (id, held) in ids.iter().zip(&held) {
+        let body = network.cli("peers-1", &["get", id])?.ok()?.out;
+        assert_eq!(body.len() as u64, held["bodyBytes"].as_u64().unwrap_or_default());
+    }
+    wait::until("the outbox is empty", SOON, || {
+        (network.status("peers-0").ok()?["outbox"] == 0).then_some(())
+    })?;
+    assert_eq!(network.stop_and_compare()?, held.len() as u64);
+    Ok(())
+}
+
+#[test]
+fn going_back_takes_an_empty_disk_or_a_backup() -> anyhow::Result<()> {
+    for released in programs_of_0_1_0!("going_back_takes_an_empty_disk_or_a_backup") {
+        let stays = Solo::prepare("stays")?;
+        let peer = stays.beside("returns")?.by(&released.peer);
+        peer.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", stays.peer_address()))?;
+        peer.start()?.stop()?;
+        let backup = peer.path().join("backup");
+        run(Command::new("cp").arg("-a").arg(peer.state()).arg(&backup))?.ok()?;
+
+        let peer = peer.by(&directory().join("sorcha-peer"));
+        let (_holder, running) = (stays.start()?, peer.start()?);
+        let id = peer.cli(&["submit", "--text", "kept", "--ack", "1", "--wait", "60s"])?.ok()?.text();
+        running.stop()?;
+
+        let peer = peer.by(&released.peer);
+        let (code, log) = peer.refused()?;
+        assert!(code != Some(0) && log.contains("run the newer sorcha-peer"), "{log}");
+        for restores_backup in [true, false] {
+            std::fs::remove_dir_all(peer.state())?;
+            if restores_backup {
+                std::fs::rename(&backup, peer.state())?;
+            }
+            let running = peer.start()?;
+            wait::until("the release has fetched what its disk lacked", SOON, || {
+                (peer.cli(&["get", id.trim()]).ok()?.out == b"kept").then_some(())
+            })?;
+            running.stop()?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn going_back_to_the_same_store_format_takes_only_the_program() -> anyhow::Result<()> {
+    let released =
+        released_programs!("going_back_to_the_same_store_format_takes_only_the_program", Release::Third);
+    let mut peer = Solo::prepare("returns")?;
+    let running = peer.start()?;
+    peer.cli(&["register", "create", "orders", "--members", &peer.uri()])?.ok()?;
+    let submit = |peer: &Solo, text: &str| {
+        peer.cli(&["submit", "--text", text, "--register", "solo.test/orders", "--idempotency-key", text])?
+            .ok()
+    };
+    submit(&peer, "a")?;
+    running.stop()?;
+    let today = directory().join("sorcha-peer");
+    for (program, waiting, new) in
+        [(&released.peer, "a", "b"), (&today, "b", "c"), (&released.peer, "c", "d")]
+    {
+        peer = peer.by(program);
+        let running = peer.start()?;
+        // The key is known, so this adds no transaction.
+        submit(&peer, waiting)?;
+        assert_eq!(peer.cli(&["tail", "--cursor", "billing", "--no-follow", "--raw"])?.ok()?.text(), waiting);
+        submit(&peer, new)?;
+        assert_eq!(peer.status()?["damaged"], 0);
+        running.stop()?;
+    }
+    Ok(())
+}

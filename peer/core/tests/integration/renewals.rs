@@ -1,0 +1,71 @@
+//! Periodic renewals of records: what they cost, and that no living member is forgotten when they do not get through.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use sorcha_peer_core::event::Event;
+use sorcha_peer_core::message::Message;
+
+use crate::network::Network;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Runs for longer than a record is valid. Returns how many copies of a renewal were sent for each receiver.
+fn copies_of_renewals(network: &mut Network) -> f64 {
+    network.run_for(2 * MINUTE);
+    let (mut renewals, mut copies) = (BTreeSet::new(), 0);
+    for _ in 0..100 {
+        network.trace.clear();
+        network.run_for(MINUTE);
+        for (_, _, message) in &network.trace {
+            if let Message::Records { records, .. } = message {
+                renewals.extend(records.iter().map(|record| (record.peer, record.record.sequence)));
+                copies += records.len();
+            }
+        }
+    }
+    let count = network.nodes.len();
+    assert!(renewals.len() >= 2 * count, "{} renewals", renewals.len());
+    assert!(
+        network.nodes.iter().all(|node| node.count(|event| matches!(event, Event::PeerLeft { .. })) == 0)
+    );
+    copies as f64 / (renewals.len() * (count - 1)) as f64
+}
+
+#[test]
+fn each_peer_gets_one_copy_of_a_renewal() {
+    for count in [10, 40] {
+        let copies = copies_of_renewals(&mut Network::new(count));
+        assert!((0.99..1.05).contains(&copies), "{count} peers: {copies}");
+    }
+}
+
+#[test]
+fn no_member_is_forgotten_if_no_peer_relays_a_renewal_to_its_row() {
+    let mut network = Network::new(40);
+    let ids: Vec<_> = network.nodes.iter().map(crate::network::Node::id).collect();
+    network.tamper = Some(Box::new(move |from, _, frame| match &frame.message {
+        Message::Records { records, routed: true, .. } => records[0].peer == ids[from],
+        _ => true,
+    }));
+    copies_of_renewals(&mut network);
+}
+
+#[test]
+fn no_member_is_forgotten_among_peers_of_an_earlier_version_and_peers_that_cannot_be_dialled() {
+    let mut network = Network::with(40, |at, config| {
+        if at % 3 == 1 {
+            config.advertise.clear();
+        }
+    });
+    network.tamper = Some(Box::new(|from, to, frame| {
+        let has_old_end = from % 2 == 0 || to % 2 == 0;
+        match &mut frame.message {
+            Message::Hello(hello) => hello.quiet &= !has_old_end,
+            Message::Records { routed, .. } => *routed &= !has_old_end,
+            _ => {}
+        }
+        true
+    }));
+    copies_of_renewals(&mut network);
+}

@@ -1,0 +1,274 @@
+//! Retention: what is removed, what must stay, and that what is gone does not come back.
+
+use std::time::Duration;
+
+use sorcha_peer_core::event::{Event, Input};
+use sorcha_peer_core::message::Message;
+use sorcha_peer_core::types::WallTime;
+
+use crate::network::{Network, WALL_MS};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Linked peers; `ages` gives the retention age of those that have one.
+fn keeping(count: usize, ages: &[(usize, Duration)]) -> Network {
+    let mut network = Network::with(count, |at, config| {
+        config.retention_age = ages.iter().find(|(peer, _)| *peer == at).map(|(_, age)| *age);
+    });
+    let all = |network: &Network| network.linked().iter().all(|linked| *linked == count - 1);
+    network.run_until(3 * SECOND, "all are linked to all", all);
+    network
+}
+
+fn submit_every_second(network: &mut Network, at: usize, tokens: std::ops::Range<u64>) {
+    for token in tokens {
+        network.submit(at, token, format!("body {token}").into_bytes());
+        network.run_for(SECOND);
+    }
+}
+
+/// Two peers that are linked again after half an hour, in which the second accepted five that are now too old for the first.
+fn with_five_that_are_too_old() -> Network {
+    let mut network = keeping(2, &[(0, 10 * MINUTE)]);
+    // By then the first peer trusts its clock.
+    network.run_for(15 * MINUTE);
+    network.cut.insert((0, 1));
+    network.break_all();
+    network.run_for(SECOND);
+    submit_every_second(&mut network, 1, 0..5);
+    network.run_for(30 * MINUTE);
+    network.cut.clear();
+    network.run_until(5 * MINUTE, "they are linked again", |network| network.linked() == [1, 1]);
+    network
+}
+
+fn held(network: &Network) -> Vec<usize> {
+    network.nodes.iter().map(|node| node.disk.held.len()).collect()
+}
+
+fn wants(network: &Network) -> usize {
+    let wants = |message: &Message| matches!(message, Message::Sync(sync) if !sync.want.is_empty());
+    network.trace.iter().filter(|(_, _, message)| wants(message)).count()
+}
+
+#[test]
+fn an_expired_transaction_does_not_return_from_peers_that_keep_it() {
+    let mut network = keeping(3, &[(0, 10 * MINUTE)]);
+    submit_every_second(&mut network, 1, 0..20);
+    assert_eq!(held(&network), [20, 20, 20]);
+    network.run_for(15 * MINUTE);
+    assert_eq!(held(&network), [0, 20, 20]);
+    let expired: u64 = (network.nodes[0].events.iter())
+        .map(|event| if let Event::Expired { removed, .. } = event { *removed } else { 0 })
+        .sum();
+    assert_eq!(expired, 20);
+    // A new link, a restart and an hour of periodic rounds all reconcile, but nothing is requested or sent.
+    let before = wants(&network);
+    network.break_all();
+    network.run_for(MINUTE);
+    network.kill(0);
+    network.start(0);
+    network.run_for(60 * MINUTE);
+    assert_eq!(held(&network), [0, 20, 20]);
+    assert_eq!(wants(&network), before, "no peer requests removed transactions");
+    // Transactions above the floor are reconciled as usual.
+    network.submit(2, 99, b"new".to_vec());
+    network.run_for(MINUTE);
+    assert_eq!(held(&network), [1, 21, 21]);
+}
+
+#[test]
+fn a_transaction_accepted_during_a_long_outage_is_published_again_under_its_id() {
+    let mut network = with_five_that_are_too_old();
+    let ids: Vec<_> = (0..5).map(|token| network.accepted(1, token)).collect();
+    network.run_until(MINUTE, "they are there", |network| held(network) == [5, 5]);
+    assert!(ids.iter().all(|id| network.nodes[0].disk.holds(id)));
+    assert_eq!(network.nodes[0].count(|event| matches!(event, Event::Evidence { .. })), 0);
+    assert_eq!(network.nodes[1].count(|event| matches!(event, Event::PublishedAgain { .. })), 5);
+    network.run_until(MINUTE, "that is known", |network| network.nodes[1].peer().view().status().outbox == 0);
+    assert_eq!(
+        network.nodes[0].disk.held.keys().collect::<Vec<_>>(),
+        network.nodes[1].disk.held.keys().collect::<Vec<_>>()
+    );
+    network.run_for(8 * MINUTE);
+    assert_eq!(held(&network), [5, 5], "their age counts anew");
+    network.run_for(4 * MINUTE);
+    assert_eq!(held(&network), [0, 5]);
+}
+
+#[test]
+fn a_holder_of_the_earlier_publication_accepts_the_new_one() {
+    let mut network = keeping(3, &[(0, 10 * MINUTE)]);
+    network.run_for(15 * MINUTE);
+    network.cut.extend([(0, 1), (1, 2)]);
+    network.break_all();
+    network.run_for(SECOND);
+    submit_every_second(&mut network, 1, 0..5);
+    // The third peer had received them, but the second never learned that.
+    network.nodes[2].disk.held = network.nodes[1].disk.held.clone();
+    network.run_for(30 * MINUTE);
+    assert_eq!(held(&network), [0, 5, 5]);
+    network.cut.remove(&(0, 1));
+    let is_everywhere = |network: &Network| {
+        let keys = |at: usize| network.nodes[at].disk.held.keys().collect::<Vec<_>>();
+        held(network) == [5, 5, 5] && keys(0) == keys(1) && keys(1) == keys(2)
+    };
+    network.run_until(5 * MINUTE, "all hold the same", is_everywhere);
+    network.cut.clear();
+    network.run_for(MINUTE);
+    assert!(is_everywhere(&network));
+    let before = wants(&network);
+    network.run_for(5 * MINUTE);
+    assert_eq!(wants(&network), before, "nothing is left to be compared");
+}
+
+#[test]
+fn a_transaction_refused_by_a_peer_whose_clock_was_ahead_is_published_again_with_backoff() {
+    let mut network = with_five_that_are_too_old();
+    network.nodes[0].disk.floor = WallTime::from_unix_ms(network.now().wall.as_unix_ms() + 3_600_000);
+    network.nodes[0].clock_offset_ms = 4_200_000;
+    network.kill(0);
+    network.start(0);
+    network.run_for(9 * MINUTE);
+    assert_eq!(held(&network), [0, 5]);
+    let again = network.nodes[1].count(|event| matches!(event, Event::PublishedAgain { .. }));
+    assert!((5..=25).contains(&again), "{again}");
+    network.nodes[0].clock_offset_ms = 0;
+    network.run_until(20 * MINUTE, "its floor has moved back", |network| held(network) == [5, 5]);
+}
+
+#[test]
+fn the_only_copy_of_a_transaction_never_expires() {
+    let mut network = keeping(3, &[(1, 10 * MINUTE), (2, 10 * MINUTE)]);
+    network.nodes[0].config.retention_age = Some(10 * MINUTE);
+    network.kill(0);
+    network.start(0);
+    network.run_for(MINUTE);
+    for other in [1, 2] {
+        network.cut.insert((0, other));
+        network.nodes[other].config.retention_age = None;
+        network.kill(other);
+        network.start(other);
+    }
+    network.break_all();
+    network.run_for(SECOND);
+    submit_every_second(&mut network, 0, 0..5);
+    network.run_for(60 * MINUTE);
+    assert_eq!(held(&network), [5, 0, 0], "an hour old, and the only copy");
+    network.kill(0);
+    network.start(0);
+    network.run_for(30 * MINUTE);
+    assert_eq!(held(&network), [5, 0, 0], "also after a start");
+    assert_eq!(network.nodes[0].peer().view().status().outbox, 5);
+    network.cut.clear();
+    network.run_until(10 * MINUTE, "the others have them", |network| held(network)[1..] == [5, 5]);
+    network.run_for(12 * MINUTE);
+    assert_eq!(held(&network), [0, 5, 5], "held elsewhere, they go in their time");
+}
+
+#[test]
+fn bytes_are_bounded_oldest_first_and_a_clock_set_back_makes_nothing_too_old() {
+    let mut network = Network::with(2, |at, config| {
+        config.retention_bytes = (at == 0).then_some(100);
+    });
+    network.run_until(3 * SECOND, "they are linked", |network| network.linked() == [1, 1]);
+    for token in 0..50 {
+        network.submit(1, token, vec![token as u8; 10]);
+        network.run_for(SECOND);
+    }
+    network.run_for(5 * MINUTE);
+    assert_eq!(held(&network), [10, 50]);
+    let oldest = network.nodes[0].disk.held.keys().next().expect("some are held");
+    assert!(oldest.published > WallTime::from_unix_ms(WALL_MS + 39_000), "{oldest:?}");
+    assert!(network.nodes[0].disk.floor > WallTime::from_unix_ms(WALL_MS + 38_000));
+    // The floor lies ahead of a clock that was set back, as after a start with a wrong one.
+    network.nodes[0].disk.floor = WallTime::from_unix_ms(network.now().wall.as_unix_ms() + 3_600_000);
+    network.nodes[0].disk.held.clear();
+    network.kill(0);
+    network.start(0);
+    network.run_for(SECOND);
+    network.submit(0, 100, b"own".to_vec());
+    network.run_for(SECOND);
+    let own = network.accepted(0, 100);
+    assert!(network.nodes[0].disk.holds(&own));
+    network.run_for(MINUTE);
+    assert!(network.nodes[0].disk.holds(&own), "it is not below the own floor");
+}
+
+#[test]
+fn a_clock_that_is_ahead_for_minutes_costs_nothing_that_is_held() {
+    let mut network = keeping(2, &[(0, 60 * MINUTE), (1, 60 * MINUTE)]);
+    network.run_for(20 * MINUTE);
+    submit_every_second(&mut network, 0, 0..5);
+    network.ahead = Duration::from_secs(365 * 86_400);
+    network.run_for(9 * MINUTE);
+    assert_eq!(held(&network), [5, 5]);
+    network.ahead = Duration::ZERO;
+    network.run_for(20 * MINUTE);
+    assert_eq!(held(&network), [5, 5]);
+    network.run_for(40 * MINUTE);
+    assert_eq!(held(&network), [0, 0], "they are an hour old");
+    // A wrong clock that was trusted leaves the floors in the future, but only for as long as the clock is wrong.
+    network.ahead = Duration::from_secs(365 * 86_400);
+    network.run_for(20 * MINUTE);
+    assert!(network.nodes[0].disk.floor > WallTime::from_unix_ms(WALL_MS + 86_400_000 * 300));
+    network.ahead = Duration::ZERO;
+    network.run_for(11 * MINUTE);
+    network.submit(0, 9, b"after".to_vec());
+    network.run_for(SECOND);
+    assert_eq!(held(&network), [1, 1]);
+}
+
+#[test]
+fn a_drain_hands_over_own_transactions_that_are_too_old_for_other_peers() {
+    let mut network = with_five_that_are_too_old();
+    network.input(1, Input::Drain { leaving: Vec::new(), leave: false });
+    let is_drained =
+        |network: &Network| network.nodes[1].peer().view().status().drain.expect("it drains").drained;
+    network.run_until(MINUTE, "it is drained", is_drained);
+    assert_eq!(held(&network), [5, 5]);
+}
+
+const DAY_MS: i64 = 86_400_000;
+
+#[test]
+fn a_peer_whose_clock_was_weeks_ahead_works_as_soon_as_the_clock_is_set() {
+    // It keeps running, restarts, or restarts without retention.
+    for restart in [None, Some(Some(60 * MINUTE)), Some(None)] {
+        let mut network = keeping(2, &[(0, 60 * MINUTE)]);
+        network.nodes[0].clock_offset_ms = 20 * DAY_MS;
+        network.run_for(11 * MINUTE);
+        network.submit(1, 0, b"refused as too old".to_vec());
+        network.run_for(MINUTE);
+        assert_eq!(held(&network), [0, 1]);
+        network.nodes[0].clock_offset_ms = 0;
+        if let Some(age) = restart {
+            network.nodes[0].config.retention_age = age;
+            network.kill(0);
+            network.start(0);
+        }
+        network.submit(0, 1, b"its own".to_vec());
+        network.submit(1, 1, b"of the other".to_vec());
+        let ids = [network.accepted(0, 1), network.accepted(1, 1)];
+        for pause in [5 * SECOND, 3 * MINUTE, 10 * MINUTE] {
+            network.run_for(pause);
+            assert_eq!(ids.map(|id| network.holders(&id)), [2, 2], "{restart:?}");
+        }
+        assert_eq!(held(&network), [3, 3], "{restart:?}");
+        assert!(network.nodes[0].disk.floor < network.now().wall);
+    }
+}
+
+#[test]
+fn a_clock_that_is_behind_for_minutes_brings_no_expired_transaction_back() {
+    let mut network = keeping(2, &[(0, 10 * MINUTE)]);
+    submit_every_second(&mut network, 1, 0..5);
+    network.run_for(15 * MINUTE);
+    network.nodes[0].clock_offset_ms = -20 * DAY_MS;
+    network.run_for(2 * MINUTE);
+    network.submit(0, 1, b"dated too early".to_vec());
+    network.nodes[0].clock_offset_ms = 0;
+    network.run_for(3 * MINUTE);
+    assert_eq!(held(&network), [1, 6]);
+}

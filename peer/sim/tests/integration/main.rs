@@ -1,0 +1,16 @@
+//! Tests of the protocol in the simulator, through the public interface of the crate.
+
+mod bulk;
+mod cursor_exchange;
+mod cursor_failover;
+mod cuts;
+mod discovery;
+mod duplicates;
+mod eclipse;
+mod erasures;
+mod hashes;
+mod presence;
+mod program;
+mod registers;
+mod simulations;
+mod starts;

@@ -1,0 +1,10 @@
+//! Tests of the encoding of frames, through the public interface of the crate.
+
+mod erasures;
+mod failover;
+mod packed;
+mod push_groups;
+mod references;
+mod registers;
+mod round_trips;
+mod vectors;
