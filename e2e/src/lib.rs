@@ -16,6 +16,7 @@ pub mod image;
 pub mod kubelet;
 pub mod lab;
 pub mod load;
+pub mod needs;
 pub mod network;
 pub mod node;
 mod object_cache;

@@ -77,6 +77,7 @@ impl Release {
     pub fn programs(self) -> Result<&'static Released, &'static str> {
         static PROGRAMS: [OnceLock<Result<Released, String>>; Release::ALL.len()] =
             [const { OnceLock::new() }; Release::ALL.len()];
+        crate::needs::full_run()?;
         let found = PROGRAMS[self as usize].get_or_init(|| self.find().map_err(|error| format!("{error:#}")));
         found.as_ref().map_err(String::as_str)
     }

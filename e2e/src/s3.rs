@@ -34,6 +34,7 @@ const LOCK_CONFIGURATION: &str = "<ObjectLockConfiguration xmlns=\"http://s3.ama
 
 /// The SeaweedFS that `cargo xtask test --install` has installed, or that on the PATH. The error is the reason for `skip!`.
 pub fn find_seaweedfs() -> Result<PathBuf, &'static str> {
+    crate::needs::full_run()?;
     let runs =
         |program: &PathBuf| Command::new(program).arg("version").output().is_ok_and(|it| it.status.success());
     let found = crate::apiserver::built("seaweedfs/bin/weed").into_iter().chain(["weed".into()]).find(runs);

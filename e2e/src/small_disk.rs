@@ -10,6 +10,7 @@ pub struct SmallDisk(PathBuf);
 impl SmallDisk {
     /// `None`: mounting needs root.
     pub fn mount(at: &Path, megabytes: u32) -> Option<Self> {
+        crate::needs::root().ok()?;
         let options = format!("size={megabytes}m");
         let mut mount = Command::new("mount");
         mount

@@ -41,24 +41,12 @@ impl Lab {
 
 /// The reason why a lab cannot run here, including any of `programs` that is missing; for `skip!`.
 pub fn lacks(programs: &[&str]) -> Option<String> {
-    if !rustix::process::geteuid().is_root() {
-        return Some("network namespaces need root".to_owned());
+    if let Err(reason) = crate::needs::root() {
+        return Some(reason.to_owned());
     }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_missing = |program| !std::env::split_paths(&path).any(|folder| folder.join(program).is_file());
-    let packages = [
-        ("ip", "iproute2"),
-        ("nft", "nftables"),
-        ("turnserver", "coturn"),
-        ("miniupnpd", "miniupnpd"),
-        ("dnsmasq", "dnsmasq-base"),
-        ("squid", "squid-openssl"),
-    ];
-    let missing = packages.iter().find(|(program, _)| {
-        (["ip", "nft"].contains(program) || programs.contains(program)) && is_missing(program)
-    });
-    if let Some((program, package)) = missing {
-        return Some(format!("{program} is not installed (`apt-get install {package}`)"));
+    if let Err(reason) = ["ip", "nft"].iter().chain(programs).try_for_each(|name| crate::needs::program(name))
+    {
+        return Some(reason);
     }
     let tried = Lab::new().and_then(|lab| lab.public.gateway(Ports::Kept).map(drop));
     tried.err().map(|error| format!("this system makes no NAT in a network namespace: {error:#}"))

@@ -136,23 +136,12 @@ fn a_repair_fails_if_it_has_lost_a_transaction_and_the_next_one_loses_nothing() 
 fn a_full_disk_refuses_keeps_acknowledged_transactions_and_recovers() -> anyhow::Result<()> {
     let solo = Solo::prepare("full")?;
     std::fs::create_dir(solo.state())?;
-    let mounted = Command::new("mount")
-        .args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"])
-        .arg(solo.state())
-        .status()
-        .is_ok_and(|status| status.success());
-    if !mounted {
+    let Some(_disk) = SmallDisk::mount(&solo.state(), 16) else {
         skip!(
             "a_full_disk_refuses_keeps_acknowledged_transactions_and_recovers",
             "mounting a tmpfs needs root"
         );
-    }
-    let result = fill_and_free(&solo);
-    Command::new("umount").arg("-l").arg(solo.state()).status()?;
-    result
-}
-
-fn fill_and_free(solo: &Solo) -> anyhow::Result<()> {
+    };
     let _running = solo.start()?;
     let before = solo.submit("before")?.ok()?.json()?["id"].clone();
     let ballast = solo.state().join("ballast");

@@ -60,6 +60,7 @@ fn three_sites_join_by_one_list_without_a_restart() -> anyhow::Result<()> {
     sites.truncate(1);
     let event = await_state(&sites[0], "NotLinked")?;
     ensure!(event["partners"][0]["lastContact"].is_string(), "{event}");
+    ensure!(!event["message"].to_string().contains("kubectl"), "local mode has no cluster: {event}");
     Ok(())
 }
 

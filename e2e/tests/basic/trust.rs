@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::network::{Network, manifest};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{plain, programs, wait};
+use sorcha_e2e::{needs, plain, programs, wait};
 
 /// Timeout for a ban or revocation to close existing links.
 const CUT: Duration = Duration::from_secs(5);
@@ -195,10 +195,9 @@ fn a_guest_joins_a_network_of_this_machine_with_a_token() -> anyhow::Result<()> 
 
 #[test]
 fn nothing_weak_is_offered() -> anyhow::Result<()> {
-    let Ok(version) = Command::new("sslscan").arg("--version").output() else {
-        sorcha_e2e::skip!("nothing_weak_is_offered", "sslscan is missing: apt-get install sslscan");
-    };
-    ensure!(version.status.success());
+    if let Err(reason) = needs::program("sslscan") {
+        sorcha_e2e::skip!("nothing_weak_is_offered", reason);
+    }
     let alice = Solo::prepare("alice")?;
     let running = alice.start()?;
     let output = Command::new("sslscan").args(["--no-colour", &alice.peer_address()]).output()?;
@@ -219,8 +218,8 @@ fn nothing_weak_is_offered() -> anyhow::Result<()> {
 #[test]
 fn a_scanner_for_known_weaknesses_finds_none() -> anyhow::Result<()> {
     const NAME: &str = "a_scanner_for_known_weaknesses_finds_none";
-    if Command::new("testssl").arg("--version").output().is_err() {
-        sorcha_e2e::skip!(NAME, "testssl is missing: apt-get install testssl.sh");
+    if let Err(reason) = needs::program("testssl") {
+        sorcha_e2e::skip!(NAME, reason);
     }
     let alice = Solo::prepare("alice")?;
     let running = alice.start()?;

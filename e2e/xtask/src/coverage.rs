@@ -25,6 +25,9 @@ Lines of tests do not count. Peers that a test kills do not report theirs.")]
 pub(crate) struct Args {
     /// Only tests whose name contains this
     filter: Option<String>,
+    /// Also the tests of `cargo xtask test --all`, as far as an earlier call of that has installed what they need
+    #[arg(long)]
+    all: bool,
     /// Run no tests, but read the counters of the last run again
     #[arg(long)]
     report: bool,
@@ -47,7 +50,11 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         // The directory does not exist at the first run.
         let _ = std::fs::remove_dir_all(&profiles);
         let mut tests = Command::new(std::env::current_exe()?);
-        tests.arg("test").args(&args.filter).current_dir(workspace.root());
+        // Every name contains the empty text, and a filter installs nothing.
+        tests
+            .arg("test")
+            .args(args.filter.as_deref().or(args.all.then_some("")))
+            .current_dir(workspace.root());
         tests
             .env("CARGO_TARGET_DIR", &target)
             .env("CARGO_INCREMENTAL", "0")

@@ -78,6 +78,9 @@ fn subscribers_that_ask_get_the_erasure_also_after_an_absence_and_others_go_on_p
 {
     const ASKING: &str = "from=earliest&erasures=true";
     const PLAIN: &str = "from=earliest";
+    if let Err(reason) = sorcha_e2e::needs::program("curl") {
+        sorcha_e2e::skip!("backup::erasure_events", reason);
+    }
     let [owner, member] = &network(["owner", "member"])?;
     let [_owner_runs, member_runs] = start_linked([owner, member])?;
     create_orders(owner, &[member])?;

@@ -9,7 +9,7 @@ use sorcha_e2e::lab::{self, Host, Lab};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{programs, skip};
 
-use crate::machines::{SOON, lacks_program};
+use crate::machines::SOON;
 
 /// Passes the queries that arrive at 127.0.0.2 to the host's own DNS server, late. Ends when none has come for a long time.
 fn forward_slowly(host: &Host) -> anyhow::Result<()> {
@@ -87,7 +87,7 @@ openssl req -x509 -config openssl.cnf -extensions ca -newkey ec -pkeyopt ec_para
 
 #[test]
 fn a_ca_whose_names_repeat_a_type_issues_certificates_that_peers_and_openssl_accept() -> anyhow::Result<()> {
-    if let Some(reason) = lacks_program("openssl") {
+    if let Err(reason) = sorcha_e2e::needs::program("openssl") {
         skip!("machines::ca", reason);
     }
     for (subject, permitted) in [

@@ -6,14 +6,7 @@ mod new_peer;
 mod sudo;
 mod systemd;
 
-use std::process::Command;
 use std::time::Duration;
 
 /// Nothing here takes longer, even on a busy machine.
 const SOON: Duration = Duration::from_secs(90);
-
-/// Why a test that needs this program, from the Debian package of the same name, cannot run.
-fn lacks_program(program: &str) -> Option<String> {
-    let is_missing = Command::new(program).arg("--help").output().is_err();
-    is_missing.then(|| format!("{program} is not installed (`apt-get install {program}`)"))
-}

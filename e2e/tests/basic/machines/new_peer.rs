@@ -9,7 +9,7 @@ use sorcha_e2e::lab::{self, Host, Lab};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{skip, wait};
 
-use crate::machines::{SOON, lacks_program};
+use crate::machines::SOON;
 
 /// Runs `init` in the directory through a shell. `before` precedes the program on its command line.
 fn init(directory: &Path, before: &str, advertise: &str) -> anyhow::Result<ProgramOutput> {
@@ -54,7 +54,7 @@ fn init_keeps_the_roster_of_an_earlier_network_and_warns() -> anyhow::Result<()>
 
 #[test]
 fn every_new_name_is_synced_with_its_directory() -> anyhow::Result<()> {
-    if let Some(reason) = lacks_program("strace") {
+    if let Err(reason) = sorcha_e2e::needs::program("strace") {
         skip!("machines::synced", reason);
     }
     let directory = tempfile::tempdir()?;

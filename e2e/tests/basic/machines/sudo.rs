@@ -10,7 +10,6 @@ use sorcha_e2e::{programs, skip, store_files};
 
 /// The user `nobody`.
 const SERVICE: u32 = 65_534;
-const NEEDS_ROOT: &str = "only root can write for another user";
 
 /// A peer that has stored a transaction, and whose directories belong to the service's user.
 fn peer_of_service() -> anyhow::Result<Solo> {
@@ -40,8 +39,8 @@ fn store(command: &str, peer: &Solo) -> anyhow::Result<()> {
 
 #[test]
 fn files_that_root_writes_for_a_peer_belong_to_the_peers_user() -> anyhow::Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        skip!("machines::sudo", NEEDS_ROOT);
+    if let Err(reason) = sorcha_e2e::needs::root() {
+        skip!("machines::sudo", reason);
     }
     let peer = peer_of_service()?;
     for command in ["check", "stats", "repair"] {
@@ -73,8 +72,8 @@ fn files_that_root_writes_for_a_peer_belong_to_the_peers_user() -> anyhow::Resul
 
 #[test]
 fn the_peers_user_gets_neither_the_key_of_a_ca_nor_the_target_of_a_link() -> anyhow::Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        skip!("machines::sudo_keeps", NEEDS_ROOT);
+    if let Err(reason) = sorcha_e2e::needs::root() {
+        skip!("machines::sudo_keeps", reason);
     }
     let peer = peer_of_service()?;
     peer.create_ca("state/ca")?;
@@ -91,8 +90,8 @@ fn the_peers_user_gets_neither_the_key_of_a_ca_nor_the_target_of_a_link() -> any
 
 #[test]
 fn a_check_under_sudo_names_the_files_that_the_peers_user_cannot_open() -> anyhow::Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        skip!("machines::sudo_check", NEEDS_ROOT);
+    if let Err(reason) = sorcha_e2e::needs::root() {
+        skip!("machines::sudo_check", reason);
     }
     let peer = peer_of_service()?;
     let check = || {

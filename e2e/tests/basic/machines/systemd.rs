@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{programs, skip};
 
-use crate::machines::{SOON, lacks_program};
+use crate::machines::SOON;
 
 /// The messages up to the first one with this line.
 fn receive_until(socket: &UnixDatagram, line: &str) -> anyhow::Result<Vec<String>> {
@@ -46,7 +46,7 @@ fn a_socket_in_the_abstract_namespace_learns_of_the_start_and_of_a_long_shutdown
 
 #[test]
 fn a_slow_opening_of_the_store_asks_for_more_time_again_and_again() -> anyhow::Result<()> {
-    if let Some(reason) = lacks_program("strace") {
+    if let Err(reason) = sorcha_e2e::needs::program("strace") {
         skip!("machines::slow_start", reason);
     }
     let peer = Solo::prepare("alice")?;

@@ -175,7 +175,8 @@ impl Sources {
                 // The interpreter itself, because a version manager's wrapper takes longer to start than the worker.
                 r#"cp -R "$LIBRARY/python/src" "$WORKER/worker.py" .
                    ln -s "$(python3 -c 'import sys; print(sys.executable)')" python3"#,
-                vec![here.join("python3"), here.join("worker.py")],
+                // -S hides the packages that are installed on this machine.
+                vec![here.join("python3"), "-S".into(), here.join("worker.py")],
             ),
             Language::TypeScript => (
                 "npm",

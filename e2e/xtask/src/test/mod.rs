@@ -1,41 +1,44 @@
-//! `cargo xtask test`: runs all tests of the workspace, and ends with a summary of what ran, for how long, and what was skipped.
+//! `cargo xtask test`: runs the tests of the workspace, and ends with a summary of what ran, for how long, and what was skipped.
 
 mod install;
 mod programs;
 mod schedule;
+mod suites;
 mod summary;
 
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use crate::shell::{Reported, Workspace, human, print_error, print_line, run as run_command};
+use crate::shell::{Reported, Workspace, human, print_error, print_line};
 use install::Part;
+use suites::Selection;
 use summary::Summary;
 
-/// The crate of the end-to-end tests.
-const E2E: &str = "sorcha-e2e";
-
-/// Run all tests of the workspace and say how many ran, and what was skipped and why.
+/// Run the tests that need only Rust and gcc, or with --all every test.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  cargo xtask test                     everything that this machine can run
-  cargo xtask test --install           first installs what tests would be skipped for
-  cargo xtask test --unit              what needs no running peers
-  cargo xtask test --e2e a_killed      end-to-end tests whose name contains `a_killed`
+  cargo xtask test                     the tests that need only Rust and gcc
+  cargo xtask test --all               every test; first installs what they need
+  cargo xtask test --unit              the tests inside the crates
+  cargo xtask test bridge::            every test whose name contains `bridge::`; installs nothing
 
 The last line reads `N passed, N failed, N skipped`.")]
 pub(crate) struct Args {
     /// Only tests whose name contains this.
     filter: Option<String>,
+    /// Also test every language, Kubernetes version, release, package and network lab. First installs what they need, with apt-get, and
+    /// with sudo unless you are root.
+    #[arg(long)]
+    all: bool,
     /// Only the tests inside the crates.
     #[arg(long, conflicts_with = "e2e")]
     unit: bool,
     /// Only the end-to-end tests, which start real peers.
     #[arg(long)]
     e2e: bool,
-    /// First install what the tests need: all parts, or those named. Uses apt-get, with sudo unless you are root.
+    /// As --all; if parts are named, only those are installed.
     #[arg(long, value_name = "PART", num_args = 0.., require_equals = true, value_delimiter = ',')]
     install: Option<Vec<Part>>,
     /// Only install.
@@ -43,39 +46,41 @@ pub(crate) struct Args {
     no_run: bool,
 }
 
+impl Args {
+    fn selection(&self) -> Selection<'_> {
+        let is_basic = !self.all && self.install.is_none() && self.filter.is_none();
+        Selection { is_basic, has_unit: !self.e2e, has_e2e: !self.unit, filter: self.filter.as_deref() }
+    }
+}
+
 /// Builds and runs the tests, and prints the summary.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
-    if let Some(parts) = &args.install {
-        install::install(workspace, parts)?;
+    let installs = args.all || args.install.is_some();
+    if installs {
+        install::install(workspace, args.install.as_deref().unwrap_or_default())?;
     }
     if args.no_run {
         return Ok(());
     }
-    let started = Instant::now();
-    print_line("Building the programs and all tests in debug (some minutes the first time, seconds later).");
-    let to_run = match (args.unit, args.e2e) {
-        (true, _) => vec!["--workspace", "--exclude", E2E],
-        (_, true) => vec!["--package", E2E],
-        _ => vec!["--workspace"],
-    };
-    // Build with the same package selection as the tests where possible, so that features are resolved once and nothing is compiled twice.
-    let to_build =
-        if args.e2e { vec!["--workspace", "--bins"] } else { [&to_run[..], &["--all-targets"]].concat() };
-    run_command(workspace.cargo(["build"]).args(to_build))?;
-    let programs = programs::build(workspace, &to_run)?;
+    let (selection, started) = (args.selection(), Instant::now());
+    print_line(
+        "Building the programs and their tests in debug (some minutes the first time, seconds later).",
+    );
+    let suites = suites::build(workspace, selection)?;
+    ensure!(!suites.is_empty(), "no test has '{}' in its name", selection.filter.unwrap_or_default());
     let built = started.elapsed();
 
-    let filter = args.filter.as_deref();
-    let mut summary = Summary::default();
+    let mut summary = Summary::new(selection.is_basic);
     let mut report = |run: programs::Run| {
         print_line(&format!("\n=== {}, {}", run.name, human(run.took)));
         run.lines.iter().for_each(|line| print_line(line));
         summary.add(&run);
     };
-    programs::run(programs, filter, &workspace.target_directory()?.join("debug"), &mut report)?;
-    if !args.e2e {
+    programs::run(suites, selection.is_basic, &workspace.target_directory()?.join("debug"), &mut report)?;
+    // This takes a run of rustdoc for each library, whether or not it has examples.
+    if installs && selection.has_unit {
         let mut examples = workspace.cargo(["test", "--doc", "--no-fail-fast", "--color", "never"]);
-        examples.args(to_run).args(filter.iter().flat_map(|filter| ["--", filter]));
+        examples.arg("--workspace").args(selection.filter.iter().flat_map(|filter| ["--", filter]));
         report(programs::run_to_end("documentation".to_owned(), examples)?);
     }
     print_line("");
@@ -83,12 +88,17 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         print_line(&line);
     }
     print_line(&format!(
-        "built in {}, ran in {}",
+        "built in {}, ran in {} with {} of processor time",
         human(built),
-        human(started.elapsed().saturating_sub(built))
+        human(started.elapsed().saturating_sub(built)),
+        human(summary.processor_time())
     ));
-    if args.install.is_none() && summary.has_skips() {
-        print_line("`cargo xtask test --install` installs what most skipped tests need");
+    if selection.is_basic {
+        print_line(
+            "`cargo xtask test --all` also tests the client libraries, the bridge, Kubernetes, releases, packages and NATs",
+        );
+    } else if !installs && summary.has_skips() {
+        print_line("`cargo xtask test --all` installs what most skipped tests need");
     }
     let failed = summary.failed();
     if failed > 0 {
@@ -127,12 +137,20 @@ mod tests {
     }
 
     #[test]
+    fn a_name_or_an_installation_selects_among_all_tests() {
+        let is_basic = |line: &str| Cli::parse_from(line.split(' ')).args.selection().is_basic;
+        assert!(["test", "test --unit", "test --e2e"].into_iter().all(is_basic));
+        assert!(
+            !["test --all", "test --install", "test --install=tools", "test nat"].into_iter().any(is_basic)
+        );
+    }
+
+    #[test]
     fn ci_fails_for_a_skip_that_it_does_not_name_with_its_reason() {
         let check = |output: &str| {
             let mut summary = Summary::default();
             let lines = output.lines().map(str::to_owned).collect();
-            let took = std::time::Duration::ZERO;
-            summary.add(&programs::Run { name: "any".to_owned(), lines, took, is_ok: true });
+            summary.add(&programs::Run { lines, is_ok: true, ..programs::Run::default() });
             let log = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(&log, summary.report().join("\n") + "\n").unwrap();
             let script = Workspace::find().unwrap().root().join(".ci/run");

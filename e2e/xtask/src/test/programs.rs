@@ -1,24 +1,25 @@
-//! Builds the test binaries for `cargo xtask test` and runs them.
+//! Runs the suites of `cargo xtask test`, and collects their output and their processor time.
 
 use std::io::{BufRead as _, BufReader, PipeReader};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use serde_json::Value;
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 use super::schedule;
+use super::suites::Suite;
 use crate::processes;
-use crate::shell::{Workspace, human, output, remove_package_variables};
+use crate::shell::{human, remove_package_variables};
 
 /// A test program without output for this long hangs. Guess: the slowest test prints within 3 minutes on two busy cores.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
-/// The test program that starts first.
-const SLOWEST_PROGRAM: &str = "operator (tests/)";
-/// The test programs whose tests wait for clusters or for restarts much of their time.
-const WAITING_PROGRAMS: [&str; 2] = [SLOWEST_PROGRAM, "consumers (tests/)"];
+/// Is 1 in the basic run, so that tests use no other software even if it is installed (`e2e/src/needs.rs`).
+const BASIC_VARIABLE: &str = "SORCHA_BASIC_TESTS";
+/// The suites whose tests wait for clusters or for restarts much of their time.
+const WAITING_SUITES: [&str; 2] = ["e2e operator", "e2e consumers"];
 /// How many of their tests run at once for each processor. Guess: with 4, some missed their deadlines on busy processors.
 const WAITING_TESTS_PER_PROCESSOR: usize = 3;
 /// The value of `GOGC`. API servers, kubectl and Helm take a third of the tests' processor time; with this they collect garbage less often
@@ -27,71 +28,33 @@ const GO_HEAP_GROWTH_PERCENT: &str = "400";
 /// Capacity of the queue of output lines between the reading thread and its consumer.
 const LINES_QUEUED_MAX: usize = 1024;
 
-/// One test program.
-#[derive(Debug)]
-pub(super) struct Program {
-    /// Its name in reports, such as `sorcha_peer` or `chaos (tests/)`.
-    pub(super) name: String,
-    path: PathBuf,
-    /// Folder of its package, in which cargo runs it.
-    directory: PathBuf,
-}
-
 /// What a program printed, and how long it ran.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Run {
     pub(super) name: String,
     pub(super) lines: Vec<String>,
     pub(super) took: Duration,
+    /// With that of the processes that it has waited for, which shared API servers are not. Zero on other systems than Linux.
+    pub(super) processor_time: Duration,
     /// Whether its exit code was 0.
     pub(super) is_ok: bool,
 }
 
-/// Builds the test programs of these packages.
-pub(super) fn build(workspace: &Workspace, packages: &[&str]) -> Result<Vec<Program>> {
-    let mut cargo = workspace.cargo(["test", "--no-run", "--message-format=json-render-diagnostics"]);
-    let messages = output(cargo.args(packages))?;
-    let programs = messages.lines().filter_map(|line| program(&serde_json::from_str(line).ok()?));
-    let mut programs: Vec<Program> = programs.collect();
-    // End-to-end tests first: they wait most, so they would leave processors idle at the end.
-    let e2e = workspace.root().join("e2e");
-    programs.sort_by_key(|program| {
-        (program.name != SLOWEST_PROGRAM, program.directory != e2e, !program.name.ends_with("(tests/)"))
-    });
-    Ok(programs)
-}
-
-/// The program of a `compiler-artifact` message, where that is a test.
-fn program(message: &Value) -> Option<Program> {
-    let path = message["executable"].as_str()?;
-    let is_test = message["profile"]["test"].as_bool()?;
-    let (target, manifest) = (&message["target"], message["manifest_path"].as_str()?);
-    let name = target["name"].as_str()?;
-    let name = if target["kind"][0] == "test" { format!("{name} (tests/)") } else { name.replace('-', "_") };
-    let directory = Path::new(manifest).parent()?.to_owned();
-    is_test.then(|| Program { name, path: path.into(), directory })
-}
-
-/// Runs the programs, and passes the output of each to `report` when it has ended. The tests find the workspace's programs in `built`.
-pub(super) fn run(
-    programs: Vec<Program>,
-    filter: Option<&str>,
-    built: &Path,
-    report: impl FnMut(Run),
-) -> Result<()> {
-    let work = |program: Program| {
-        let mut command = Command::new(&program.path);
+/// Runs the suites, and passes the output of each to `report` when it has ended. The tests find the workspace's programs in `built`.
+pub(super) fn run(suites: Vec<Suite>, is_basic: bool, built: &Path, report: impl FnMut(Run)) -> Result<()> {
+    let work = |suite: Suite| {
+        let mut command = Command::new(&suite.program);
         remove_package_variables(&mut command);
-        command.args(filter).current_dir(&program.directory);
-        command.env("CARGO_MANIFEST_DIR", &program.directory).env("SORCHA_BIN_DIR", built);
-        command.env("GOGC", GO_HEAP_GROWTH_PERCENT);
-        if WAITING_PROGRAMS.contains(&program.name.as_str()) {
+        command.arg("--exact").args(&suite.tests).current_dir(&suite.directory);
+        command.env("CARGO_MANIFEST_DIR", &suite.directory).env("SORCHA_BIN_DIR", built);
+        command.env("GOGC", GO_HEAP_GROWTH_PERCENT).env(BASIC_VARIABLE, u8::from(is_basic).to_string());
+        if WAITING_SUITES.contains(&suite.name.as_str()) {
             let threads = WAITING_TESTS_PER_PROCESSOR * schedule::processors();
             command.env("RUST_TEST_THREADS", threads.to_string());
         }
-        run_to_end(program.name, command)
+        run_to_end(suite.name, command)
     };
-    schedule::run(programs, schedule::read_idle_seconds, work, report)
+    schedule::run(suites, schedule::read_idle_seconds, work, report)
 }
 
 /// Runs one command to its end; kills it where it prints nothing for too long.
@@ -103,8 +66,19 @@ pub(super) fn run_to_end(name: String, mut command: Command) -> Result<Run> {
     // `command` still holds the pipe's write ends, and the reader sees the end of the output only once all are closed.
     drop(command);
     let lines = collect_lines(&mut child, &read_lines(reader));
+    let processor_time = await_processor_time(&child).unwrap_or_default();
     let is_ok = child.wait().is_ok_and(|status| status.success());
-    Ok(Run { name, lines, took: started.elapsed(), is_ok })
+    Ok(Run { name, lines, took: started.elapsed(), processor_time, is_ok })
+}
+
+/// Waits for the end of a process without reaping it, so that its times can still be read.
+fn await_processor_time(child: &Child) -> Option<Duration> {
+    waitid(WaitId::Pid(Pid::from_child(child)), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).ok()?;
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
+    // Fields 14 to 17 are utime, stime, cutime and cstime. Field 2 ends with the last parenthesis (proc_pid_stat(5)).
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(4);
+    let ticks: f64 = times.filter_map(|ticks| ticks.parse::<f64>().ok()).sum();
+    Some(Duration::from_secs_f64(ticks / schedule::TICKS_PER_SECOND))
 }
 
 /// Lines as they come; the channel closes with the pipe.
@@ -135,22 +109,15 @@ fn collect_lines(child: &mut Child, lines: &Receiver<String>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
-    fn test_programs_are_distinguished_from_other_artifacts() {
-        let message = |kind: &str, test: bool| {
-            json!({
-                "reason": "compiler-artifact", "manifest_path": "/a/e2e/Cargo.toml", "executable": "/a/target/chaos-1",
-                "target": {"name": "cha-os", "kind": [kind]}, "profile": {"test": test},
-            })
-        };
-        let name = |message| program(&message).map(|program| program.name);
-        assert_eq!(name(message("test", true)).as_deref(), Some("cha-os (tests/)"));
-        assert_eq!(name(message("lib", true)).as_deref(), Some("cha_os"));
-        assert_eq!(name(message("bin", false)), None);
+    #[cfg(target_os = "linux")]
+    fn processor_time_counts_the_work_of_children_and_no_sleep() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "(ulimit -t 1; while :; do :; done); sleep 2"]);
+        let seconds = run_to_end("shell".to_owned(), command).unwrap().processor_time.as_secs_f64();
+        assert!((0.5..2.5).contains(&seconds), "{seconds}");
     }
 
     #[test]

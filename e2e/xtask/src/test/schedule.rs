@@ -12,7 +12,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// Another job starts if this share of one processor was idle.
 const IDLE_PROCESSORS_MIN: f64 = 0.4;
 /// The unit of /proc/stat, `USER_HZ`, on all common architectures (proc(5)).
-const TICKS_PER_SECOND: f64 = 100.0;
+pub(super) const TICKS_PER_SECOND: f64 = 100.0;
 
 pub(super) fn processors() -> usize {
     std::thread::available_parallelism().map_or(2, usize::from)

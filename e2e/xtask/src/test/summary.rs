@@ -19,11 +19,21 @@ struct Count {
     skipped: u64,
 }
 
+#[derive(Debug)]
+struct SuiteResult {
+    name: String,
+    count: Count,
+    took: Duration,
+    processor_time: Duration,
+}
+
 /// Results of all test programs.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
-    /// Name, results and duration, in the order in which they ended.
-    programs: Vec<(String, Count, Duration)>,
+    /// The tests that need more than Rust and gcc are no part of this run, and so are not counted as skipped.
+    is_basic: bool,
+    /// In the order in which they ended.
+    suites: Vec<SuiteResult>,
     /// `program: test`, each with an excerpt of what the test printed.
     failures: Vec<(String, Vec<String>)>,
     /// (test, reason).
@@ -31,9 +41,13 @@ pub(super) struct Summary {
 }
 
 impl Summary {
+    pub(super) fn new(is_basic: bool) -> Self {
+        Self { is_basic, ..Self::default() }
+    }
+
     /// Adds a program that has ended.
     pub(super) fn add(&mut self, run: &Run) {
-        let (mut total, mut results, mut skipped) = (Count::default(), 0, 0);
+        let (mut total, mut results, mut skipped, mut left_out) = (Count::default(), 0, 0, 0);
         for line in &run.lines {
             if let Some(count) = result(line) {
                 results += 1;
@@ -42,8 +56,12 @@ impl Summary {
                 total.skipped += count.skipped;
             } else if let Some((_, skip)) = line.split_once("SKIPPED: ") {
                 let (test, reason) = skip.split_once(": ").unwrap_or((skip, "no reason given"));
-                self.skips.push((test.to_owned(), reason.to_owned()));
-                skipped += 1;
+                if self.is_basic {
+                    left_out += 1;
+                } else {
+                    self.skips.push((test.to_owned(), reason.to_owned()));
+                    skipped += 1;
+                }
             } else if let Some((test, outcome)) =
                 line.strip_prefix("test ").and_then(|rest| rest.rsplit_once(" ... "))
             {
@@ -57,13 +75,18 @@ impl Summary {
             }
         }
         // The harness counts the tests that printed `SKIPPED` as passed.
-        total.passed = total.passed.saturating_sub(skipped);
+        total.passed = total.passed.saturating_sub(skipped + left_out);
         total.skipped += skipped;
         if results == 0 || !run.is_ok && total.failed == 0 {
             total.failed += 1;
             self.failures.push((format!("{}: ended without a result", run.name), excerpt(&run.lines)));
         }
-        self.programs.push((run.name.clone(), total, run.took));
+        self.suites.push(SuiteResult {
+            name: run.name.clone(),
+            count: total,
+            took: run.took,
+            processor_time: run.processor_time,
+        });
     }
 
     /// Whether a test was skipped.
@@ -71,24 +94,29 @@ impl Summary {
         !self.skips.is_empty()
     }
 
-    /// How many failed.
-    pub(super) fn failed(&self) -> u64 {
-        self.programs.iter().map(|(_, count, _)| count.failed).sum()
+    /// The processor time of all suites.
+    pub(super) fn processor_time(&self) -> Duration {
+        self.suites.iter().map(|suite| suite.processor_time).sum()
     }
 
-    /// Programs with their durations, the longest last; then skips with their reasons. Failures come last, where a reader of a long log looks.
+    /// How many failed.
+    pub(super) fn failed(&self) -> u64 {
+        self.suites.iter().map(|suite| suite.count.failed).sum()
+    }
+
+    /// Suites with their times, the costliest last; then skips with their reasons. Failures come last, where a reader of a long log looks.
     pub(super) fn report(&self) -> Vec<String> {
-        let mut programs: Vec<_> =
-            self.programs.iter().filter(|(_, count, _)| *count != Count::default()).collect();
-        programs.sort_by_key(|(_, _, took)| *took);
-        let row = |(name, count, took): &&(String, Count, Duration)| {
+        let mut suites: Vec<_> = self.suites.iter().filter(|suite| suite.count != Count::default()).collect();
+        suites.sort_by_key(|suite| suite.processor_time);
+        let row = |SuiteResult { name, count, took, processor_time }: &SuiteResult| {
             let Count { passed, failed, skipped } = count;
             format!(
-                "{name:<36} {passed:>5} passed {failed:>4} failed {skipped:>4} skipped  {:>12}",
-                human(*took)
+                "{name:<32} {passed:>4} passed {failed:>3} failed {skipped:>3} skipped {:>12} {:>7.1} s of processor time",
+                human(*took),
+                processor_time.as_secs_f64()
             )
         };
-        let mut lines: Vec<String> = programs.iter().map(row).collect();
+        let mut lines: Vec<String> = suites.into_iter().map(row).collect();
         lines.extend(self.skips.iter().map(|(test, reason)| format!("skipped  {test}: {reason}")));
         for (failure, output) in &self.failures {
             lines.push(format!("FAILED   {failure}"));
@@ -99,7 +127,7 @@ impl Summary {
 
     /// `N passed, N failed, N skipped`.
     pub(super) fn closing_line(&self) -> String {
-        let total = |of: fn(&Count) -> u64| self.programs.iter().map(|(_, count, _)| of(count)).sum::<u64>();
+        let total = |of: fn(&Count) -> u64| self.suites.iter().map(|suite| of(&suite.count)).sum::<u64>();
         let (passed, skipped) = (total(|count| count.passed), total(|count| count.skipped));
         format!("{passed} passed, {} failed, {skipped} skipped", self.failed())
     }
@@ -141,7 +169,13 @@ mod tests {
 
     fn run(name: &str, output: &str, is_ok: bool) -> Run {
         let lines = output.lines().map(str::to_owned).collect();
-        Run { name: name.to_owned(), lines, took: Duration::from_secs(61), is_ok }
+        Run {
+            name: name.to_owned(),
+            lines,
+            took: Duration::from_secs(61),
+            processor_time: Duration::from_secs(7),
+            is_ok,
+        }
     }
 
     const PEER: &str = "\
@@ -162,7 +196,7 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
     fn passed_failed_and_skipped_are_counted_once() {
         let mut summary = Summary::default();
         summary.add(&run("sorcha_peer", PEER, false));
-        summary.add(&run("chaos (tests/)", CHAOS, true));
+        summary.add(&run("e2e chaos", CHAOS, true));
         summary.add(&run("empty", "test result: ok. 0 passed; 0 failed; 0 ignored; 0 measured", true));
         assert_eq!(summary.closing_line(), "2 passed, 1 failed, 2 skipped");
         let report = summary.report().join("\n");
@@ -170,8 +204,9 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
             "FAILED   sorcha_peer: c",
             "skipped  b: needs a cluster",
             "skipped  d: mounting needs root: run as root",
-            "chaos (tests/)",
+            "e2e chaos",
             "1 min 1 s",
+            "7.0 s of processor time",
         ] {
             assert!(report.contains(part), "'{part}' is missing in:\n{report}");
         }
@@ -192,6 +227,16 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
         let report: Vec<&str> = report.iter().map(|line| line.trim()).collect();
         assert_eq!(report[1..4], ["FAILED   chaos: a", "Error: no link", "log 19"]);
         assert_eq!(report[13..], ["log 29", "FAILED   chaos: b", "Error: too late"]);
+    }
+
+    #[test]
+    fn the_basic_run_neither_lists_nor_counts_the_tests_that_it_leaves_out() {
+        let mut summary = Summary::new(true);
+        summary.add(&run("e2e chaos", CHAOS, true));
+        assert_eq!(
+            (summary.closing_line().as_str(), summary.report().len()),
+            ("1 passed, 0 failed, 0 skipped", 1)
+        );
     }
 
     #[test]
