@@ -106,6 +106,13 @@ fn all_properties_hold_while_owners_erase() {
 }
 
 #[test]
+fn the_only_peer_that_other_sites_can_dial_is_not_made_to_leave() {
+    let report =
+        Soak { seconds: 30, sites: true, ..soak(1_831_000_013, 1, None) }.run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+}
+
+#[test]
 fn seeds_that_once_failed_hold() {
     // In each, a writer is removed and its transaction is erased while the body arrives.
     for seed in [27, 123] {

@@ -275,6 +275,14 @@ fn leave(world: &mut World, client: &mut Client, seed: u64) {
     let staying = staying.filter(|machine| registers::can_hand_over(machine, &world.state.machines));
     let staying: Vec<usize> = staying.map(|machine| machine.number).collect();
     let Some(leaver) = staying.choose(&mut rng).copied().filter(|_| staying.len() > 2) else { return };
+    // Without a peer that all can dial, the network would fall apart.
+    let geography = world.state.network.conditions.geography;
+    let can_be_dialled = |it: &&Machine| counts(it) && !it.behind_nat && geography.is_exposed(it.number);
+    if geography.has_clusters()
+        && world.state.machines.iter().filter(can_be_dialled).all(|it| it.number == leaver)
+    {
+        return;
+    }
     world.cut_off(leaver);
     for number in 0..3 {
         let (number, bytes) = (u64::MAX - number, rng.random_range(1..2_000));
