@@ -238,7 +238,8 @@ async fn method_path_and_query_are_checked_before_the_permission() {
 #[tokio::test]
 async fn an_open_transaction_is_read_under_a_label_that_no_private_register_has() {
     let peer = TestPeer::start().await;
-    peer.submit("test.local/orders", "open").await;
+    // This peer would refuse the label, but one of an earlier version may have used it.
+    peer.arrive_in("test.local/orders", ("a", 3, 1), WallTime::from_unix_ms(1_000), "open").await;
     let page = get(&peer.api, "/v1/transactions?latest=5&register=test.local/orders").await.json();
     assert_eq!(page["transactions"].as_array().map(Vec::len), Some(1), "{page}");
     assert_eq!(page["transactions"][0]["private"], false);

@@ -23,7 +23,7 @@
 //! 2. Open its stream in `dial/attempt.rs` (`open_over`), and pass accepted streams to `listen/acceptor.rs`.
 //! 3. Add its name to the setting `links.rungs` in `common/settings/src/table.rs`. `dial/selector.rs` chooses among the enabled ones.
 //! 4. Add a variant to `LinkTransport` in `common/config/src/config.rs`, and to the list there that maps names to variants.
-//! 5. Map that variant to the `TransportKind` in `peer/src/run/settings.rs` (`transport_kind`).
+//! 5. Map that variant to the `TransportKind` in `peer/node/src/assembly/settings.rs` (`transport_kind`).
 
 mod config;
 mod connection;
