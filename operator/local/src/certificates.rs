@@ -14,6 +14,7 @@ use sorcha_pki::files::{
 };
 use sorcha_pki::{Authority, Denied, IssueRequest, SigningKey, SpiffeId, certificates_from_pem, describe};
 
+use super::replaced_roots::parse_roots;
 use super::state::{file_failure, write_if_changed};
 
 pub(super) fn load_or_create_authority(
@@ -86,14 +87,19 @@ pub(super) fn ensure_certificate(
 pub(super) fn write_retired_roots(directory: &Path, roots: &str, replaced: &str) -> Result<(), Failure> {
     let (file, marker) =
         (directory.join(RETIRED_FILE), "# Written by `sorcha-operator local` from spec.partners.\n");
-    // A file without the marker is the user's.
-    let is_own = read(&file).ok().map(|content| content.starts_with(marker.as_bytes()));
+    // A file without the marker is the user's, until the manifest lists all its roots.
+    let is_listed = |content: &[u8]| {
+        let (found, listed) = (parse_roots(content), parse_roots(roots.as_bytes()));
+        !found.is_empty() && found.iter().all(|root| listed.contains(root))
+    };
+    let is_own =
+        read(&file).ok().map(|content| content.starts_with(marker.as_bytes()) || is_listed(&content));
     if !roots.is_empty() || !replaced.is_empty() && is_own != Some(false) {
         if is_own == Some(false) {
             return Err(file_failure(
                 "writing",
                 &file,
-                "it has roots of your own: move them to retiredRoots in spec.partners, and delete it",
+                "it has roots of your own: add all of them to retiredRoots in spec.partners",
             ));
         }
         return write_if_changed(&file, format!("{marker}{roots}{replaced}").as_bytes(), 0o644).map(drop);
@@ -172,6 +178,20 @@ mod tests {
         let key = fs::read(directory.join("ca.key")).expect("read");
         load_or_create_authority(&directory, "sorcha.local", days(1)).expect_err("half a CA is not replaced");
         assert_eq!(fs::read(directory.join("ca.key")).expect("read"), key);
+    }
+
+    #[test]
+    fn retired_roots_that_were_added_by_hand_stay_until_the_manifest_lists_them() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let [first, second] = ["us.example", "uk.example"].map(|domain| {
+            Authority::generate(domain, days(0), ROOT_VALIDITY).expect("a CA").certificate_pem().to_owned()
+        });
+        let (file, both) = (folder.path().join(RETIRED_FILE), format!("{first}{second}"));
+        fs::write(&file, &first).expect("written");
+        write_retired_roots(folder.path(), &second, "").expect_err("it would drop the first");
+        assert_eq!(fs::read_to_string(&file).expect("there"), first);
+        write_retired_roots(folder.path(), &both, "").expect("nothing is dropped");
+        assert!(fs::read_to_string(&file).expect("there").ends_with(&both));
     }
 
     fn with_denied(denied: &str) -> PeerTrust<'_> {
