@@ -254,6 +254,48 @@ fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_repl
 }
 
 #[test]
+fn a_readmitted_owner_whose_register_was_claimed_is_advised_to_consent_and_nothing_else() -> anyhow::Result<()>
+{
+    let lab = lab!("office_recovery::claimed_meanwhile");
+    let office = Office::start("office", lab.public.host()?, &INIT)?;
+    let shop = office.admit("shop", lab.public.host()?)?;
+    await_mesh(&[&office, &shop])?;
+    shop.cli(&["register", "create", "staff", "--members", "office"])?.ok()?;
+    shop.submit(&["--register", "acme/staff", "--ack", "1", "--wait", "100s"])?;
+
+    office.manage(&["remove", "shop"])?.ok()?;
+    office.cli(&["register", "recover", "staff"])?.ok().context("the claim follows the removal at once")?;
+    let steps = office.manage(&["readmit", "shop"])?.ok()?.err;
+    ensure!(steps.contains("on shop: sorcha-peer register recover acme/staff --owner office"), "{steps}");
+    shop.await_held(&office.submit(&[])?)?;
+    office.cli(&["register", "add", "staff", "shop", "--writer"])?.ok()?;
+    let show = || Ok(shop.cli(&["register", "show", "staff"])?.ok()?.text());
+    let shown = wait::for_answer("the register at the shop", SOON, show, |text| text.contains("claimed:"))?;
+    ensure!(shown.matches("register recover").count() == 1, "{shown}");
+    shop.cli(&["register", "recover", "staff", "--owner", "office"])?.ok()?;
+    shop.await_held(&office.submit(&["--register", "acme/staff"])?)
+}
+
+#[test]
+fn an_audit_warns_when_its_list_may_be_incomplete() -> anyhow::Result<()> {
+    let lab = lab!("office_recovery::incomplete_audit");
+    let office = Office::start("office", lab.public.host()?, &INIT)?;
+    let (mut shop, laptop) =
+        (office.admit("shop", lab.public.host()?)?, office.admit("laptop", lab.public.host()?)?);
+    await_mesh(&[&office, &shop, &laptop])?;
+    office.cli(&["register", "create", "orders", "--members", "shop,laptop"])?.ok()?;
+    office.submit(&["--register", "acme/orders", "--ack", "2", "--wait", "100s"])?;
+    let warnings = |since| anyhow::Ok(office.manage(&["audit", "--since", since])?.ok()?.err);
+    ensure!(warnings("2020-01-01")?.is_empty() && warnings("2999-01-01")?.contains("is in the future"));
+
+    shop.stop()?;
+    office.cli(&["register", "remove", "orders", "laptop"])?.ok()?;
+    let warning = warnings("2020-01-01")?;
+    ensure!(warning.contains("of laptop in acme/orders may still arrive from shop"), "{warning}");
+    Ok(())
+}
+
+#[test]
 fn what_a_shop_confirmed_before_it_heard_of_a_removal_stays_valid_whatever_its_date() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::late_order");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;

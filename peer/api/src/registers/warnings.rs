@@ -23,7 +23,9 @@ pub(super) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
     if !view.is_member {
         return warnings;
     }
-    warnings.extend(ended_roles_warning(view, own, shut_out));
+    // The warning about a claim advises consent, so no other warning may advise a second claim.
+    let is_claimed = view.offered.iter().any(|one| one.declaration.id() == view.id);
+    warnings.extend(ended_roles_warning(view, own, shut_out).filter(|_| !is_claimed));
     let named = |is_meant: &dyn Fn(&PeerId) -> bool| {
         summarize_names(view.declaration.peers().filter(|uri| is_meant(&PeerId::of_uri(uri))))
     };
@@ -49,18 +51,15 @@ pub(super) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
         }));
     }
     warnings.extend(super::removals::warnings(view));
-    // The warning about a claim advises consent, and this one would advise a second claim.
-    if view.offered.iter().all(|one| one.declaration.id() != view.id) {
-        warnings.extend(absent_owner_warning(view, own, shut_out));
-    }
+    warnings.extend(absent_owner_warning(view, own, shut_out).filter(|_| !is_claimed));
     if view.declaration.has(own, Role::Owner) {
         let members = view.declaration.with_role(Role::Member);
         let pending =
             summarize_names(members.filter(|uri| *uri != own && shut_out.ends_roles(&view.declaration, uri)));
         warnings.extend(pending.map(|peers| {
             format!(
-                "a removal is pending: this peer removes {peers}, which the network has shut out, once it has caught up with another member; \
-                 `sorcha-peer register remove` does it now"
+                "a removal is pending: this peer removes {peers}, which the network has shut out since its grant, once it has caught up \
+                 with another member; `sorcha-peer register remove` does it now"
             )
         }));
     }

@@ -1,6 +1,8 @@
 //! Gives a private register an owner again: after its owners were lost or have removed each other, or after it was created a second time.
 //! One peer claims the register, and the administrator of each other member consents (docs/operating/restore.md).
 
+use std::time::Duration;
+
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_registers::{
@@ -12,6 +14,11 @@ use super::editor::{LockedRegister, RegisterEditor, not_found};
 use super::name_list::summarize_names;
 use super::shut_out::ShutOut;
 use crate::handle::NodeHandle;
+
+/// How long a claim waits for the owners' removal from the network. `sorcha-peer remove` writes a file, which the peer applies within
+/// 1.5 s, and it advises a claim as the next command.
+const REMOVAL_WAIT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Follows the declaration that is offered in the name of `owner`. Without `owner` this peer claims the register, which needs `force`
 /// while it has an owner. Waits until that is durable.
@@ -29,6 +36,9 @@ pub async fn recover_register(
     if let Some(owner) = owner {
         consent(locked, &view, owner).await?;
     } else {
+        if !force {
+            await_removal_of_owners(node, &view.for_claim).await;
+        }
         let shut_out = ShutOut::at(node);
         // A grant counts only if it is dated after the network's last removal of this peer, which another clock has dated.
         let earliest = shut_out.last_removal(own).map_or(0, |removed| removed + 1);
@@ -50,6 +60,16 @@ pub async fn recover_register(
         locked.sign(claim).await?;
     }
     node.register(name.clone()).await?.ok_or_else(|| not_found(&name))
+}
+
+async fn await_removal_of_owners(node: &NodeHandle, declaration: &Declaration) {
+    let removed = async {
+        while ShutOut::at(node).remaining_owners(declaration).next().is_some() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    // The caller refuses the claim if an owner remains.
+    let _late = tokio::time::timeout(REMOVAL_WAIT, removed).await;
 }
 
 /// Adds a removal and a new grant of its signer's membership to a claim. The earlier grant has ended with a removal from the network. The

@@ -4,13 +4,13 @@
 use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
-use sorcha_cli::{Cell, Console, Failure, Format, text};
+use sorcha_cli::{Cell, Console, Failure, Format, escape, text};
 use sorcha_client::Client;
 use sorcha_peer_core::presence::name_of;
 use sorcha_peer_wire::batch_envelopes;
 use sorcha_proto::erasure;
 use sorcha_proto::v1::read_records_request::Kind;
-use sorcha_proto::v1::{DescribeSourceRequest, ReadRecordsRequest, ReadTransactionsRequest};
+use sorcha_proto::v1::{DescribeSourceRequest, ReadRecordsRequest, ReadTransactionsRequest, RegisterInfo};
 use sorcha_roster::{FormerMachine, Roster};
 
 use super::{ConfigArgs, running_peer};
@@ -61,11 +61,19 @@ struct AuditReport {
     role_changes: Vec<AuditedChange>,
 }
 
-/// Reads the value of `--since`.
-pub(super) fn parse_since(text: &str) -> Result<Timestamp, Failure> {
+/// Reads the value of `--since`, and warns if it is in the future.
+pub(super) fn parse_since(text: &str, console: &mut Console<'_>) -> Result<Timestamp, Failure> {
     let invalid = |error: &dyn std::fmt::Display| Failure::Usage(format!("--since: {error}"));
     let unix_ms = sorcha_text::parse_time(text).map_err(|error| invalid(&error))?;
-    Timestamp::from_millisecond(unix_ms).map_err(|error| invalid(&error))
+    let since = Timestamp::from_millisecond(unix_ms).map_err(|error| invalid(&error))?;
+    if since > Timestamp::now() {
+        // A reader that has closed the output must not prevent a removal.
+        let _ = writeln!(
+            console.err,
+            "Warning: --since {since:.0} is in the future, so it matches nothing: check the date and its time zone."
+        );
+    }
+    Ok(since)
 }
 
 pub(in crate::cli) async fn audit(
@@ -73,19 +81,35 @@ pub(in crate::cli) async fn audit(
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (since, membership) = (parse_since(&args.since)?, args.config.membership()?);
+    let (since, membership) = (parse_since(&args.since, console)?, args.config.membership()?);
     let (roster, client) = (membership.files.roster()?, running_peer::connect(&membership.config).await?);
     let (transaction_count, transactions) =
         find_transactions(&client, since, args.limit, |certificate| roster.former_machine(certificate))
             .await?;
-    let (erased, role_changes) =
-        (find_erased(&client, &roster).await?, find_role_changes(&client, since).await?);
+    let registers = running_peer::read_registers(&client).await?;
+    warn_of_pending_removals(&registers, console)?;
+    let (erased, role_changes) = (find_erased(&client, &roster).await?, find_role_changes(registers, since));
     let report = AuditReport { transaction_count, transactions, erased, role_changes };
     if format == Format::Table {
         print_report(&report, since, console)
     } else {
         console.value(format, &report)
     }
+}
+
+fn warn_of_pending_removals(registers: &[RegisterInfo], console: &mut Console<'_>) -> Result<(), Failure> {
+    for RegisterInfo { name, pending_removals, .. } in registers {
+        for pending in pending_removals.iter().filter(|it| !it.awaited_members.is_empty()) {
+            let awaited: Vec<&str> = pending.awaited_members.iter().map(|uri| name_of(uri)).collect();
+            let warning = format!(
+                "Warning: further transactions of {} in {name} may still arrive from {}: repeat this command afterwards.",
+                name_of(&pending.writer),
+                awaited.join(", ")
+            );
+            writeln!(console.err, "{}", escape::text(&warning))?;
+        }
+    }
+    Ok(())
 }
 
 fn print_report(report: &AuditReport, since: Timestamp, console: &mut Console<'_>) -> Result<(), Failure> {
@@ -198,9 +222,9 @@ async fn find_erased(client: &Client, roster: &Roster) -> Result<Vec<AuditedTran
     }
 }
 
-async fn find_role_changes(client: &Client, since: Timestamp) -> Result<Vec<AuditedChange>, Failure> {
+fn find_role_changes(registers: Vec<RegisterInfo>, since: Timestamp) -> Vec<AuditedChange> {
     let mut found = Vec::new();
-    for register in running_peer::read_registers(client).await? {
+    for register in registers {
         let changes = register.history.into_iter().skip_while(|change| change.at_unix_ms < to_unix_ms(since));
         found.extend(changes.map(|change| AuditedChange {
             register: register.name.clone(),
@@ -210,7 +234,7 @@ async fn find_role_changes(client: &Client, since: Timestamp) -> Result<Vec<Audi
             peer: change.peer,
         }));
     }
-    Ok(found)
+    found
 }
 
 fn to_unix_ms(time: Timestamp) -> u64 {

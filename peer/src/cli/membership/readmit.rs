@@ -51,9 +51,13 @@ pub(in crate::cli) async fn readmit(args: &ReadmitArgs, console: &mut Console<'_
         (true, _) => writeln!(console.out, "{name} is a member again, with the machine that it had.")?,
         (false, Some(_)) => writeln!(console.out, "{name} is a member already.")?,
         (false, None) => {
-            return Err(Failure::Usage(format!(
-                "no machine is known as {name}: check the name with `sorcha-peer members`, or run `sorcha-peer invite {name}`"
-            )));
+            let advice = match roster.member(&name) {
+                Some(_) => format!("run `sorcha-peer invite {name}`"),
+                None => format!(
+                    "check the name with `sorcha-peer members`; if it is right, run `sorcha-peer invite {name}`"
+                ),
+            };
+            return Err(Failure::Usage(format!("no machine is known as {name}: {advice}")));
         }
     }
     if roster.issuers().any(|it| it.peer == name) && roster.active_issuers().all(|it| it.peer != name) {
@@ -123,17 +127,25 @@ fn list_steps(roles: RegisterRoles<'_>, uri: &SpiffeId, own: &str) -> Vec<String
     let add = |owner: &str| {
         format!("on {owner}: sorcha-peer register add {register} {name}{}{doubt}", lost.options())
     };
+    let consent = |member: &str, claimant: &str| {
+        format!("on {member}: sorcha-peer register recover {register} --owner {claimant}")
+    };
     if let Some(owner) = owners.iter().find(|owner| **owner == own).or(owners.first()) {
-        return vec![add(owner)];
+        let claimant = roles.claimant_since_removal(uri.as_str());
+        return std::iter::once(add(owner)).chain(claimant.map(|claimant| consent(name, claimant))).collect();
     }
     let is_listed_owner = roles.register.owners.iter().any(|owner| owner == uri.as_str());
     let claimant = if is_listed_owner { name } else { own };
-    let consent =
-        |member: &str| format!("on {member}: sorcha-peer register recover {register} --owner {claimant}");
     let mut steps = vec![format!("on {claimant}: sorcha-peer register recover {register}")];
-    steps.extend(roles.members().into_iter().filter(|member| *member != claimant).map(consent));
+    steps.extend(
+        roles
+            .members()
+            .into_iter()
+            .filter(|member| *member != claimant)
+            .map(|member| consent(member, claimant)),
+    );
     if !is_listed_owner {
-        steps.extend([add(claimant), consent(name)]);
+        steps.extend([add(claimant), consent(name, claimant)]);
     }
     steps
 }

@@ -50,7 +50,7 @@ pub(in crate::cli) async fn remove(args: &RemoveArgs, console: &mut Console<'_>)
     }
     let issuer = membership.issuer()?;
     let roster = files.roster()?;
-    let since = args.since.as_deref().map(parse_since).transpose()?;
+    let since = args.since.as_deref().map(|text| parse_since(text, console)).transpose()?;
     let issuers = active_issuers_of(&roster, &name);
     let key = if issuers.is_empty() { None } else { Some(args.code.network_key(&roster, console)?) };
     let network = (config.trust_domain.as_str(), config.network_id.as_str());

@@ -68,6 +68,15 @@ impl<'a> RegisterRoles<'a> {
         self.names(&self.register.owners)
     }
 
+    /// The name of the owner that has claimed the register since the peer's last removal from the network. Only a claim or the founding
+    /// makes a peer an owner by its own signature.
+    pub(super) fn claimant_since_removal(self, peer: &str) -> Option<&'a str> {
+        let removed = self.removed_at(peer)?;
+        let mut grants = self.register.owners.iter().filter_map(|owner| self.last_change(owner, "owner"));
+        let claim = grants.find(|it| it.by == it.peer && it.number > 1 && it.at_unix_ms >= removed)?;
+        Some(name_of(&claim.peer))
+    }
+
     /// Whether a manifest decides about the members. Its operator is an owner without being a member.
     pub(super) fn is_of_operator(self) -> bool {
         self.register.owners.iter().any(|owner| !self.register.members.contains(owner))
