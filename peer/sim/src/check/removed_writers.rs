@@ -16,8 +16,11 @@ use crate::property::Property;
 pub struct RemovedWriters {
     /// By register and writer: the last transaction that another peer stored while its declaration allowed that.
     stored_in_time: BTreeMap<(RegisterId, PeerId), TransactionNumber>,
-    /// These transactions, each with the peer that stored it.
-    confirmed: BTreeSet<(usize, TxId)>,
+    /// These transactions, by the peer that stored them, each with the owner that had made that peer a member.
+    confirmed: BTreeMap<(usize, TxId), PeerId>,
+    /// Each removal of an owner, with the members that its signer knew. A peer that only the removed owner had added is no remaining
+    /// member: no removal can wait for it.
+    owner_removals: Vec<(RegisterId, PeerId, BTreeSet<PeerId>)>,
     /// The writers whose removal an administrator has forced.
     forced: BTreeSet<(RegisterId, PeerId)>,
     /// The peers that were removed as members or owners at some time. A removed owner may be alone in having taken a peer for a writer.
@@ -31,10 +34,12 @@ impl RemovedWriters {
     pub(super) fn on_written(&mut self, machine: &Machine, envelope: &Envelope) {
         let header = envelope.header();
         let Some(id) = header.private.filter(|_| header.origin != machine.id) else { return };
-        if machine.registers.get(&id).is_some_and(|known| allows(known, header)) {
+        if let Some(known) = machine.registers.get(&id).filter(|known| allows(known, header)) {
             let last = self.stored_in_time.entry((id, header.origin)).or_default();
             *last = header.number().max(*last);
-            self.confirmed.insert((machine.number, envelope.id()));
+            let grant = known.changes(&machine.identity.uri, Role::Member).last();
+            self.confirmed
+                .extend(grant.map(|grant| ((machine.number, envelope.id()), PeerId::of_uri(&grant.by))));
         }
     }
 
@@ -43,6 +48,16 @@ impl RemovedWriters {
         let removed =
             declaration.history.iter().filter(|change| !change.is_grant && change.role != Role::Writer);
         self.removed.extend(removed.map(|change| (declaration.id(), PeerId::of_uri(&change.peer))));
+        for change in declaration
+            .history
+            .iter()
+            .filter(|it| it.number == declaration.number && it.by == declaration.signer)
+        {
+            if !change.is_grant && change.role == Role::Owner {
+                let members = declaration.with_role(Role::Member).map(PeerId::of_uri).collect();
+                self.owner_removals.push((declaration.id(), PeerId::of_uri(&change.peer), members));
+            }
+        }
     }
 
     /// An administrator has forced the removal of a writer.
@@ -70,7 +85,11 @@ impl RemovedWriters {
         machine.disk.store.set_aside.iter().find_map(|(id, (envelope, _))| {
             let Header { origin, register: name, private, .. } = envelope.header();
             let register = (*private)?;
-            let must_stay = self.confirmed.contains(&(peer, *id))
+            let granter = self.confirmed.get(&(peer, *id))?;
+            let is_grant_void = self.owner_removals.iter().any(|(of, owner, members)| {
+                (of, owner) == (&register, granter) && !members.contains(&machine.id)
+            });
+            let must_stay = !is_grant_void
                 && machine.counts_as_member(machine, &register)
                 && !self.removed.contains(&(register, machine.id))
                 && !self.replaced_disks.contains(&peer)

@@ -106,10 +106,14 @@ fn all_properties_hold_while_owners_erase() {
 }
 
 #[test]
-fn the_only_peer_that_other_sites_can_dial_is_not_made_to_leave() {
-    let report =
-        Soak { seconds: 30, sites: true, ..soak(1_831_000_013, 1, None) }.run().expect("no file is written");
-    assert!(!report.failed(), "{report}");
+fn the_checker_asks_for_nothing_impossible() {
+    // In the first seed, the peer that would leave is the only one that other sites can dial. In the second, a removed owner adds a
+    // member, which confirms that owner's transaction after the removal is final.
+    for seed in [1_831_000_013, 1_831_001_455] {
+        let report =
+            Soak { seconds: 30, sites: true, ..soak(seed, 1, None) }.run().expect("no file is written");
+        assert!(!report.failed(), "{report}");
+    }
 }
 
 #[test]
