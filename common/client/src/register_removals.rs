@@ -45,7 +45,8 @@ fn describe_removal(register: &RegisterInfo, request: &RemoveFromRegisterRequest
         }
         if ended.contains(&"owner") && *peer != own && !register.linked.contains(peer) {
             sentences.push(format!(
-                "If {peer} has added peers while it was away, they lose their roles, and their transactions may become void."
+                "If {peer} has added peers while it was away, they lose their roles, and transactions that they have published, or that \
+                 only they have confirmed, may become void."
             ));
         }
         let awaited: Vec<&String> = match register.pending_removals.iter().find(|it| it.writer == **peer) {
