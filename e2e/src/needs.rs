@@ -1,11 +1,8 @@
 //! Decides whether a test may use more than Rust and gcc. Each function returns the reason for [`crate::skip!`] if it may not.
 
-/// `cargo xtask test` without `--all` sets this to 1, so that it runs the same tests on every machine.
-const BASIC_VARIABLE: &str = "SORCHA_BASIC_TESTS";
-
-/// Fails in the basic run.
+/// Fails in the basic run, so that it has the same tests on every machine.
 pub fn full_run() -> Result<(), &'static str> {
-    if std::env::var_os(BASIC_VARIABLE).is_some_and(|value| value == "1") {
+    if sorcha_test_size::is_basic() {
         return Err("it is a part of `cargo xtask test --all`");
     }
     Ok(())

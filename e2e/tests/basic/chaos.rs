@@ -15,7 +15,10 @@ const HEALED: Duration = Duration::from_secs(180);
 
 /// Number of fault rounds. For more, run `SORCHA_CHAOS_ROUNDS=100 cargo xtask test chaos`.
 fn rounds() -> u32 {
-    std::env::var("SORCHA_CHAOS_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(5)
+    std::env::var("SORCHA_CHAOS_ROUNDS")
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(sorcha_test_size::scale(5) as u32)
 }
 
 fn peer(network: &Network, name: &str) -> anyhow::Result<Endpoint> {

@@ -13,7 +13,7 @@ const FOUND_WITHIN: u64 = 300;
 
 #[test]
 fn networks_lose_nothing_and_become_whole() {
-    if let Some((seed, outcome)) = failures(0, SEEDS, None, true).pop() {
+    if let Some((seed, outcome)) = failures(0, sorcha_test_size::scale(SEEDS), None, true).pop() {
         panic!("seed {seed}: {:?}\n{}", outcome.violation, outcome.events.join("\n"));
     }
 }

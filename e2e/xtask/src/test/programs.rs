@@ -16,7 +16,7 @@ use crate::shell::{human, remove_package_variables};
 
 /// A test program without output for this long hangs. Guess: the slowest test prints within 3 minutes on two busy cores.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
-/// Is 1 in the basic run, so that tests use no other software even if it is installed (`e2e/src/needs.rs`).
+/// Is 1 in the basic run, in which tests play fewer seeds and use no other software (`e2e/test-size`).
 const BASIC_VARIABLE: &str = "SORCHA_BASIC_TESTS";
 /// The suites whose tests wait for clusters or for restarts much of their time.
 const WAITING_SUITES: [&str; 2] = ["e2e operator", "e2e consumers"];

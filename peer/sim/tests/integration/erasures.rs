@@ -10,6 +10,7 @@ use sorcha_peer_sim::network::partition::Partition;
 use sorcha_peer_sim::scenario::soak::Soak;
 use sorcha_peer_sim::world::{Settings, World};
 use sorcha_registers::{Declaration, Edit, Roles};
+use sorcha_test_size::scale;
 
 const SECOND: u64 = 1_000_000;
 const ORDERS: &str = "sim.test/orders";
@@ -99,7 +100,7 @@ fn assert_no_violation(world: &World) {
 #[test]
 fn all_properties_hold_while_owners_erase() {
     for sites in [false, true] {
-        let report = Soak { sites, ..soak(1, 6, None) }.run().expect("no file is written");
+        let report = Soak { sites, ..soak(1, scale(6), None) }.run().expect("no file is written");
         assert!(!report.failed(), "{report}");
         assert!(report.runs.iter().any(|run| run.faults.contains_key("erasures admitted")), "{report}");
     }

@@ -16,6 +16,7 @@ use sorcha_peer_sim::scenario::reach::Reach;
 use sorcha_peer_sim::scenario::soak::Soak;
 use sorcha_peer_sim::world::{Settings, World};
 use sorcha_registers::{Declaration, Edit, Role, Roles};
+use sorcha_test_size::{sample, scale};
 
 const SECOND: u64 = 1_000_000;
 const NAME: &str = "sim.test/orders";
@@ -85,7 +86,7 @@ fn assert_no_violation(world: &World) {
 
 #[test]
 fn all_properties_hold_while_members_change() {
-    let report = soak(1, 10, None).run().expect("no file is written");
+    let report = soak(1, scale(10), None).run().expect("no file is written");
     assert!(!report.failed(), "{report}");
     assert!(report.runs.iter().all(|run| run.acknowledged > 0), "{report}");
 }
@@ -133,10 +134,10 @@ fn a_member_takes_a_private_history_from_its_own_site_if_that_has_it() {
 
 #[test]
 fn seeds_that_once_failed_hold() {
-    for seed in [
+    for seed in sample([
         6_622_436, 6_623_299, 33_576_700, 43_621_350, 52_274_440, 52_274_548, 84_002_317, 86_001_456,
         93_000_451, 96_001_588, 96_001_682, 96_001_991,
-    ] {
+    ]) {
         let report = Soak { seconds: 30, ..soak(seed, 1, None) }.run().expect("no file is written");
         assert!(!report.failed(), "{report}");
     }
@@ -144,7 +145,7 @@ fn seeds_that_once_failed_hold() {
 
 #[test]
 fn members_of_a_split_or_ownerless_register_agree_after_a_recovery() {
-    for seed in [33_576_130, 43_620_976, 64_285_248, 86_000_558, 93_000_798] {
+    for seed in sample([33_576_130, 43_620_976, 64_285_248, 86_000_558, 93_000_798]) {
         let report = Soak { seconds: 30, ..soak(seed, 1, None) }.run().expect("no file is written");
         assert!(!report.failed() && report.runs[0].faults.contains_key("recovered registers"), "{report}");
     }

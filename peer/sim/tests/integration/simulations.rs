@@ -10,6 +10,7 @@ use sorcha_peer_sim::scenario::reach::{Faults, Reach};
 use sorcha_peer_sim::scenario::soak::Soak;
 use sorcha_peer_sim::scenario::soak::mix::Mix;
 use sorcha_peer_sim::world::Settings;
+use sorcha_test_size::scale;
 
 fn reach(peers: usize) -> Reach {
     Reach {
@@ -135,7 +136,8 @@ fn a_peer_with_few_links_learns_that_a_peer_of_another_site_has_left() {
 
 #[test]
 fn sites_that_are_closed_lost_or_claimed_falsely_lose_nothing() {
-    let report = Soak { sites: true, peers: None, ..soak(1, 3, None) }.run().expect("no file is written");
+    let report =
+        Soak { sites: true, peers: None, ..soak(1, scale(3), None) }.run().expect("no file is written");
     assert!(!report.failed(), "{report:#?}");
 }
 
@@ -195,7 +197,7 @@ fn a_large_body_reaches_every_peer_in_chunks() {
 
 #[test]
 fn all_properties_hold_under_random_faults() {
-    let report = soak(1, 4, None).run().expect("no file is written");
+    let report = soak(1, scale(4), None).run().expect("no file is written");
     let violations: Vec<_> = report.runs.iter().map(|run| (&run.reproduce, &run.violations)).collect();
     assert!(!report.failed(), "{violations:#?}");
     assert!(report.runs.iter().all(|run| run.acknowledged > 0), "{report:?}");
@@ -363,7 +365,7 @@ fn every_scenario_file_can_be_read() {
 /// In seed 3, trust returns while the signatures of refused transactions are being checked.
 #[test]
 fn newcomers_get_all_trusted_history_past_what_they_refuse() {
-    let scenario = Soak { sites: true, erasures: true, peers: None, seconds: 1, ..soak(3, 6, None) };
+    let scenario = Soak { sites: true, erasures: true, peers: None, seconds: 1, ..soak(3, scale(6), None) };
     for run in scenario.run().expect("no file is written").runs {
         assert!(run.violations.is_empty(), "{}: {:?}", run.reproduce, run.violations);
     }

@@ -9,6 +9,7 @@ use sorcha_peer_sim::property::Property;
 use sorcha_peer_sim::scenario::soak::Soak;
 use sorcha_peer_sim::scenario::soak::mix::Mix;
 use sorcha_peer_sim::world::{Settings, World};
+use sorcha_test_size::{sample, scale};
 
 const SECOND: u64 = 1_000_000;
 const PEERS: usize = 6;
@@ -101,7 +102,7 @@ fn a_peer_that_is_known_from_a_later_start_can_spread_its_new_address() {
 #[test]
 fn seeds_that_found_a_fault_hold() {
     let seeds = [2_026_122_391, 2_026_122_479, 31_417_036, 31_416_674, 31_416_756, 45_600_094];
-    for seed in seeds.into_iter().chain([
+    for seed in sample(seeds.into_iter().chain([
         12_595_596_117,
         12_595_596_543,
         12_605_600_325,
@@ -110,7 +111,7 @@ fn seeds_that_found_a_fault_hold() {
         13_000_006_114,
         15_100_003_166,
         15_100_007_140,
-    ]) {
+    ])) {
         let soak = Soak {
             seed,
             seeds: 1,
@@ -143,7 +144,7 @@ fn restored_disks_and_clocks_that_jump_break_nothing() {
     };
     let soak = Soak {
         seed: 1,
-        seeds: 4,
+        seeds: scale(4),
         peers: None,
         seconds: 60,
         malicious: None,

@@ -32,7 +32,10 @@ pub(super) const ALL_BYTES: Range<u64> = 0..u64::MAX;
 
 /// The seeds of a seeded test; `SORCHA_STORE_SEEDS` sets another number of them.
 pub(super) fn seeds(usual: u64) -> Range<u64> {
-    0..std::env::var("SORCHA_STORE_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(usual)
+    0..std::env::var("SORCHA_STORE_SEEDS")
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(sorcha_test_size::scale(usual))
 }
 
 /// In memory where the system has such a folder, because these tests sync thousands of times.

@@ -27,7 +27,7 @@ fn seeds_that_once_failed_hold() {
 #[test]
 fn removals_hold_and_registers_come_back_in_any_history() {
     let first = from_environment("SORCHA_FIRST_SEED", 1);
-    let seeds = first..first + from_environment("SORCHA_HISTORIES", 150);
+    let seeds = first..first + from_environment("SORCHA_HISTORIES", sorcha_test_size::scale(150));
     let mut failures: Vec<String> =
         seeds.filter_map(|seed| Some(format!("seed {seed}:\n{}", play::run(seed, true).err()?))).collect();
     failures.sort_by_key(String::len);

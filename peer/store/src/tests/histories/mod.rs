@@ -25,7 +25,10 @@ fn variable(name: &str, default: u64) -> u64 {
 
 #[test]
 fn all_reads_agree_with_a_model_after_random_operations() {
-    let (first, count) = (variable("SORCHA_FIRST_SEED", 0), variable("SORCHA_HISTORIES", HISTORIES_DEFAULT));
+    let (first, count) = (
+        variable("SORCHA_FIRST_SEED", 0),
+        variable("SORCHA_HISTORIES", sorcha_test_size::scale(HISTORIES_DEFAULT)),
+    );
     let fails = |seed: &u64| {
         let mut history = History::new(*seed);
         let has_failed = catch_unwind(AssertUnwindSafe(|| history.run())).is_err();
