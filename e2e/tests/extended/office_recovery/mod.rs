@@ -21,6 +21,9 @@ macro_rules! lab {
     };
 }
 
+// After the macro, which it uses.
+mod registers;
+
 fn is_quarantined(office: &Office, id: &str) -> Option<bool> {
     Some(office.json("quarantine")?.to_string().contains(id))
 }
@@ -168,158 +171,6 @@ fn an_absent_member_stays_away_over_restarts_and_its_offline_sale_leaves_the_qua
     office.await_held(&sale)?;
     ensure!(is_quarantined(&office, &sale) == Some(false));
     Ok(())
-}
-
-#[test]
-fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_one_keeps_its()
--> anyhow::Result<()> {
-    let lab = lab!("office_recovery::roles");
-    let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut owner, mut shop) =
-        (office.admit("owner", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
-    let mut laptop = office.admit("laptop", lab.public.host()?)?;
-    await_mesh(&[&office, &owner, &shop, &laptop])?;
-    owner.cli(&["register", "create", "wages", "--members", "office,shop,laptop"])?.ok()?;
-    let secret = owner.submit(&["--register", "acme/wages", "--ack", "3", "--wait", "100s"])?;
-
-    owner.stop()?;
-    office.manage(&["remove", "laptop"])?.ok()?;
-    laptop.install(&["join", &office.invite("laptop")?])?;
-    shop.install(&["join", &office.invite("shop")?])?;
-    shop.await_held(&secret)?;
-    laptop.await_held(&shop.submit(&[])?)?;
-    ensure!(!laptop.holds(&secret), "it is served while no owner runs");
-
-    owner.restart()?;
-    let members = || {
-        office
-            .cli(&["register", "show", "wages", "-o", "json"])
-            .ok()?
-            .json()
-            .ok()
-            .map(|it| it["members"].to_string())
-    };
-    let left =
-        wait::until("the owner removes the laptop", SOON, || members().filter(|it| !it.contains("laptop")))?;
-    ensure!(left.contains("shop") && !laptop.holds(&secret), "{left}");
-    owner.cli(&["register", "add", "wages", "laptop"])?.ok()?;
-    laptop.await_held(&secret)
-}
-
-#[test]
-fn the_only_owner_gets_its_register_back_after_a_reinstall_and_changes_it() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::reinstalled_owner");
-    let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut owner, shop) =
-        (office.admit("owner", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
-    await_mesh(&[&office, &owner, &shop])?;
-    owner.cli(&["register", "create", "wages", "--members", "shop"])?.ok()?;
-    let secret = owner.submit(&["--register", "acme/wages", "--ack", "1", "--wait", "100s"])?;
-
-    owner.install(&["join", &office.invite("owner")?])?;
-    owner.await_held(&secret)?;
-    owner.cli(&["register", "add", "wages", "office"])?.ok()?;
-    office.await_held(&secret)?;
-    shop.await_held(&owner.submit(&["--register", "acme/wages"])?)
-}
-
-#[test]
-fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_replaces_it() -> anyhow::Result<()>
-{
-    let lab = lab!("office_recovery::removed_owner");
-    let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut owner, shop) =
-        (office.admit("owner", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
-    let mut kiosk = office.admit("kiosk", lab.public.host()?)?;
-    await_mesh(&[&office, &owner, &shop, &kiosk])?;
-    owner.cli(&["register", "create", "wages", "--members", "shop,kiosk"])?.ok()?;
-    let secret = owner.submit(&["--register", "acme/wages", "--ack", "2", "--wait", "100s"])?;
-
-    // Without another member the shop cannot remove the earlier machine by itself.
-    kiosk.stop()?;
-    owner.stop()?;
-    office.invite("owner")?;
-    let removed = office.manage(&["remove", "owner"])?.ok()?;
-    ensure!(removed.err.contains("Its invitation has ended"), "{removed:?}");
-    owner.install(&["join", &office.invite("owner")?])?;
-    shop.await_held(&owner.submit(&[])?)?;
-    // The shop links to the new machine only once it has applied the removal and the admission.
-    await_mesh(&[&office, &owner, &shop])?;
-    let shown = shop.cli(&["register", "show", "wages"])?.ok()?.text();
-    ensure!(shown.contains("no owner is online: the network has removed"), "{shown}");
-
-    shop.cli(&["register", "recover", "wages"])?.ok()?;
-    shop.cli(&["register", "add", "wages", "owner"])?.ok()?;
-    owner.await_held(&secret)
-}
-
-#[test]
-fn a_readmitted_owner_whose_register_was_claimed_is_advised_to_consent_and_nothing_else() -> anyhow::Result<()>
-{
-    let lab = lab!("office_recovery::claimed_meanwhile");
-    let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let shop = office.admit("shop", lab.public.host()?)?;
-    await_mesh(&[&office, &shop])?;
-    shop.cli(&["register", "create", "staff", "--members", "office"])?.ok()?;
-    shop.submit(&["--register", "acme/staff", "--ack", "1", "--wait", "100s"])?;
-
-    office.manage(&["remove", "shop"])?.ok()?;
-    office.cli(&["register", "recover", "staff"])?.ok().context("the claim follows the removal at once")?;
-    let steps = office.manage(&["readmit", "shop"])?.ok()?.err;
-    ensure!(steps.contains("on shop: sorcha-peer register recover acme/staff --owner office"), "{steps}");
-    shop.await_held(&office.submit(&[])?)?;
-    office.cli(&["register", "add", "staff", "shop", "--writer"])?.ok()?;
-    let show = || Ok(shop.cli(&["register", "show", "staff"])?.ok()?.text());
-    let shown = wait::for_answer("the register at the shop", SOON, show, |text| text.contains("claimed:"))?;
-    ensure!(shown.matches("register recover").count() == 1, "{shown}");
-    shop.cli(&["register", "recover", "staff", "--owner", "office"])?.ok()?;
-    shop.await_held(&office.submit(&["--register", "acme/staff"])?)
-}
-
-#[test]
-fn an_audit_warns_when_its_list_may_be_incomplete() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::incomplete_audit");
-    let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut shop, laptop) =
-        (office.admit("shop", lab.public.host()?)?, office.admit("laptop", lab.public.host()?)?);
-    await_mesh(&[&office, &shop, &laptop])?;
-    office.cli(&["register", "create", "orders", "--members", "shop,laptop"])?.ok()?;
-    office.submit(&["--register", "acme/orders", "--ack", "2", "--wait", "100s"])?;
-    let warnings = |since| anyhow::Ok(office.manage(&["audit", "--since", since])?.ok()?.err);
-    ensure!(warnings("2020-01-01")?.is_empty() && warnings("2999-01-01")?.contains("is in the future"));
-
-    shop.stop()?;
-    office.cli(&["register", "remove", "orders", "laptop"])?.ok()?;
-    let warning = warnings("2020-01-01")?;
-    ensure!(warning.contains("of laptop in acme/orders may still arrive from shop"), "{warning}");
-    Ok(())
-}
-
-#[test]
-fn what_a_shop_confirmed_before_it_heard_of_a_removal_stays_valid_whatever_its_date() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::late_order");
-    let mut office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut shop, mut laptop) =
-        (office.admit("shop", lab.public.host()?)?, office.admit("laptop", lab.public.host()?)?);
-    await_mesh(&[&office, &shop, &laptop])?;
-    for machine in [&shop, &laptop] {
-        wait::until("it has an address", SOON, || machine.status()?["addresses"].get(0).map(drop))?;
-    }
-    office.cli(&["register", "create", "orders", "--members", "shop,laptop"])?.ok()?;
-    office.submit(&["--register", "acme/orders", "--ack", "2", "--wait", "100s"])?;
-    shop.stop()?;
-    laptop.stop()?;
-    office.manage(&["remove", "laptop"])?.ok()?;
-    office.stop()?;
-
-    shop.restart()?;
-    laptop.restart()?;
-    let order = laptop.submit(&["--register", "acme/orders", "--ack", "1", "--wait", "100s"])?;
-    office.restart()?;
-    office.await_held(&order)?;
-    wait::until("the shop lists the order", SOON, || {
-        shop.cli(&["register", "show", "orders"]).ok()?.text().contains(&order).then_some(())
-    })
 }
 
 #[test]
