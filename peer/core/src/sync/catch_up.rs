@@ -4,7 +4,7 @@
 //! the peers of its first links, and with every peer that has listed transactions which are missing here. Each wait is limited, because a
 //! peer may hang, or list what it does not deliver. A peer that has caught up takes that back when a round finds a backlog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::round::{Round, STRAGGLERS_MAX};
@@ -58,6 +58,9 @@ pub(crate) struct CatchUp {
     pub(crate) is_caught_up: bool,
     /// By peer, and by whether it is about private registers. An entry that has timed out stays, so that its peer is not awaited anew.
     awaited: BTreeMap<(PeerId, bool), AwaitedPeer>,
+    /// The linked peers at which a sweep has found nothing missing during this catch-up, with the keys of `awaited`. Every round with such a
+    /// peer leaves something out. If that renewed the wait, two of them would keep this peer waiting by turns.
+    swept: BTreeSet<(PeerId, bool)>,
     first_links: usize,
 }
 
@@ -68,6 +71,7 @@ impl CatchUp {
 
     /// Awaits a round with a peer. Returns `false` if that wait has timed out before.
     fn await_peer(&mut self, key: (PeerId, bool), is_ahead: bool, now: Time) -> bool {
+        self.swept.remove(&key);
         let new = AwaitedPeer {
             since: now,
             patience: if is_ahead { AHEAD_WAIT } else { UNCOMPARED_WAIT },
@@ -133,6 +137,7 @@ impl CatchUp {
     }
 
     fn forget_unlinked(&mut self, links: &Links, now: Time) {
+        self.swept.retain(|(peer, _)| links.is_linked(peer));
         self.awaited.retain(|(peer, _), awaited| {
             links.is_linked(peer) || {
                 awaited.patience = UNLINKED_WAIT;
@@ -154,6 +159,7 @@ impl CatchUp {
         else {
             return;
         };
+        self.swept.clear();
         self.is_caught_up &= round.is_private();
         for id in round.registers.iter().filter(|id| round.is_private() && backlog.contains(id)) {
             if let Some(register) = ctx.registers.get_mut(id) {
@@ -191,7 +197,10 @@ impl CatchUp {
         if !self.lags_in(round, ctx) {
             return;
         }
-        if !is_clean && (round.has_found_missing || round.unsettled || round.is_truncated) {
+        let may_hide_more = round.is_truncated && !self.swept.contains(&key);
+        if is_clean && round.is_sweep {
+            self.swept.insert(key);
+        } else if !is_clean && (round.has_found_missing || round.unsettled || may_hide_more) {
             self.await_peer(key, true, now);
         }
         self.forget_unlinked(links, now);

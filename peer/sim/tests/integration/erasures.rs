@@ -107,6 +107,13 @@ fn all_properties_hold_while_owners_erase() {
 }
 
 #[test]
+fn a_newcomer_catches_up_although_its_sweeps_with_two_holders_never_follow_each_other() {
+    let report =
+        Soak { seconds: 1, sites: true, ..soak(1_831_001_952, 1, None) }.run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+}
+
+#[test]
 fn the_checker_asks_for_nothing_impossible() {
     // In the first seed, the peer that would leave is the only one that other sites can dial. In the second, a removed owner adds a
     // member, which confirms that owner's transaction after the removal is final.
