@@ -58,6 +58,9 @@ fn describe_removal(register: &RegisterInfo, request: &RemoveFromRegisterRequest
             sentences.push(format!(
                 "--force voids the transactions of {peer} that are stored only at {awaited}, even if they were confirmed."
             ));
+            if register.history.iter().any(|change| change.peer == **peer && change.role == "owner") {
+                sentences.push(format!("--force also voids the transactions of writers that {peer} has added without this peer's knowledge."));
+            }
         }
         let waiting = register.pending_removals.iter().filter(|it| it.awaited_members.contains(peer));
         sentences.extend(waiting.filter(|_| request.role == "member").map(|pending| {

@@ -78,6 +78,19 @@ fn a_writer_that_stays_as_a_reader_has_no_say_in_what_stays_valid() -> anyhow::R
 }
 
 #[test]
+fn forcing_the_removal_of_a_former_owner_warns_of_the_writers_that_it_may_have_added() -> anyhow::Result<()> {
+    let [office, shop, laptop] = &network(["office", "shop", "laptop"])?;
+    confirm_at_shop([office, shop, laptop])?;
+    let _office_runs = office.start()?;
+    run_register_command(office, &["add", "orders", "laptop", "--owner"])?;
+    run_register_command(office, &["remove", "orders", "laptop"])?;
+    await_waiting_for(office, shop)?;
+    let said = office.cli(&["register", "remove", "orders", "laptop", "--force"])?.ok()?.err;
+    ensure!(said.contains("--force also voids the transactions of writers"), "{said}");
+    Ok(())
+}
+
+#[test]
 fn a_forced_removal_says_what_it_voids_and_the_member_lists_it() -> anyhow::Result<()> {
     let [office, shop, laptop] = &network(["office", "shop", "laptop"])?;
     let confirmed = confirm_at_shop([office, shop, laptop])?;
