@@ -19,7 +19,7 @@ fn seeds_that_once_failed_hold() {
     for seed in [70_226_766, 70_229_083, 83_007_453, 83_009_697, 88_005_577, 92_002_840, 92_004_857] {
         play::run(seed, false).unwrap_or_else(|story| panic!("seed {seed}:\n{story}"));
     }
-    for seed in [22, 1_799_504_264] {
+    for seed in [22, 1_799_504_264, 1_832_004_591] {
         play::run(seed, true).unwrap_or_else(|story| panic!("seed {seed}:\n{story}"));
     }
 }

@@ -49,8 +49,25 @@ impl Model {
             |peer: &usize| !self.was_removed(*peer, Role::Member) && !self.replaced_disks.contains(peer);
         let former_owners = self.former_owners();
         remains(member)
-            && !self.forced.contains(writer)
+            && !self.is_forced_out(*writer)
             && knew_grant.iter().any(|peer| remains(peer) && !former_owners.contains(peer))
+    }
+
+    /// Whether an administrator has forced the removal of this writer, or of an owner that made it a writer without the knowledge of
+    /// that owner's remover.
+    fn is_forced_out(&self, writer: usize) -> bool {
+        let is_forced_grant = |(id, one): (DecisionId, &Decision)| {
+            one.grants.contains(&(writer, Role::Writer))
+                && self.forced.contains(&one.signer)
+                && self.is_unseen_by_remover(id)
+        };
+        self.forced.contains(&writer) || self.decisions.iter().enumerate().any(is_forced_grant)
+    }
+
+    /// Whether the signer of a decision was removed as an owner by one that did not know of the decision.
+    fn is_unseen_by_remover(&self, id: DecisionId) -> bool {
+        let removal = (self.decisions[id].signer, Role::Owner);
+        self.decisions.iter().any(|other| other.removals.contains(&removal) && !other.knew.contains(&id))
     }
 
     fn was_removed(&self, peer: usize, role: Role) -> bool {
@@ -64,10 +81,7 @@ impl Model {
         };
         let mut wrongly_appointed = BTreeSet::new();
         for (id, one) in self.decisions.iter().enumerate() {
-            let is_unseen_by = |other: &Decision| {
-                other.removals.contains(&(one.signer, Role::Owner)) && !other.knew.contains(&id)
-            };
-            if wrongly_appointed.contains(&one.signer) || self.decisions.iter().any(is_unseen_by) {
+            if wrongly_appointed.contains(&one.signer) || self.is_unseen_by_remover(id) {
                 wrongly_appointed.extend(owners(&one.grants));
             }
         }
