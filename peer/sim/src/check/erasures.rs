@@ -18,8 +18,10 @@ use crate::queue::Micros;
 
 /// Requests of an old version to one peer for one erased transaction that are allowed at rest. The answer to the first may be lost.
 const REQUESTS_AT_REST_MAX: u32 = 2;
-/// Requests for chunks count as one for this long: a download asks for many parts of a body before the first answer arrives.
-const DOWNLOAD_ATTEMPT: Micros = 1_000_000;
+/// Unanswered requests for chunks count as one for this long. A peer answers none for 10 s or more if large frames broke its last link.
+const DOWNLOAD_ATTEMPT: Micros = 30_000_000;
+/// An attempt ends this long after its first answer was sent, which has arrived by then.
+const ANSWER_ARRIVES: Micros = 1_000_000;
 
 /// Whether a declaration lets this signer erase.
 pub(crate) fn may_erase(declaration: &Declaration, signer: &str) -> bool {
@@ -193,6 +195,13 @@ impl ErasureChecker {
         message: &Message,
         secrecy: &Secrecy,
     ) -> Option<Finding> {
+        if let (Message::Unavailable { ids }, Some(requests)) = (message, &mut self.requests_at_rest) {
+            for id in ids {
+                requests
+                    .entry((to.number, from.number, *id))
+                    .and_modify(|it| it.attempt_until = it.attempt_until.min(at + ANSWER_ARRIVES));
+            }
+        }
         let asked = match message {
             _ if from.can_erase() || self.requests_at_rest.is_none() => return None,
             Message::Sync(sync) => &sync.want,

@@ -116,8 +116,9 @@ fn a_newcomer_catches_up_although_its_sweeps_with_two_holders_never_follow_each_
 #[test]
 fn the_checker_asks_for_nothing_impossible() {
     // In the first seed, the peer that would leave is the only one that other sites can dial. In the second, a removed owner adds a
-    // member, which confirms that owner's transaction after the removal is final.
-    for seed in [1_831_000_013, 1_831_001_455] {
+    // member, which confirms that owner's transaction after the removal is final. In the third, an old version repeats a request whose
+    // answer is delayed.
+    for seed in [1_831_000_013, 1_831_001_455, 1_831_002_643] {
         let report =
             Soak { seconds: 30, sites: true, ..soak(seed, 1, None) }.run().expect("no file is written");
         assert!(!report.failed(), "{report}");
