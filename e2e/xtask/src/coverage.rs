@@ -135,7 +135,10 @@ fn by_crate(workspace: &Workspace, tracefile: &str) -> Result<BTreeMap<String, L
         let path = record.lines().find_map(|line| line.strip_prefix("SF:")).unwrap_or_default();
         let Ok(path) = Path::new(path).strip_prefix(workspace.root()) else { continue };
         let name = path.to_string_lossy().into_owned();
-        let is_test = name.contains("/tests/") || name.ends_with("/tests.rs") || name.ends_with("testing.rs");
+        let is_test = name.contains("/tests/")
+            || name.ends_with("/tests.rs")
+            || name.ends_with("testing.rs")
+            || name.contains("/testing/");
         if is_test || NOT_COUNTED.iter().any(|folder| name.starts_with(folder)) {
             continue;
         }
