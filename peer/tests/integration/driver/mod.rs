@@ -128,7 +128,12 @@ impl TestPeer {
     }
 
     async fn until(&self, condition: &str, holds: impl Fn(&sorcha_peer_core::view::StatusView) -> bool) {
-        self.running.until(condition, holds).await;
+        let waited = timeout(TEST_TIMEOUT, self.running.until(condition, holds)).await;
+        waited.unwrap_or_else(|_| panic!("{condition} was awaited"));
+    }
+
+    async fn stop(&mut self) {
+        timeout(TEST_TIMEOUT, self.running.stop()).await.expect("it ends");
     }
 }
 
@@ -215,7 +220,7 @@ async fn a_peer_that_leaves_is_forgotten_and_stops() {
     let bob = world.peer("bob", &[alice.at], TEST_TIMEOUT).await;
     bob.until("a link", |status| status.peers_linked == 1).await;
     alice.node.leave().await.expect("it runs");
-    alice.running.await_end().await;
+    timeout(TEST_TIMEOUT, alice.running.await_end()).await.expect("it ends");
     assert_eq!(alice.node.status().await, Err(sorcha_peer_node::handle::Stopped));
     let refused = alice.node.submit("r".to_owned(), Bytes::new(), String::new()).await;
     assert_eq!(refused, Err(SubmitRefused::Draining));
@@ -235,7 +240,7 @@ async fn a_graceful_stop_hands_over_the_transactions_that_only_this_peer_holds()
     for _ in 0..20 {
         ids.push(bob.submit("the last before the stop").await);
     }
-    bob.running.stop().await;
+    bob.stop().await;
     for id in &ids {
         assert!(alice.node.store().body(id).expect("readable").is_some(), "{id} went with the stopped peer");
     }
@@ -251,7 +256,7 @@ async fn a_stop_waits_for_a_silent_peer_only_until_the_deadline() {
     alice.until("a link", |status| status.peers_linked == 1).await;
     open.send_replace(false);
     let started = Stopwatch::start();
-    alice.running.stop().await;
+    alice.stop().await;
     let took = started.elapsed();
     assert!(took >= short_deadline && started.elapsed_without_load() < short_deadline * 3, "{took:?}");
     let started = Stopwatch::start();
@@ -280,7 +285,7 @@ async fn a_stop_ends_two_hundred_links_in_time() {
         mute.push((transport, network));
     }
     let started = Stopwatch::start();
-    alice.running.stop().await;
+    alice.stop().await;
     alice.transport.shutdown(Duration::from_secs(5)).await;
     assert!(started.elapsed_without_load() < Duration::from_secs(5), "{:?}", started.elapsed());
 }
