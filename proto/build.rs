@@ -41,6 +41,7 @@ const JSON_MESSAGES: &[(&str, &str)] = &[
     ("ListRegistersResponse", "Registers"),
     ("RemovedWriterTransaction", "RemovedWriterTransaction"),
     ("RestoreRefusal", "RestoreRefusal"),
+    ("SetAside", "SetAside"),
     ("Status", "Status"),
     ("StoreRoom", "StoreRoom"),
     ("SubmitResponse", "Submitted"),
@@ -97,6 +98,10 @@ const JSON_FIELDS: &[(&str, &str)] = &[
     ),
     ("ErasureInfo.not_held", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
     ("RegisterInfo.withdrawal", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
+    ("Cursor.stuck", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
+    ("Gap.reason", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
+    ("Transaction.headers", r#"#[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]"#),
+    ("SubmitResponse.headers_accepted", "#[serde(skip)]"),
     ("Trace.position", "#[serde(skip)]"),
     ("Transaction.body", "#[serde(skip)]"),
 ];
@@ -112,6 +117,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
     let mut builder = tonic_prost_build::configure()
         .bytes(".")
+        .btree_map("headers")
         .codec_path("crate::codec::FrugalCodec")
         .client_mod_attribute("sorcha.peer.v1", "#[cfg(feature = \"grpc\")]")
         .server_mod_attribute("sorcha.peer.v1", "#[cfg(feature = \"grpc\")]");

@@ -1,17 +1,18 @@
-//! The command `get`: writes the body of one transaction, given by its id, to a file or to standard output.
+//! The command `get`: writes the body of one transaction, given by its id, to a file or to standard output. Its headers go to
+//! standard error.
 
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use sorcha_cli::{Console, Failure, escape};
-use sorcha_proto::v1::{BodyPart, GetTransactionRequest};
+use sorcha_cli::{Console, Failure, Format, escape};
+use sorcha_proto::v1::{BodyPart, GetTransactionRequest, Transaction};
 use tonic::Streaming;
 
 use crate::client::{Ask, Client};
 use crate::ids::TypedId;
-use crate::{tail, trace};
+use crate::{headers, tail, trace};
 
 /// `get`.
 #[derive(Debug, Clone, Args)]
@@ -20,13 +21,22 @@ pub struct GetArgs {
     pub id: String,
     /// File to create, or - for standard output. An existing file is not overwritten [default: standard output]
     pub file: Option<PathBuf>,
+    /// Print only the transaction's headers, even if its body is erased. Without this option, headers are printed on standard error
+    #[arg(long, conflicts_with = "file")]
+    pub headers: bool,
 }
 
 /// `get`.
 pub async fn get(ask: &impl Ask, args: &GetArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let id = TypedId::parse(&args.id)?;
     let client = ask.connect().await?;
-    let source = locate(&client, &id).await?;
+    if args.headers {
+        return print_headers(&client, &id, ask.output(), console).await;
+    }
+    let (transaction, source) = locate(&client, &id).await?;
+    for line in headers::describe(&transaction) {
+        writeln!(console.err, "{line}")?;
+    }
     let Some(path) = args.file.as_ref().filter(|path| path.as_os_str() != "-") else {
         copy(client, source, console.out).await?;
         return Ok(console.out.flush()?);
@@ -52,6 +62,24 @@ pub async fn get(ask: &impl Ask, args: &GetArgs, console: &mut Console<'_>) -> R
     written
 }
 
+async fn print_headers(
+    client: &Client,
+    id: &TypedId,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    headers::check_support(client).await?;
+    let request = GetTransactionRequest { id: id.bytes(client).await?, header_only: true };
+    let transaction = client.answer(client.node().get_transaction(request)).await?;
+    if format != Format::Table {
+        return console.value(format, &transaction.headers);
+    }
+    for line in headers::describe(&transaction) {
+        writeln!(console.out, "{line}")?;
+    }
+    Ok(())
+}
+
 /// Where a body is read from.
 enum BodySource {
     /// The peer's store, at this position in the order of arrival.
@@ -61,7 +89,7 @@ enum BodySource {
     Returned(Box<Streaming<BodyPart>>),
 }
 
-async fn locate(client: &Client, id: &TypedId) -> Result<BodySource, Failure> {
+async fn locate(client: &Client, id: &TypedId) -> Result<(Transaction, BodySource), Failure> {
     let id = id.bytes(client).await?;
     match trace::read_trace(client, id.clone(), Duration::ZERO).await {
         Ok(trace) if trace.transaction.as_ref().is_some_and(|transaction| transaction.erased) => {
@@ -70,12 +98,15 @@ async fn locate(client: &Client, id: &TypedId) -> Result<BodySource, Failure> {
                 "its body is erased: `register show {register} --erasures` says why"
             )))
         }
-        Ok(trace) => Ok(BodySource::Position(trace.position)),
+        Ok(trace) => Ok((trace.transaction.unwrap_or_default(), BodySource::Position(trace.position))),
         Err(refusal @ Failure::Refused(_)) => {
-            let request = GetTransactionRequest { id, header_only: false };
+            let request = GetTransactionRequest { id: id.clone(), header_only: false };
             let parts =
                 client.answer_within(client.timeout(), client.node().get_returned_body(request)).await;
-            Ok(BodySource::Returned(Box::new(parts.map_err(|_| refusal)?.into_inner())))
+            let source = BodySource::Returned(Box::new(parts.map_err(|_| refusal)?.into_inner()));
+            let request = GetTransactionRequest { id, header_only: true };
+            let transaction = client.answer(client.node().get_transaction(request)).await?;
+            Ok((transaction, source))
         }
         Err(failure) => Err(failure),
     }

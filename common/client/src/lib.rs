@@ -12,6 +12,7 @@ pub mod erasures;
 pub mod events;
 mod export;
 pub mod get;
+mod headers;
 pub mod ids;
 pub mod links;
 pub mod members;

@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use crate::client::{Ask, Client};
-use crate::registers;
+use crate::{headers, registers};
 
 /// Bytes read and sent at a time.
 const PART_BYTES: usize = 256 * 1024;
@@ -40,6 +40,10 @@ pub struct SubmitArgs {
     /// for 24 hours
     #[arg(long, value_name = "KEY", default_value = "", allow_hyphen_values = true)]
     pub idempotency_key: String,
+    /// Header that consumers get with the transaction, such as content-type:application/json. Can be repeated, up to 1 KiB in all. An
+    /// erasure cannot remove headers, so keep personal data out of them
+    #[arg(long = "header", value_name = "NAME:VALUE")]
+    pub headers: Vec<String>,
     /// Where the transaction must be stored before the command succeeds. `local` waits only for this peer's disk. A number also waits for
     /// that many other peers. `site` and `zone` also wait for a peer in another site or zone [default: local]
     #[arg(long, value_name = "LEVEL", value_parser = parse_ack)]
@@ -90,8 +94,12 @@ struct Source {
 
 /// `submit`.
 pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+    let headers = headers::parse(&args.headers)?;
     let mut source = open(args).await?;
     let client = ask.connect().await?;
+    if !headers.is_empty() {
+        headers::check_support(&client).await?;
+    }
     if !args.private {
         registers::warn_of_bare_label(&client, &args.register, console).await?;
     }
@@ -105,6 +113,7 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
         holders,
         outside: outside.to_owned(),
         wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+        headers,
     };
     // Without `--ack` the peer may wait for holders too, by its own default.
     let patience = client.timeout() + if holders == Some(0) { Duration::ZERO } else { wait };
@@ -135,6 +144,10 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
         console.value(ask.output(), &submitted)?;
     }
     console.out.flush()?;
+    // Behind a load balancer, the submission may have reached another peer than the check.
+    if !args.headers.is_empty() && !submitted.headers_accepted {
+        return Err(Failure::Failed(format!("{id} is accepted, but without its headers: upgrade the peer")));
+    }
     if !outside.is_empty() && submitted.outside.is_none() {
         let message = format!(
             "{id} is accepted, but this peer cannot tell whether another {outside} holds it: upgrade the peer"

@@ -26,7 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
 use crate::client::{Ask, Client};
-use crate::{name_of, wait_until};
+use crate::{headers, name_of, wait_until};
 
 /// Characters of a body in a line.
 const PREVIEW_CHARS: usize = 60;
@@ -94,7 +94,7 @@ fn after(position: u64) -> SubscribeOpen {
 }
 
 /// Parses a time, or a duration before now.
-fn time(text: &str) -> Option<u64> {
+pub(crate) fn time(text: &str) -> Option<u64> {
     if let Ok(at) = sorcha_text::parse_time(text) {
         return u64::try_from(at).ok();
     }
@@ -213,6 +213,14 @@ async fn show_next(
             tail.skip(unread).await?;
             tail.acknowledge(position).await?;
         }
+        Event::Gap(gap) if !gap.reason.is_empty() => {
+            let (program, reason) = (console.program, escape::text(&gap.reason));
+            writeln!(
+                console.err,
+                "{program}: transactions up to position {} were skipped: {reason}",
+                gap.to
+            )?;
+        }
         Event::Gap(gap) => {
             let text =
                 "are gone: retention deleted them, the disk has lost them, or the peer's store was replaced";
@@ -316,7 +324,9 @@ fn print(
     let id = hex::encode(transaction.id.get(..4).unwrap_or(&transaction.id));
     let (origin, register) = (escape::text(name_of(&transaction.origin)), escape::text(register));
     let bytes = text::bytes(transaction.body_bytes);
-    Ok(writeln!(console.out, "{time}  {origin}  {register}  {bytes:>9}  {id}  {preview}{more}")?)
+    let headers = headers::describe(&transaction).join(", ");
+    let headers = if headers.is_empty() { headers } else { format!("[{headers}]  ") };
+    Ok(writeln!(console.out, "{time}  {origin}  {register}  {bytes:>9}  {id}  {headers}{preview}{more}")?)
 }
 
 /// An open subscription.

@@ -186,7 +186,7 @@ impl Application {
 }
 
 fn to_parts(request: v1::SubmitRequest) -> [v1::SubmitPart; 3] {
-    let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms, outside } = request;
+    let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms, outside, headers } = request;
     let start = v1::SubmitStart {
         register,
         idempotency_key,
@@ -194,6 +194,7 @@ fn to_parts(request: v1::SubmitRequest) -> [v1::SubmitPart; 3] {
         holders,
         wait_ms,
         outside,
+        headers,
     };
     [Part::Start(start), Part::Body(body), Part::End(v1::SubmitEnd {})]
         .map(|part| v1::SubmitPart { part: Some(part) })

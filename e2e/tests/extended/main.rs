@@ -8,6 +8,7 @@ mod clients;
 mod compose;
 mod consumers;
 mod dashboard;
+mod generated_client;
 mod image;
 mod middleboxes;
 mod monitoring;

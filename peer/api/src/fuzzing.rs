@@ -21,7 +21,7 @@ use crate::testing::TestPeer;
 use crate::{grpc, rest};
 
 /// Methods of `Node` without `SubmitStream`.
-const METHODS: [&str; 39] = [
+const METHODS: [&str; 42] = [
     "Submit",
     "Subscribe",
     "Take",
@@ -61,6 +61,9 @@ const METHODS: [&str; 39] = [
     "DropParked",
     "LeaveRegister",
     "RejoinRegister",
+    "ParkFailing",
+    "DropFailing",
+    "MoveCursor",
 ];
 /// A body that the test peer refuses as busy: accepted transactions would fill the store.
 const REFUSED_BODY: &[u8] = b"busy";

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
+use crate::headers::Headers;
 use crate::register::{RegisterId, TransactionNumber};
 use crate::sha256::sha256;
 use crate::shared_key::SharedKey;
@@ -40,6 +41,8 @@ pub struct Header {
     pub body_root: Hash,
     /// Set if its submission may be retried at other peers.
     pub shared_key: Option<SharedKey>,
+    /// What the application has attached, such as a content type.
+    pub headers: Headers,
 }
 
 impl Header {

@@ -34,6 +34,7 @@ pub mod failover;
 pub mod failure_domain;
 mod generations;
 mod grid;
+pub mod headers;
 pub mod label;
 mod links;
 mod membership;

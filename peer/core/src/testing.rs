@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::envelope::{Envelope, Header, Record, SignedRecord};
+use crate::headers::Headers;
 use crate::message::Push;
 use crate::tree::Body;
 use crate::types::{Address, PeerId, WallTime};
@@ -21,6 +22,7 @@ pub(crate) fn envelope(number: u64, body_bytes: usize) -> Arc<Envelope> {
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: WallTime::from_unix_ms(1_000_000 + number),
         body_bytes: body_bytes as u64,
         body_root: body.root(),

@@ -243,6 +243,7 @@ mod tests {
     use sorcha_peer_core::config::INCARNATION_SPREAD_MS;
     use sorcha_peer_core::envelope::{Envelope, Header};
     use sorcha_peer_core::event::RetentionLimits;
+    use sorcha_peer_core::headers::Headers;
     use sorcha_peer_core::tree::Body;
     use sorcha_peer_core::types::{Hash, OpId, WallTime};
 
@@ -336,6 +337,7 @@ mod tests {
                 private: None,
                 register_sequence: 0,
                 shared_key: None,
+                headers: Headers::default(),
                 published: at,
                 body_bytes: 0,
                 body_root: Hash::from_bytes([0; 32]),

@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
 use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord};
 use sorcha_peer_core::failover::SharedKey;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, PingNotice, Push, Sync, SyncBound,
     SyncContent, SyncRange,
@@ -35,6 +37,9 @@ use crate::extension::Extension;
 use crate::fields::{at_most, exactly, list, value_at_most};
 use crate::registers;
 
+/// The field number of `headers` in `TransactionHeader`.
+const HEADERS_FIELD: u32 = 14;
+
 /// Decodes one frame from its wire bytes (at most `FRAME_BYTES_MAX`).
 pub fn decode_frame(bytes: Bytes) -> Result<Frame, FrameError> {
     at_most("frame", bytes.len(), FRAME_BYTES_MAX)?;
@@ -50,8 +55,9 @@ pub fn frame_from_proto(frame: v1::Frame) -> Result<Frame, FrameError> {
 /// Reads a header from the bytes that were signed.
 pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
     at_most("envelope.header", signed.len(), HEADER_BYTES_MAX)?;
-    let mut header =
-        v1::TransactionHeader::decode(signed).map_err(|error| malformed("TransactionHeader", &error))?;
+    let mut header = v1::TransactionHeader::decode(signed.clone())
+        .or_else(|_| decode_without_headers(signed))
+        .map_err(|error| malformed("TransactionHeader", &error))?;
     at_most("header.network", header.network.len(), NETWORK_BYTES_MAX)?;
     let mut private = None;
     if !header.private_id.is_empty() {
@@ -78,6 +84,7 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
         shared_key: hash
             .filter(|_| has_peers)
             .map(|hash| SharedKey { hash, peers: header.serving_peers.into() }),
+        headers: Headers::decode(&header.headers).unwrap_or_default(),
         network: header.network,
         origin: PeerId::from_bytes(exactly("header.origin", &header.origin)?),
         incarnation: header.incarnation,
@@ -89,6 +96,21 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
         body_bytes: header.body_bytes,
         body_root: Hash::from_bytes(exactly("header.body_root", &header.body_root)?),
     })
+}
+
+/// Skips the field `headers`, as peers up to 0.2.0 do. They store and relay a header in which that field has another wire type, so such a
+/// header must stay valid.
+fn decode_without_headers(mut rest: Bytes) -> Result<v1::TransactionHeader, prost::DecodeError> {
+    let mut header = v1::TransactionHeader::default();
+    while !rest.is_empty() {
+        let (number, wire_type) = decode_key(&mut rest)?;
+        if number == HEADERS_FIELD {
+            skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
+        } else {
+            header.merge_field(number, wire_type, &mut rest, DecodeContext::default())?;
+        }
+    }
+    Ok(header)
 }
 
 /// Reads the time at which a transaction was republished. 0 on the wire means never, and gives `None`.

@@ -61,6 +61,7 @@ pub fn encode_header(header: &Header) -> Bytes {
             .map(|key| Bytes::copy_from_slice(&key.hash))
             .unwrap_or_default(),
         serving_peers: header.shared_key.as_ref().map(|key| key.peers.to_string()).unwrap_or_default(),
+        headers: Bytes::copy_from_slice(header.headers.encoded().as_bytes()),
     }
     .encode_to_vec()
     .into()

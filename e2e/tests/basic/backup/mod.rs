@@ -7,6 +7,7 @@ mod erasure;
 mod erasure_events;
 mod erasure_released;
 mod harness;
+mod headers;
 mod leaving;
 mod location;
 mod mistakes;

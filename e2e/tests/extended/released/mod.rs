@@ -7,6 +7,7 @@ mod difference;
 mod doubtful;
 mod format_7;
 mod grpc;
+mod headers;
 mod import;
 mod interfaces;
 mod metrics;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::{Stream, StreamExt};
 use sorcha_peer_core::event::Privacy;
 use sorcha_peer_core::failover::PARKED_MAX;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_proto::v1;
@@ -73,13 +74,14 @@ impl NodeService {
         privacy: Privacy,
     ) -> GrpcResult<v1::SubmitResponse> {
         let context = self.context(&request);
-        let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms, outside } =
+        let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms, outside, headers } =
             request.into_inner();
         let level = AckLevel::new(&self.api.node, holders, &outside, wait_ms.into())?;
+        let headers = Headers::new(headers).map_err(ApiError::from)?;
         context.access.admit_submission()?;
         let body = self.api.body_budget.reserve(&context.access, body)?;
-        let submission = CompleteSubmission { register, body, idempotency_key, level, privacy };
-        let durable = submit::accept(&context, &self.api.holder_waits, submission, || ()).await?;
+        let submission = CompleteSubmission { register, body, headers, idempotency_key, level, privacy };
+        let durable = submit::accept(&context, &self.api.holder_waits, submission, None, || ()).await?;
         Ok(Response::new(durable.response(&context.node).await))
     }
 

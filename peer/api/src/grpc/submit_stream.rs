@@ -9,10 +9,11 @@ use std::sync::Arc;
 use futures::stream::FuturesOrdered;
 use futures::{Stream, StreamExt};
 use sorcha_peer_core::event::Privacy;
+use sorcha_peer_core::headers::Headers;
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{SubmitPart, SubmitResponse, SubmitStart};
 use sorcha_text::excerpt;
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
@@ -22,7 +23,8 @@ use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::publish::ack_level::AckLevel;
 use crate::publish::body_budget::{PART_TIMEOUT, part_timed_out};
-use crate::publish::submit::{self, CompleteSubmission, DurableSubmission};
+use crate::publish::pipeline::Pipeline;
+use crate::publish::submit::CompleteSubmission;
 use crate::state::LocalApi;
 
 /// Request metadata that sets the window: how many submissions may wait to become durable, and how many more may wait for other peers to
@@ -34,8 +36,6 @@ const WINDOW_DEFAULT: usize = 64;
 const WINDOW_MAX: usize = 1024;
 /// Bytes of one part.
 const PART_BYTES_MAX: usize = 1024 * 1024;
-/// A longer body must be durable before the next one is submitted, so that one stream does not fill the store's queue (guess).
-const PIPELINED_BYTES_MAX: usize = 256 * 1024;
 /// Metadata of the error that ends a stream: the ids of later transactions that were accepted, and `-` for refused ones.
 const ACCEPTED_AFTER: &str = "sorcha-accepted-after";
 
@@ -84,7 +84,7 @@ async fn run(
     answers: &mpsc::Sender<Result<SubmitResponse, Status>>,
 ) {
     // After the first error nothing more is read or submitted.
-    let (refused, order_lock) = (&CancellationToken::new(), &Mutex::new(()));
+    let (refused, pipeline) = (&CancellationToken::new(), &Pipeline::new(context, &api.holder_waits));
     let incoming = futures::stream::try_unfold(parts, |mut parts| async move {
         let next = tokio::select! {
             biased;
@@ -94,8 +94,7 @@ async fn run(
         };
         Ok(next.map(|next| (next, parts)))
     });
-    let submitted =
-        incoming.map(|next| async move { submit_in_order(api, context, next?, refused, order_lock).await });
+    let submitted = incoming.map(|next| async move { pipeline.submit(move || next).await });
     let mut durable = submitted.buffered(window).boxed();
     let mut responses = FuturesOrdered::new();
     let error = loop {
@@ -111,6 +110,9 @@ async fn run(
         }
     };
     refused.cancel();
+    if let Some(error) = &error {
+        pipeline.stop(error);
+    }
     let later = durable.map(|later| later.map_or_else(|_| "-".to_owned(), |later| later.id().to_string()));
     let later: Vec<String> = later.collect().await;
     while let Some(response) = responses.next().await {
@@ -131,24 +133,6 @@ fn final_status(error: &ApiError, later: &[String]) -> Status {
         status.metadata_mut().insert("grpc-retry-pushback-ms", (-1).into());
     }
     status
-}
-
-/// Submits one transaction. `order_lock` keeps the order of the stream, because `buffered` first polls its futures in that order.
-async fn submit_in_order(
-    api: &LocalApi,
-    context: &RequestContext,
-    next: CompleteSubmission,
-    refused: &CancellationToken,
-    order_lock: &Mutex<()>,
-) -> Result<DurableSubmission, ApiError> {
-    // Without `unconstrained`, tokio may yield before this call has its place in the lock's queue, and a later call could take that place.
-    let guard = tokio::task::unconstrained(order_lock.lock()).await;
-    if refused.is_cancelled() {
-        return Err(ApiError::draining());
-    }
-    let is_pipelined = next.body.bytes.len() <= PIPELINED_BYTES_MAX;
-    let (until_queued, _until_durable) = if is_pipelined { (Some(guard), None) } else { (None, Some(guard)) };
-    submit::accept(context, &api.holder_waits, next, || drop(until_queued)).await
 }
 
 fn part_too_large(has: &str) -> ApiError {
@@ -185,6 +169,7 @@ async fn read_transaction(
     };
     context.access.check_unchanged().await?;
     context.access.check_write(&start.register)?;
+    let headers = Headers::new(&start.headers)?;
     // Unlike a single request, a stream is slowed down to the application's rate.
     while let Err(refused) = context.access.admit_submission() {
         tokio::time::sleep(refused.retry_after.ok_or(refused)?).await;
@@ -217,5 +202,5 @@ async fn read_transaction(
     }
     let level = AckLevel::new(&context.node, start.holders, &start.outside, start.wait_ms.into())?;
     let SubmitStart { register, idempotency_key, .. } = start;
-    Ok(Some(CompleteSubmission { register, body: body.finish(), idempotency_key, level, privacy }))
+    Ok(Some(CompleteSubmission { register, body: body.finish(), headers, idempotency_key, level, privacy }))
 }

@@ -17,6 +17,8 @@ use crate::shares::{HeldShare, Shares};
 
 /// Bytes of one permit.
 const UNIT_BYTES: u64 = 1024;
+/// Bytes of a request with many submissions: as much as one gRPC message.
+const BATCH_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Longest wait between two parts of a body. Guess.
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -28,13 +30,21 @@ pub(crate) struct BodyBudget {
     shares: Shares,
     body_bytes_max: u64,
     bytes_max: u64,
+    /// Whether `BATCH_BYTES_MAX` applies instead of `body_bytes_max`.
+    is_for_batch: bool,
 }
 
 impl BodyBudget {
     /// `body_bytes_max` limits one body, `bytes_max` all bodies together.
     pub(crate) fn new(body_bytes_max: u64, bytes_max: u64) -> Self {
         let units = bytes_max.max(body_bytes_max).div_ceil(UNIT_BYTES) as usize;
-        Self { units: Arc::new(Semaphore::new(units)), shares: Shares::new(units), body_bytes_max, bytes_max }
+        Self {
+            units: Arc::new(Semaphore::new(units)),
+            shares: Shares::new(units),
+            body_bytes_max,
+            bytes_max,
+            is_for_batch: false,
+        }
     }
 
     /// Starts a body. Refuses it at once if its `declared` length is too large.
@@ -42,9 +52,23 @@ impl BodyBudget {
         let declared = declared.unwrap_or(0);
         let mut counted = self.shares.start(access.share_owner());
         let held = self.hold(&mut counted, declared, 0)?;
-        let share = access.reserve(Resource::BodyBytes, declared)?;
+        let share = access.reserve(Resource::BodyBytes, self.charged_bytes(declared))?;
         let bytes = BytesMut::with_capacity(declared as usize);
         Ok(IncomingBody { body_budget: self.clone(), bytes, held, counted, share })
+    }
+
+    /// As [`Self::start`], for a request that contains many submissions.
+    pub(crate) fn start_batch(
+        &self,
+        access: &Access,
+        declared: Option<u64>,
+    ) -> Result<IncomingBody, ApiError> {
+        Self { is_for_batch: true, ..self.clone() }.start(access, declared)
+    }
+
+    /// A batch that is larger than a very small budget takes all of that budget. Otherwise it would be refused as busy for ever.
+    fn charged_bytes(&self, bytes: u64) -> u64 {
+        bytes.min(self.bytes_max.max(self.body_bytes_max))
     }
 
     /// Adds a body that is already complete.
@@ -52,7 +76,7 @@ impl BodyBudget {
         let mut counted = self.shares.start(access.share_owner());
         let held = self.hold(&mut counted, bytes.len() as u64, 0)?;
         let share = access.reserve(Resource::BodyBytes, bytes.len() as u64)?;
-        Ok(BufferedBody { bytes, _held: held, _counted: counted, _share: share })
+        Ok(BufferedBody { bytes, _budget: Some((held, counted, share)) })
     }
 
     /// Takes the permits for a body of `total` bytes that has `held` permits already.
@@ -63,13 +87,20 @@ impl BodyBudget {
         held: usize,
     ) -> Result<OwnedSemaphorePermit, ApiError> {
         let max = self.body_bytes_max;
-        if total > max {
+        if self.is_for_batch && total > BATCH_BYTES_MAX {
+            let message = format!(
+                "the request has more than {BATCH_BYTES_MAX} bytes: split it, and send large bodies to /v1/transactions"
+            );
+            return Err(ApiError { field: Some("body"), ..ApiError::new(ErrorKind::TooLarge, message) });
+        }
+        if !self.is_for_batch && total > max {
             return Err(SubmitRefused::BodyTooLarge { bytes: total, max }.into());
         }
+        let total = self.charged_bytes(total);
         counted.grow_to(total.div_ceil(UNIT_BYTES) as usize)?;
         let more = total.div_ceil(UNIT_BYTES).saturating_sub(held as u64);
         Arc::clone(&self.units).try_acquire_many_owned(more as u32).map_err(|_| {
-counted.note_refusal();
+            counted.note_refusal();
             let message = format!(
                 "bodies of {} MiB are being submitted, as much as this peer allows at once: try again in a moment, or raise limits.submitBytesMax",
                 self.bytes_max >> 20
@@ -93,9 +124,14 @@ pub(crate) struct IncomingBody {
 #[derive(Debug)]
 pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
-    _held: OwnedSemaphorePermit,
-    _counted: HeldShare,
-    _share: Option<Reservation>,
+    _budget: Option<(OwnedSemaphorePermit, HeldShare, Option<Reservation>)>,
+}
+
+impl BufferedBody {
+    /// One body of a batch. The caller keeps the batch's share of the budget until this body is durable.
+    pub(crate) fn within_batch(bytes: Bytes) -> Self {
+        Self { bytes, _budget: None }
+    }
 }
 
 impl IncomingBody {
@@ -104,7 +140,7 @@ impl IncomingBody {
         let total = self.received() + part.len() as u64;
         self.held.merge(self.body_budget.hold(&mut self.counted, total, self.held.num_permits())?);
         if let Some(share) = &mut self.share {
-            share.grow_to(total)?;
+            share.grow_to(self.body_budget.charged_bytes(total))?;
         }
         self.bytes.extend_from_slice(part);
         Ok(())
@@ -117,12 +153,7 @@ impl IncomingBody {
 
     /// Ends the body.
     pub(crate) fn finish(self) -> BufferedBody {
-        BufferedBody {
-            bytes: self.bytes.freeze(),
-            _held: self.held,
-            _counted: self.counted,
-            _share: self.share,
-        }
+        BufferedBody { bytes: self.bytes.freeze(), _budget: Some((self.held, self.counted, self.share)) }
     }
 }
 
@@ -149,6 +180,15 @@ mod tests {
         body.push(b"0123456789").expect("fits");
         assert_eq!(body.push(b"x").expect_err("too long").kind, ErrorKind::TooLarge);
         assert_eq!(&body.finish().bytes[..], b"0123456789");
+    }
+
+    #[test]
+    fn a_batch_has_its_own_bound_and_takes_at_most_the_whole_budget() {
+        let body_budget = BodyBudget::new(10, BODIES_BYTES_MAX);
+        let start = |bytes| body_budget.start_batch(&Access::Full, Some(bytes));
+        assert_eq!(start(BATCH_BYTES_MAX + 1).expect_err("too long").kind, ErrorKind::TooLarge);
+        let _largest = start(BATCH_BYTES_MAX).expect("the budget is free");
+        assert_eq!(start(1).expect_err("nothing left").kind, ErrorKind::Busy);
     }
 
     #[test]

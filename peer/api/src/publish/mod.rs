@@ -2,4 +2,5 @@
 
 pub(crate) mod ack_level;
 pub(crate) mod body_budget;
+pub(crate) mod pipeline;
 pub(crate) mod submit;

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
+use sorcha_peer_core::headers::{Headers, HeadersError};
 use sorcha_peer_core::register::StoredAs;
 use sorcha_peer_core::types::TxId;
-use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_node::handle::{NewSubmission, NodeHandle, SubmissionSeries};
 use sorcha_peer_node::registers::ShutOut;
 use sorcha_proto::v1;
 
@@ -30,6 +31,7 @@ pub(crate) struct DurableSubmission {
     warning: Option<String>,
     /// Of a duplicate: the register of the earlier transaction, if that is another one.
     other_register: Option<String>,
+    has_headers: bool,
     level: AckLevel,
     /// One of the `WAITING_MAX` permits to wait for holders; `None` for the level `local`.
     _wait_slot: Option<HeldShare>,
@@ -66,7 +68,14 @@ impl DurableSubmission {
             warning,
             other_register,
             outside: outside.map(|domain| domain.as_str().to_owned()),
+            headers_accepted: self.has_headers,
         }
+    }
+}
+
+impl From<HeadersError> for ApiError {
+    fn from(error: HeadersError) -> Self {
+        Self::invalid("header", error.to_string())
     }
 }
 
@@ -75,6 +84,7 @@ impl DurableSubmission {
 pub(crate) struct CompleteSubmission {
     pub(crate) register: String,
     pub(crate) body: BufferedBody,
+    pub(crate) headers: Headers,
     pub(crate) idempotency_key: String,
     pub(crate) level: AckLevel,
     /// Whether the submission is refused unless its register is private.
@@ -82,14 +92,15 @@ pub(crate) struct CompleteSubmission {
 }
 
 /// Submits a transaction and returns when it is durable. That frees the body's share of the memory budget, before any wait for holders.
-/// `on_queued` is passed to [`NodeHandle::submit_for`].
+/// `series` and `on_queued` are passed to [`NodeHandle::submit_for`].
 pub(crate) async fn accept(
     context: &RequestContext,
     holder_waits: &HolderWaits,
     submission: CompleteSubmission,
+    series: Option<SubmissionSeries>,
     on_queued: impl FnOnce(),
 ) -> Result<DurableSubmission, ApiError> {
-    let CompleteSubmission { register, body, idempotency_key, mut level, privacy } = submission;
+    let CompleteSubmission { register, body, headers, idempotency_key, mut level, privacy } = submission;
     let RequestContext { node, access, .. } = context;
     access.check_write(&register)?;
     let privacy = if access.may_write_only_privately(&register) { Privacy::Required } else { privacy };
@@ -106,8 +117,17 @@ pub(crate) async fn accept(
     })?;
     // The keys of different applications must not collide.
     let key = access.submission_key(idempotency_key);
-    let submitted =
-        node.submit_for(register.clone(), body.bytes.clone(), key, level.holders, privacy, on_queued).await;
+    let has_headers = !headers.encoded().is_empty();
+    let new = NewSubmission {
+        register: register.clone(),
+        body: body.bytes.clone(),
+        headers,
+        key,
+        holders_wanted: level.holders,
+        privacy,
+        series,
+    };
+    let submitted = node.submit_for(new, on_queued).await;
     if matches!(submitted, Err(SubmitRefused::Busy { .. })) {
         share.note_refusal();
     }
@@ -153,6 +173,7 @@ pub(crate) async fn accept(
         accepted,
         warning,
         other_register,
+        has_headers,
         level,
         _wait_slot: wait_slot,
         _wait_share: wait_share,

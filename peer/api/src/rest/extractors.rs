@@ -65,11 +65,13 @@ impl<S: Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
                 format!("the body ended early, or has more than {BODY_BYTES_MAX} bytes"),
             )
         })?;
-        serde_json::from_slice(&bytes).map(Self).map_err(|error| {
-            ApiError::invalid(
-                "body",
-                format!("the body is not the JSON that /openapi.json describes: {error}"),
-            )
-        })
+        parse_json(&bytes).map(Self)
     }
+}
+
+/// Parses the body of a request.
+pub(super) fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(body).map_err(|error| {
+        ApiError::invalid("body", format!("the body is not the JSON that /openapi.json describes: {error}"))
+    })
 }

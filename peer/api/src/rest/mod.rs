@@ -20,6 +20,7 @@ mod query;
 mod reference_page;
 pub(crate) mod route;
 pub(crate) mod routes;
+mod submissions_json;
 
 /// Serves all routes, and refuses everything else.
 pub(crate) fn router(api: LocalApi) -> Router {

@@ -10,6 +10,8 @@ use crate::rest::route::{JSON, RequestBody, Route};
 
 /// Errors of every route: no token, another origin or host, a peer that stops or whose store has failed.
 const COMMON_ERRORS: [u16; 3] = [401, 403, 503];
+/// Media type of a transaction's body.
+const BINARY: &str = "application/octet-stream";
 
 /// The whole document.
 pub(crate) fn document(routes: &[Route]) -> Value {
@@ -31,10 +33,17 @@ pub(crate) fn document(routes: &[Route]) -> Value {
             "description": "For applications on the same machine as the peer. gRPC (`sorcha.peer.v1.Node`) has the same operations on the same port. Ids are 64 hexadecimal digits, times are milliseconds since the Unix epoch, counters are numbers.",
         },
         "servers": [{ "url": "/" }],
+        // The empty alternative says that a peer may need no token.
+        "security": [{ "bearer": [] }, {}],
     });
     // Moved, because `json!` would copy them.
     document["paths"] = paths.into();
     document["components"]["schemas"] = schemas.take_definitions(true).into();
+    document["components"]["securitySchemes"]["bearer"] = json!({
+        "type": "http",
+        "scheme": "bearer",
+        "description": "The token of an application, or that of `listen.tokenFile`.",
+    });
     document
 }
 
@@ -46,7 +55,8 @@ fn describe(route: &Route, problem: &Value, schemas: &mut SchemaGenerator) -> Va
         let schema = match docs.schema {
             Some(schema) => json!(schema(schemas)),
             None if docs.media == JSON => json!({ "type": "object" }),
-            None => json!({}),
+            None if docs.media == BINARY => binary_schema(),
+            None => json!({ "type": "string" }),
         };
         success["content"] = json!({ docs.media: { "schema": schema } });
     }
@@ -65,9 +75,10 @@ fn describe(route: &Route, problem: &Value, schemas: &mut SchemaGenerator) -> Va
     let content = match route.body {
         // By a generator of its own, because `schemas` describes what is serialized.
         RequestBody::Json(schema) => {
-            Some(json!({ JSON: { "schema": schema(&mut SchemaGenerator::default()) } }))
+            let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
+            Some(json!({ JSON: { "schema": schema(&mut settings.into_generator()) } }))
         }
-        RequestBody::Binary => Some(json!({ "application/octet-stream": {} })),
+        RequestBody::Binary => Some(json!({ BINARY: { "schema": binary_schema() } })),
         RequestBody::Ignored => None,
     };
     let body = content.map(|content| json!({ "required": true, "content": content }));
@@ -79,6 +90,11 @@ fn describe(route: &Route, problem: &Value, schemas: &mut SchemaGenerator) -> Va
         "requestBody": body,
         "responses": responses,
     }))
+}
+
+/// OpenAPI 3.1 needs no schema for raw bytes, but client generators do.
+fn binary_schema() -> Value {
+    json!({ "type": "string", "format": "binary" })
 }
 
 /// Without the fields that do not apply.
@@ -102,7 +118,7 @@ const fn error_description(code: u16) -> &'static str {
         409 => "Another subscriber took over the cursor, or the request contradicts the state of the peer",
         421 => "On the port for applications: the peer at the address `peer` serves this cursor",
         408 => "No part of the body arrived for too long",
-        413 => "The body is longer than `limits.bodyBytesMax`",
+        413 => "The body is longer than `limits.bodyBytesMax`, or a list of submissions is longer than 4 MiB",
         429 => "Too many requests are in progress; retry after `Retry-After`",
         507 => "The state directory is full; nothing was stored",
         _ => "The peer cannot do this now; retry after `Retry-After`",
@@ -146,9 +162,10 @@ fn value_schema(value_type: ValueType) -> Value {
 #[cfg(test)]
 mod tests {
     use sorcha_proto::v1;
+    use sorcha_proto::v1::subscribe_event::Event;
 
     use super::*;
-    use crate::rest::routes;
+    use crate::rest::{event_json, routes};
     use crate::transactions::pages::Page;
 
     fn fields_of(value: &Value) -> Vec<&String> {
@@ -166,7 +183,31 @@ mod tests {
             let schema = &document["components"]["schemas"][name]["properties"];
             assert_eq!(fields_of(schema), fields_of(sent), "{name}");
         };
-        check("Transaction", &sent(&v1::Transaction { erased: true, ..Default::default() }));
+        let headers = [("a".to_owned(), "1".to_owned())].into();
+        let transaction = v1::Transaction { erased: true, headers, ..Default::default() };
+        check("Transaction", &sent(&transaction));
+        let delivery = v1::Delivery {
+            transaction: Some(transaction),
+            attempt: 1,
+            idempotency_hash: "hash".into(),
+            ..Default::default()
+        };
+        for (name, event) in [
+            ("TransactionEvent", Event::Delivery(delivery)),
+            ("GapEvent", Event::Gap(v1::Gap { reason: "why".to_owned(), ..Default::default() })),
+            ("OriginGapEvent", Event::OriginGap(v1::OriginGap::default())),
+            (
+                "ErasureEvent",
+                Event::Erasure(v1::ErasureInfo { not_held: vec![String::new()], ..Default::default() }),
+            ),
+        ] {
+            let batch =
+                v1::Batch { events: vec![v1::SubscribeEvent { event: Some(event) }], ..Default::default() };
+            let batch = sent(&event_json::batch(batch, String::new()));
+            check(name, &batch["events"][0]);
+            let kind = &document["components"]["schemas"][name]["properties"]["event"]["enum"][0];
+            assert_eq!(*kind, batch["events"][0]["event"]);
+        }
         check(
             "Status",
             &sent(&v1::Status { backup: Some(v1::BackupReport::default()), ..Default::default() }),
@@ -191,7 +232,7 @@ mod tests {
         check("OutboxEntry", &sent(&v1::OutboxEntry::default()));
         check("Quarantine", &sent(&v1::Quarantine::default()));
         check("QuarantineEntry", &sent(&v1::QuarantineEntry::default()));
-        check("Cursor", &sent(&v1::Cursor::default()));
+        check("Cursor", &sent(&v1::Cursor { stuck: "why".to_owned(), ..Default::default() }));
         check("Trace", &sent(&v1::Trace::default()));
         check("Ping", &sent(&v1::PingResponse::default()));
         check("RegisterConditions", &sent(&v1::Status::default())["registers"]);
@@ -203,6 +244,10 @@ mod tests {
     fn every_reference_leads_to_a_schema() {
         let document = document(&routes::all());
         let text = document.to_string();
+        assert!(
+            !text.contains("$defs") && !text.contains(r#""items":true"#),
+            "client generators refuse these"
+        );
         for part in text.split("#/components/schemas/").skip(1) {
             let name = part.split('"').next().expect("quoted");
             assert!(document["components"]["schemas"][name].is_object(), "{name}");

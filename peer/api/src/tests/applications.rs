@@ -187,7 +187,7 @@ fn only_the_listed_routes_are_open_to_callers_without_the_admin_token() {
     assert_eq!(ids(Permission::Public), "getStatus getOpenapi getPage");
     assert_eq!(
         ids(Permission::Application),
-        "submit submitPrivate listTransactions getTransaction getTransactionBody getHolders traceTransaction subscribe listCursors \
+        "submit submitPrivate submitMany listTransactions getTransaction getTransactionBody getHolders traceTransaction subscribe listCursors \
          getCursor deleteCursor acknowledge take extendLease releaseLeases listParked retryParked dropParked listRegisters getRegister \
          listErasures listPeers"
     );

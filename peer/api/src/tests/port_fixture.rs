@@ -212,7 +212,7 @@ impl RestConnection {
         method: Method,
         path: &str,
         headers: &[(&str, &str)],
-        body: &'static str,
+        body: impl Into<Bytes>,
     ) -> Response<Incoming> {
         let mut request =
             http::Request::builder().method(method).uri(path).header("Host", "peer.example.org");
@@ -221,7 +221,7 @@ impl RestConnection {
         }
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         self.0.ready().await.expect("the connection is open");
-        let sending = self.0.send_request(request.body(Full::from(body)).expect("a request"));
+        let sending = self.0.send_request(request.body(Full::new(body.into())).expect("a request"));
         tokio::time::timeout(TEST_TIMEOUT, sending).await.expect("in time").expect("a response")
     }
 

@@ -39,7 +39,7 @@ pub(crate) fn read_after(
         let warning = format!(
             "position {position} is beyond the end of this store, {head}: if it is of another peer or an earlier store, start again with after=0"
         );
-        let gaps = vec![Gap { from: head + 1, to: position }];
+        let gaps = vec![Gap { from: head + 1, to: position, ..Gap::default() }];
         return Ok(Page { transactions: Vec::new(), next: position, head: position, gaps, warning });
     }
     // A client that starts at 0 has missed nothing before the earliest transaction.
@@ -55,7 +55,7 @@ pub(crate) fn read_after(
             }
             LogItem::Removed { from, to } => {
                 if registers.matches_all() || store.may_have_removed(from, &registers.for_store())? {
-                    page.gaps.push(Gap { from, to });
+                    page.gaps.push(Gap { from, to, ..Gap::default() });
                 }
                 to
             }

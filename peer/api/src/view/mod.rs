@@ -60,6 +60,7 @@ pub(crate) fn transaction(stored: &StoredTransaction) -> v1::Transaction {
         body: bytes::Bytes::new(),
         private: header.private.is_some(),
         erased: stored.is_erased,
+        headers: header.headers.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
     }
 }
 

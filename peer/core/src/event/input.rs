@@ -14,6 +14,7 @@ use crate::ban::{Ban, Subject};
 use crate::envelope::{Envelope, SignedRecord, SyncKey};
 use crate::erasure::SignedErasure;
 use crate::failure_domain::FailureDomain;
+use crate::headers::Headers;
 use crate::message::{Fingerprint, Frame, LinkPeer, SyncBound};
 use crate::participation::ParticipationChange;
 use crate::payload::Payload;
@@ -337,6 +338,10 @@ pub struct Submit {
     pub idempotency_key: String,
     /// Goes into the header, so that other peers know the idempotency key too.
     pub shared_key: Option<SharedKey>,
+    /// What the application attaches to the transaction.
+    pub headers: Headers,
+    /// Submissions with this flag are numbered in the order of their arrival, however long the lookups of their keys take.
+    pub is_ordered: bool,
     /// Other peers that the caller will wait for. A private register with fewer other members refuses the submission.
     pub holders_wanted: u32,
 }

@@ -320,7 +320,7 @@ pub struct Accepted {
     pub may_be_isolated: bool,
 }
 
-/// Why a submission was not accepted. Nothing was stored; `retry` says whether trying again helps.
+/// Why a submission was not accepted. Nothing was stored; [`Self::is_temporary`] says whether trying again helps.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitRefused {
     /// Longer than the peer's bound.
@@ -432,6 +432,19 @@ pub enum SubmitRefused {
         /// Other members.
         others: usize,
     },
+}
+
+impl SubmitRefused {
+    /// Whether the cause lies in the peer's condition and not in the submission, so that the caller should retry.
+    pub fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            Self::Busy { .. }
+                | Self::Store(StoreFault::Busy(_) | StoreFault::Full(_) | StoreFault::Failed(_))
+                | Self::Unsigned(_)
+                | Self::Draining
+        )
+    }
 }
 
 /// Why the core wants to be woken; the earliest counts.

@@ -14,6 +14,7 @@ use crate::event::{
     DialError, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, StoreFault, Submit,
     TransportKind, Verdict,
 };
+use crate::headers::Headers;
 use crate::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, LinkPeer, Message, Missing, PingNotice, Push, Sync, SyncBound,
     SyncContent, SyncRange,
@@ -65,6 +66,7 @@ fn push() -> impl Strategy<Value = Push> {
                 private: None,
                 register_sequence: 0,
                 shared_key: None,
+                headers: Headers::default(),
                 published: WallTime::from_unix_ms(published),
                 body_bytes,
                 body_root: body.root(),
@@ -520,6 +522,8 @@ proptest! {
                     body: Arc::new(Body::new(Bytes::from(vec![0; bytes]))),
                     idempotency_key: String::new(),
                     holders_wanted: 0, shared_key: None,
+                    headers: Headers::default(),
+                    is_ordered: false,
                 })),
                 Step::Shutdown(leaving) => peer.handle(now, Input::Shutdown { leaving }),
             }

@@ -33,6 +33,9 @@ const FOLLOWERS_MAX: usize = 64;
 /// Retry delay suggested to a submission that is refused as busy: a few group commits. Guess.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
+/// The transaction, if any, that the store has under an idempotency key.
+type KeyLookup = Result<Option<TxId>, StoreFault>;
+
 /// One submission under way.
 #[derive(Debug)]
 pub(crate) struct Submission {
@@ -58,6 +61,8 @@ pub(crate) struct Submissions {
     /// The submissions that wait until this peer can tell whether their register is open, in order.
     undecided: Vec<OpId>,
     keys: BTreeMap<String, OpId>,
+    /// The ordered submissions that wait for the lookup of their own key (`None`) or of an earlier one. The ids ascend with arrival.
+    ordered_lookups: BTreeMap<OpId, Option<KeyLookup>>,
     numbering: Numbering,
 }
 
@@ -140,11 +145,18 @@ impl Submissions {
 
     fn start(&mut self, submission: Box<Submission>, ctx: &mut Context) {
         let idempotency_key = submission.submit.idempotency_key.clone();
-        if idempotency_key.is_empty() {
+        let (has_key, is_ordered) = (!idempotency_key.is_empty(), submission.submit.is_ordered);
+        let would_overtake = is_ordered && !self.ordered_lookups.is_empty();
+        if !has_key && !would_overtake {
             return self.sign(submission, ctx);
         }
         let op = self.wait(submission, ctx);
-        ctx.output(Output::LookupIdempotencyKey { op, idempotency_key });
+        if is_ordered {
+            self.ordered_lookups.insert(op, (!has_key).then_some(Ok(None)));
+        }
+        if has_key {
+            ctx.output(Output::LookupIdempotencyKey { op, idempotency_key });
+        }
     }
 
     /// Admits or refuses a submission. `None`: one with the same key is in progress, and both are answered together.
@@ -213,12 +225,19 @@ impl Submissions {
     }
 
     /// Handles the store's answer about which transaction, if any, was accepted under an idempotency key.
-    pub(crate) fn key_looked_up(
-        &mut self,
-        op: OpId,
-        result: Result<Option<TxId>, StoreFault>,
-        ctx: &mut Context,
-    ) {
+    pub(crate) fn key_looked_up(&mut self, op: OpId, result: KeyLookup, ctx: &mut Context) {
+        let Some(lookup) = self.ordered_lookups.get_mut(&op) else {
+            return self.sign_unless_duplicate(op, result, ctx);
+        };
+        *lookup = Some(result);
+        while self.ordered_lookups.values().next().is_some_and(Option::is_some)
+            && let Some((op, Some(result))) = self.ordered_lookups.pop_first()
+        {
+            self.sign_unless_duplicate(op, result, ctx);
+        }
+    }
+
+    fn sign_unless_duplicate(&mut self, op: OpId, result: KeyLookup, ctx: &mut Context) {
         let Some(submission) = self.take(op) else { return };
         match result {
             Ok(Some(id)) => {
@@ -242,7 +261,7 @@ impl Submissions {
         };
         let numbers = self.numbering.take(private, &submission.submit.register);
         submission.numbers = Some(numbers);
-        let Submit { register, body, shared_key, .. } = &submission.submit;
+        let Submit { register, body, shared_key, headers, .. } = &submission.submit;
         let header = Header {
             network: ctx.config.network.clone(),
             origin: ctx.me,
@@ -255,6 +274,7 @@ impl Submissions {
             body_bytes: body.bytes().len() as u64,
             body_root: body.root(),
             shared_key: shared_key.clone(),
+            headers: headers.clone(),
         };
         let op = self.wait(submission, ctx);
         ctx.output(Output::Sign { op, header });
@@ -353,6 +373,7 @@ mod tests {
     use crate::config::{Identity, ProtocolConfig};
     use crate::context::StoreStatus;
     use crate::event::Privacy::Optional;
+    use crate::headers::Headers;
     use crate::tree::Body;
     use crate::types::{Now, WallTime};
 
@@ -365,6 +386,8 @@ mod tests {
             idempotency_key: key.into(),
             holders_wanted: 0,
             shared_key: None,
+            headers: Headers::default(),
+            is_ordered: false,
         }
     }
 
@@ -398,6 +421,26 @@ mod tests {
         let first = submissions.take(OpId(1)).expect("it waits");
         assert_eq!(first.followers, [2]);
         assert!(matches!(submissions.admit(submit(3, "", 1, "key"), Optional, &ctx), Ok(Some(_))));
+    }
+
+    #[test]
+    fn ordered_submissions_are_numbered_in_order_whichever_lookup_ends_first() {
+        let (mut submissions, mut ctx) = (Submissions::default(), context(10, 9));
+        for (bytes, key) in [(1, "first"), (2, ""), (3, "third")] {
+            submissions.submit(
+                Submit { is_ordered: true, ..submit(0, "", bytes, key) },
+                Optional,
+                0,
+                &mut ctx,
+            );
+        }
+        submissions.key_looked_up(OpId(3), Ok(None), &mut ctx);
+        submissions.key_looked_up(OpId(1), Ok(None), &mut ctx);
+        let signed = ctx.outputs.drain(..).filter_map(|output| match output {
+            Output::Sign { header, .. } => Some((header.body_bytes, header.sequence)),
+            _ => None,
+        });
+        assert_eq!(signed.collect::<Vec<_>>(), [(1, 1), (2, 2), (3, 3)]);
     }
 
     #[test]

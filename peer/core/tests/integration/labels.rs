@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sorcha_peer_core::event::{Submit, SubmitRefused};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::label::{Spelling, has_private_form};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, Now};
@@ -110,6 +111,8 @@ fn refusal(config: &ProtocolConfig, label: &str, input: fn(Submit) -> Input) -> 
             idempotency_key: String::new(),
             holders_wanted: 0,
             shared_key: None,
+            headers: Headers::default(),
+            is_ordered: false,
         }),
     );
     now.time = now.time + Duration::from_secs(60);

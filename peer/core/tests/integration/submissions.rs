@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::event::{Event, StoreFault, Submit, SubmitRefused};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Now, OpId};
 use sorcha_peer_core::{Identity, Input, Output, Peer, ProtocolConfig, Start};
@@ -29,6 +30,8 @@ fn a_key_that_cannot_be_looked_up_is_refused_and_may_be_tried_again() {
                 idempotency_key: "key".to_owned(),
                 holders_wanted: 0,
                 shared_key: None,
+                headers: Headers::default(),
+                is_ordered: false,
             }),
         );
         let outputs = drain(&mut peer);
@@ -67,6 +70,8 @@ fn a_number_is_given_again_only_where_nothing_can_have_been_written() {
                 idempotency_key,
                 holders_wanted: 0,
                 shared_key: None,
+                headers: Headers::default(),
+                is_ordered: false,
             }),
         );
         let outputs = drain(&mut peer);

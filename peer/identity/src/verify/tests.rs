@@ -6,6 +6,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 use sorcha_peer_core::envelope::{Header, signed_digest};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::types::{Hash, OpId};
 use sorcha_pki::{Authority, IssueRequest, SpiffeId, files};
 use sorcha_registers::{Edit, RegisterId, Roles, operator_uri};
@@ -71,6 +72,7 @@ fn header(uri: &str, network: &str, published: WallTime) -> Header {
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published,
         body_bytes: 0,
         body_root: Hash::from_bytes([0; 32]),

@@ -29,7 +29,7 @@ pub use self::effects::{Batch, Effects};
 use self::refusal_filter::RefusalFilter;
 use self::room_watch::RoomWatch;
 use crate::handle::history::{EventHistory, NodeEvent};
-use crate::handle::{Command, PeerWithTraffic};
+use crate::handle::{Command, PeerWithTraffic, SubmissionSeries};
 use crate::telemetry::log_event;
 
 /// Inputs that one turn takes from the network, so that a flood does not delay local commands (guess; each takes microseconds).
@@ -62,6 +62,12 @@ pub struct Stop {
     pub leaving: bool,
 }
 
+/// The caller of a submission that the core has not answered yet.
+struct Submitter {
+    sender: oneshot::Sender<Result<Accepted, SubmitRefused>>,
+    series: Option<SubmissionSeries>,
+}
+
 /// Owns the core, and the callers that wait for its replies.
 pub struct Driver {
     core: Peer,
@@ -77,7 +83,7 @@ pub struct Driver {
     inputs_since_yield: usize,
     last_token: u64,
     /// Callers that wait for a reply of the core, by token. The core bounds their number.
-    submissions: BTreeMap<u64, oneshot::Sender<Result<Accepted, SubmitRefused>>>,
+    submissions: BTreeMap<u64, Submitter>,
     holders: BTreeMap<u64, oneshot::Sender<u32>>,
     pings: BTreeMap<u64, oneshot::Sender<Option<Duration>>>,
     admissions: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
@@ -233,13 +239,30 @@ impl Driver {
                 body,
                 idempotency_key,
                 shared_key,
+                headers,
                 holders_wanted,
                 privacy,
+                series,
                 reply: sender,
             } => {
-                self.submissions.insert(token, sender);
+                if let Some(refused) = series.as_ref().and_then(SubmissionSeries::refusal) {
+                    self.effects.metrics.count_refusal(refused);
+                    drop(sender.send(Err(refused.clone())));
+                    return None;
+                }
+                let is_ordered = series.is_some();
+                self.submissions.insert(token, Submitter { sender, series });
                 self.effects.signer.note_submissions(self.submissions.len());
-                let submit = Submit { token, register, body, idempotency_key, shared_key, holders_wanted };
+                let submit = Submit {
+                    token,
+                    register,
+                    body,
+                    idempotency_key,
+                    shared_key,
+                    headers,
+                    is_ordered,
+                    holders_wanted,
+                };
                 self.handle(match privacy {
                     Privacy::Optional => Input::Submit(submit),
                     Privacy::Required => Input::SubmitPrivate(submit),
@@ -340,7 +363,13 @@ impl Driver {
                     if let Err(refused) = &result {
                         self.effects.metrics.count_refusal(refused);
                     }
-                    reply(self.submissions.remove(&token), result);
+                    let Some(Submitter { sender, series }) = self.submissions.remove(&token) else {
+                        continue;
+                    };
+                    if let (Some(series), Err(refused)) = (series, &result) {
+                        series.note_refusal(refused);
+                    }
+                    reply(sender, result);
                 }
                 Output::HoldersReply { token, holders } => reply(self.holders.remove(&token), holders),
                 Output::PingReply { token, rtt } => reply(self.pings.remove(&token), rtt),

@@ -10,6 +10,7 @@ use sorcha_peer_core::erasure::{ErasuresView, SignedErasure};
 use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
 use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::failure_domain::FailureDomain;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::participation::ParticipationChange;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::tree::Body;
@@ -17,6 +18,8 @@ use sorcha_peer_core::types::{PeerId, TxId};
 use sorcha_peer_core::view::{DrainView, OutboxView, PeerView, QuarantineView, RegisterView, StatusView};
 use sorcha_peer_net::transport::Traffic;
 use tokio::sync::oneshot;
+
+use super::submission::SubmissionSeries;
 
 /// Another peer, with the traffic that the transport has counted for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,10 +79,12 @@ pub enum Command {
         idempotency_key: String,
         /// The key as other serving peers get it.
         shared_key: Option<SharedKey>,
+        headers: Headers,
         /// How many other peers the caller will wait for to hold the transaction.
         holders_wanted: u32,
         /// Whether the register must be private.
         privacy: Privacy,
+        series: Option<SubmissionSeries>,
         reply: oneshot::Sender<Result<Accepted, SubmitRefused>>,
     },
     Status(oneshot::Sender<StatusView>),

@@ -8,6 +8,7 @@ mod own_labels;
 mod removed_while_away;
 mod serving;
 mod settings;
+mod submission;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use sorcha_peer_core::erasure::ErasuresView;
 use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
 use sorcha_peer_core::failover::ServingPeers;
 use sorcha_peer_core::failure_domain::FailureDomain;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::label;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::tree::Body;
@@ -45,6 +47,7 @@ pub use self::serving::{
     Duty, Failover, HAND_OVER_MAX, PortState, Serving, SubmissionKey, describe_difference,
 };
 pub use self::settings::{Identity, RegisterSettings, SubmitSettings};
+pub use self::submission::{NewSubmission, SubmissionSeries};
 use crate::bans::BanFile;
 
 /// Bodies up to this size are hashed on the calling task, which takes about 0.25 ms (guess at what does not delay other tasks).
@@ -263,23 +266,27 @@ impl NodeHandle {
         body: Bytes,
         idempotency_key: String,
     ) -> Result<Accepted, SubmitRefused> {
-        self.submit_for(register, body, SubmissionKey::Local(idempotency_key), 0, Privacy::Optional, || ())
-            .await
+        let submission = NewSubmission {
+            register,
+            body,
+            headers: Headers::default(),
+            key: SubmissionKey::Local(idempotency_key),
+            holders_wanted: 0,
+            privacy: Privacy::Optional,
+            series: None,
+        };
+        self.submit_for(submission, || ()).await
     }
 
-    /// As [`Self::submit`], for a caller that will wait for `holders_wanted` other peers. A private register with fewer other members refuses
-    /// the submission.
+    /// As [`Self::submit`], with headers and conditions.
     ///
     /// `on_queued` is called when the submission is in the queue of the main loop. A submission that starts after that is queued behind it.
     pub async fn submit_for(
         &self,
-        register: String,
-        body: Bytes,
-        key: SubmissionKey,
-        holders_wanted: u32,
-        privacy: Privacy,
+        submission: NewSubmission,
         on_queued: impl FnOnce(),
     ) -> Result<Accepted, SubmitRefused> {
+        let NewSubmission { register, body, headers, key, holders_wanted, privacy, series } = submission;
         let SubmitSettings { body_bytes_max: max, compresses, .. } = self.submit_settings;
         let bytes = body.len() as u64;
         if bytes > max {
@@ -299,8 +306,17 @@ impl NodeHandle {
             SubmissionKey::Shared(key) => (key.stored_key(), Some(key)),
         };
         let (reply, answer) = oneshot::channel();
-        let command =
-            Command::Submit { register, body, idempotency_key, shared_key, holders_wanted, privacy, reply };
+        let command = Command::Submit {
+            register,
+            body,
+            idempotency_key,
+            shared_key,
+            headers,
+            holders_wanted,
+            privacy,
+            series,
+            reply,
+        };
         self.commands.send(command).await.map_err(|_| SubmitRefused::Draining)?;
         on_queued();
         answer.await.unwrap_or(Err(SubmitRefused::Draining))

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::event::{StoreFault, TransportKind};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, PeerId, WallTime};
 use sorcha_peer_core::view::{BootstrapView, ClockView, RegisterCounts, State, StatusView};
@@ -126,6 +127,7 @@ pub fn envelope(
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published,
         body_bytes: body.bytes().len() as u64,
         body_root: body.root(),

@@ -232,6 +232,7 @@ mod tests {
     use bytes::Bytes;
     use sorcha_peer_core::envelope::{Envelope, Header};
     use sorcha_peer_core::event::{LoadWhat, Loaded};
+    use sorcha_peer_core::headers::Headers;
     use sorcha_peer_core::tree::{self, Body};
     use sorcha_peer_core::types::{Hash, OpId, PeerId, bounds};
 
@@ -248,6 +249,7 @@ mod tests {
             private: None,
             register_sequence: 0,
             shared_key: None,
+            headers: Headers::default(),
             published: WallTime::from_unix_ms(n),
             body_bytes: bytes as u64,
             body_root: Hash::from_bytes([0; 32]),

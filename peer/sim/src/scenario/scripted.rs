@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sorcha_peer_core::event::Submit;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Now, TxId};
 use sorcha_peer_core::{Input, KnownRecords, ProtocolConfig};
@@ -116,6 +117,8 @@ impl ScriptedNetwork {
             idempotency_key: key.into(),
             holders_wanted: 0,
             shared_key: None,
+            headers: Headers::default(),
+            is_ordered: false,
         };
         self.input(peer, Input::Submit(submit));
     }

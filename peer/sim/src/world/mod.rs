@@ -39,6 +39,7 @@ use sorcha_peer_core::config::next_incarnation;
 use sorcha_peer_core::envelope::{Record, SignedRecord};
 use sorcha_peer_core::erasure::Erasure;
 use sorcha_peer_core::event::{Input, Submit};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::register::Declaration;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
@@ -203,6 +204,8 @@ impl World {
             idempotency_key,
             holders_wanted: 0,
             shared_key: None,
+            headers: Headers::default(),
+            is_ordered: false,
         };
         driver::handle(&mut self.state, peer, Input::Submit(submit));
         Some(token)

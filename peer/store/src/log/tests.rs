@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use sorcha_peer_core::envelope::{Envelope, Header};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, WallTime};
 use tempfile::TempDir;
@@ -103,6 +104,7 @@ fn transaction(position: u64, body_bytes: usize) -> Transaction {
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: received,
         body_bytes: body_bytes as u64,
         body_root: body.root(),

@@ -38,6 +38,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use sorcha_peer_core::envelope::{Envelope, Header, Record, SignedRecord};
 use sorcha_peer_core::event::{OutboxItem, RetentionLimits, StoreFault};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::{
     Basis, Declaration, RegisterId, RegisterUpdate, SignedDeclaration, StoredAs, TransactionNumber,
@@ -211,6 +212,7 @@ fn transaction(number: u64, published: u64, body: impl Into<Bytes>) -> Transacti
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: at(published),
         body_bytes: body.bytes().len() as u64,
         body_root: body.root(),

@@ -2,6 +2,7 @@
 
 mod erasures;
 mod failover;
+mod headers;
 mod packed;
 mod push_groups;
 mod references;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use sorcha_peer_core::envelope::{Envelope, Header};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{Frame, Hello, Message, Push};
 use sorcha_peer_core::payload::{Coding, Codings, Payload};
 use sorcha_peer_core::types::bounds::{CHUNK_BYTES, PUSH_BODY_BYTES_MAX};
@@ -32,6 +33,7 @@ fn envelope(body_bytes: u64) -> Arc<Envelope> {
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: WallTime::from_unix_ms(1),
         body_bytes,
         body_root: Hash::from_bytes([0; 32]),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message as _;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, certificate_digest};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{Frame, Message, Push};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
@@ -38,6 +39,7 @@ fn push(sequence: u64, Traits { origin, private, is_referring, ack, body_bytes }
         private: (private > 0).then_some(RegisterId([private; 16])),
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: WallTime::from_unix_ms(1_700_000_000_123),
         body_bytes: body_bytes as u64,
         body_root: Hash::from_bytes([sequence as u8; 32]),

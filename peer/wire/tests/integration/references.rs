@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, certificate_digest};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{Frame, Message, Push};
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
 use sorcha_peer_wire::{decode_frame, encode_frame, encode_header, frame_from_proto, frame_to_proto};
@@ -24,6 +25,7 @@ fn envelope() -> Arc<Envelope> {
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: WallTime::from_unix_ms(1_700_000_000_123),
         body_bytes: BODY_BYTES as u64,
         body_root: Hash::from_bytes([9; 32]),

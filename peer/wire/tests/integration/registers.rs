@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{Frame, Hello, Message, SyncBound};
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::register::OpenRegisters;
@@ -77,6 +78,7 @@ fn private_header() -> v1::TransactionHeader {
         private: Some(RegisterId([7; 16])),
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: WallTime::from_unix_ms(1),
         body_bytes: 0,
         body_root: Hash::from_bytes([0; 32]),

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, Referring, SignedRecord};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, PingNotice, Push, Sync, SyncBound,
     SyncContent, SyncRange,
@@ -80,6 +81,7 @@ fn header() -> impl Strategy<Value = Header> {
                 private,
                 register_sequence,
                 shared_key: None,
+                headers: Headers::default(),
                 published: WallTime::from_unix_ms(published),
                 body_bytes,
                 body_root: Hash::from_bytes(root),
@@ -560,6 +562,7 @@ fn fields_of_a_later_version_survive_relaying() {
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: WallTime::from_unix_ms(1),
         body_bytes: 0,
         body_root: Hash::from_bytes([0; 32]),

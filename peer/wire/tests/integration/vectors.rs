@@ -14,6 +14,7 @@ use prost::Message as _;
 use serde_json::{Value, json};
 use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord, certificate_digest};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, Message, Missing, PingNotice, Push, Sync, SyncBound,
     SyncContent, SyncRange, short_id,
@@ -50,6 +51,7 @@ fn header_of(body: &Bytes, sequence: u64) -> Header {
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: WallTime::from_unix_ms(1_700_000_000_123),
         body_bytes: body.len() as u64,
         body_root: Body::new(body.clone()).root(),

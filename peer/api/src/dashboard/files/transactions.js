@@ -75,6 +75,7 @@ export function transactions(eventsOf) {
         ["received", `${span(latency(one))} later`],
         ["size", bytes(one.bodyBytes)],
         [one.private ? "private register" : "register", one.register || "none"],
+        ...Object.entries(one.headers ?? {}).map(([name, value]) => ["header", `${name}: ${value}`]),
       ];
       const seen = eventsOf(id).map((event) => `${when(event.atUnixMs)} ${event.peer ? `${short(event.peer)}: ` : ""}${event.message.replaceAll(id, "it")}`);
       if (seen.length > 0) about.push(["recent events", seen.join("; ")]);

@@ -12,6 +12,7 @@ mod quarantine;
 mod registers;
 mod status;
 mod submit;
+mod submit_many;
 mod subscribe;
 mod transactions;
 
@@ -33,6 +34,7 @@ static REFERENCE_PAGE: LazyLock<String> = LazyLock::new(|| reference_page::rende
 pub(crate) fn all() -> Vec<Route> {
     let resources = [
         submit::routes(),
+        submit_many::routes(),
         transactions::routes(),
         subscribe::routes(),
         cursors::routes(),

@@ -7,14 +7,16 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use sorcha_peer_core::event::Privacy;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_proto::v1;
+use sorcha_text::excerpt;
 
 use crate::auth::access::Permission;
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::publish::ack_level::{AckLevel, WAIT_MS_DEFAULT, WAIT_MS_MAX};
-use crate::publish::body_budget::{PART_TIMEOUT, part_timed_out};
+use crate::publish::body_budget::{BufferedBody, IncomingBody, PART_TIMEOUT, part_timed_out};
 use crate::publish::submit::{self, CompleteSubmission};
 use crate::rest::parameters::{Parameter, ValueType, millis, text};
 use crate::rest::query::Query;
@@ -22,17 +24,20 @@ use crate::rest::route::{ApiState, JSON, Route};
 use crate::state::LocalApi;
 
 /// Characters of an idempotency key.
-const KEY_CHARS_MAX: usize = 64;
+pub(super) const KEY_CHARS_MAX: usize = 64;
 
 const REGISTER: Parameter = Parameter::query("register", text(REGISTER_BYTES_MAX, Some("")))
     .description("Register that the transaction belongs to, at most 128 bytes");
-const ACK: Parameter = Parameter::query("ack", ValueType::Pattern("^(local|site|zone|[1-9]|[1-5][0-9]|6[0-4])$"))
+pub(super) const ACK: Parameter = Parameter::query("ack", ValueType::Pattern("^(local|site|zone|[1-9]|[1-5][0-9]|6[0-4])$"))
     .description("When to respond: `local` (durable at this peer), the number of other peers that must hold it durably (1 to 64), or `site` or `zone` (a peer in another one holds it). Default: `local`; 1 if the peer has `state.durable: false`");
-const WAIT: Parameter = Parameter::query("wait", millis(WAIT_MS_MAX, WAIT_MS_DEFAULT))
+pub(super) const WAIT: Parameter = Parameter::query("wait", millis(WAIT_MS_MAX, WAIT_MS_DEFAULT))
     .description("How long to wait for the copies that `ack` requires; 0 selects the default");
 const IDEMPOTENCY_KEY: Parameter = Parameter::header("Idempotency-Key", text(KEY_CHARS_MAX, None))
     .description("At most 64 characters of visible ASCII. A second submission with the same key creates no second transaction");
-const SUBMISSION: &[Parameter] = &[REGISTER, ACK, WAIT, IDEMPOTENCY_KEY];
+const HEADER: Parameter = Parameter::query("header", ValueType::Pattern("^[^:]+:"))
+    .description("`NAME:VALUE`, which consumers get with the transaction; at most 1 KiB in all. An erasure cannot remove headers, so keep personal data out of them")
+    .repeated(Headers::COUNT_MAX);
+const SUBMISSION: &[Parameter] = &[REGISTER, ACK, WAIT, HEADER, IDEMPOTENCY_KEY];
 
 const OTHER_SUCCESSES: &[(u16, &str)] = &[
     (200, "The idempotency key was known"),
@@ -99,9 +104,43 @@ async fn read_and_submit(
         let message = "the idempotency key has characters other than visible ASCII";
         ApiError::invalid(IDEMPOTENCY_KEY.name, message)
     })?;
-    let declared = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+    let attached = parse_headers(query)?;
     context.access.admit_submission()?;
-    let mut incoming = api.body_budget.start(&context.access, declared)?;
+    let incoming = api.body_budget.start(&context.access, declared_length(headers))?;
+    let (register, body) = (query.text(&REGISTER).to_owned(), read_body(body, incoming).await?);
+    let submission = CompleteSubmission {
+        register,
+        body,
+        headers: attached,
+        idempotency_key: key.to_owned(),
+        level,
+        privacy,
+    };
+    let durable = submit::accept(context, &api.holder_waits, submission, None, || ()).await?;
+    let response = durable.response(&context.node).await;
+    let location = format!("/v1/transactions/{}", hex::encode(&response.id));
+    Ok((status_of(&response), [(header::LOCATION, location)], Json(response)).into_response())
+}
+
+fn parse_headers(query: &Query) -> Result<Headers, ApiError> {
+    let pairs = query.values(&HEADER).map(|text| {
+        text.split_once(':').ok_or_else(|| {
+            ApiError::invalid(
+                HEADER.name,
+                format!("header '{}' has no colon: write NAME:VALUE", excerpt(text)),
+            )
+        })
+    });
+    Ok(Headers::new(pairs.collect::<Result<Vec<_>, _>>()?)?)
+}
+
+/// The `Content-Length` of a request.
+pub(super) fn declared_length(headers: &HeaderMap) -> Option<u64> {
+    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+/// Reads the body of a request within its share of the memory budget.
+pub(super) async fn read_body(body: Body, mut incoming: IncomingBody) -> Result<BufferedBody, ApiError> {
     let mut parts = body.into_data_stream();
     while let Some(part) =
         tokio::time::timeout(PART_TIMEOUT, parts.next()).await.map_err(|_| part_timed_out())?
@@ -109,15 +148,14 @@ async fn read_and_submit(
         let ended = |_| ApiError::invalid("body", "the body ended before its announced length");
         incoming.push(&part.map_err(ended)?)?;
     }
-    let (register, body) = (query.text(&REGISTER).to_owned(), incoming.finish());
-    let submission = CompleteSubmission { register, body, idempotency_key: key.to_owned(), level, privacy };
-    let durable = submit::accept(context, &api.holder_waits, submission, || ()).await?;
-    let response = durable.response(&context.node).await;
-    let code = match (response.pending, response.duplicate) {
+    Ok(incoming.finish())
+}
+
+/// The HTTP status of an accepted submission.
+pub(super) fn status_of(response: &v1::SubmitResponse) -> StatusCode {
+    match (response.pending, response.duplicate) {
         (true, _) => StatusCode::ACCEPTED,
         (false, true) => StatusCode::OK,
         (false, false) => StatusCode::CREATED,
-    };
-    let location = format!("/v1/transactions/{}", hex::encode(&response.id));
-    Ok((code, [(header::LOCATION, location)], Json(response)).into_response())
+    }
 }

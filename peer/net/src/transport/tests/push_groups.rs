@@ -6,6 +6,7 @@ use bytes::Bytes;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header};
 use sorcha_peer_core::event::SendPriority;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{Frame, Message, Push};
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
 use sorcha_peer_wire::{Extension, encode_header, frame_len, frame_to_proto};
@@ -25,6 +26,7 @@ fn push(sequence: u64) -> Frame {
         private: None,
         register_sequence: 0,
         shared_key: None,
+        headers: Headers::default(),
         published: WallTime::from_unix_ms(1),
         body_bytes: 200,
         body_root: Hash::from_bytes([9; 32]),

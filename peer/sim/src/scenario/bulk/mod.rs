@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{OpId, TxId, WallTime};
 
@@ -269,6 +270,7 @@ fn store_transactions(
         private: None,
         register_sequence: number + 1,
         shared_key: None,
+        headers: Headers::default(),
         published: WallTime::from_unix_ms(published),
         body_bytes: body_bytes as u64,
         body_root: body.root(),

@@ -14,6 +14,7 @@ use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::event::Input;
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::register::{Declaration, OpenRegisters, RegisterId};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{OpId, WallTime};
@@ -159,6 +160,7 @@ impl NewcomerRun {
             private,
             register_sequence: 0,
             shared_key: None,
+            headers: Headers::default(),
             published: WallTime::from_unix_ms(published),
             body_bytes: 8,
             body_root: body.root(),

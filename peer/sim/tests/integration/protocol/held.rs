@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{Event, Submit, SubmitRefused, Verdict, Verifiable};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::Message;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId};
@@ -384,6 +385,8 @@ fn a_large_group_is_confirmed_in_one_round_trip_by_one_question_on_each_link() {
                 idempotency_key: String::new(),
                 holders_wanted: 2,
                 shared_key: None,
+                headers: Headers::default(),
+                is_ordered: false,
             };
             Input::Submit(submit)
         });

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use sorcha_peer_core::envelope::{Envelope, Header, Record, SignedRecord};
 use sorcha_peer_core::event::{Event, LinkOrigin, LinkUp, TransportKind, Verdict};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{
     Fingerprint, Frame, Hello, LinkPeer, Message, Sync, SyncBound, SyncContent, SyncRange,
 };
@@ -146,6 +147,7 @@ impl Script {
                 private: None,
                 register_sequence: 0,
                 shared_key: None,
+                headers: Headers::default(),
                 published: WallTime::from_unix_ms(WALL_START_MS - 1000 + number),
                 body_bytes: 8,
                 body_root: body.root(),

@@ -1,0 +1,41 @@
+//! Released peers know nothing of an application's headers, but store and relay them.
+
+use serde_json::json;
+use sorcha_e2e::client::{SOON, await_count, get, id_of, items};
+use sorcha_e2e::peers::{network, start_linked};
+use sorcha_e2e::plain;
+
+use crate::released::all_released_programs;
+
+#[test]
+fn a_released_peer_stores_and_relays_the_largest_headers() -> anyhow::Result<()> {
+    // Enough to share signatures and frames.
+    const COUNT: usize = 100;
+    for released in all_released_programs!("a_released_peer_stores_and_relays_the_largest_headers") {
+        let [origin, relay, reader] = network(["origin", "relay", "reader"])?;
+        let relay = relay.by(&released.peer);
+        let [origin_runs, relay_runs] = start_linked([&origin, &relay])?;
+        let refused = relay.cli(&["submit", "--text", "order", "--header", "a:1"])?;
+        assert!(refused.code == Some(4) && refused.err.contains("upgrade the peer"), "{}", refused.err);
+
+        let headers = json!({ "a": "x".repeat(1021) });
+        let submissions =
+            vec![json!({ "register": "r".repeat(128), "body": "YQ==", "headers": headers }); COUNT];
+        let body = json!({ "submissions": submissions }).to_string();
+        let answer =
+            plain::request(&origin.api(), "POST", "/v1/submissions", None, body.as_bytes(), SOON)?.json();
+        assert_eq!(items(&answer["results"]).len(), COUNT, "{answer}");
+        await_count(&relay, COUNT)?;
+
+        // The reader can get the transactions only from the released peer's disk.
+        origin_runs.stop()?;
+        relay_runs.stop()?;
+        let _running = start_linked([&relay, &reader])?;
+        await_count(&reader, COUNT)?;
+        for result in items(&answer["results"]) {
+            let transaction = get(&reader, &format!("/v1/transactions/{}", id_of(result)?))?;
+            assert_eq!(transaction["headers"], headers, "through {}", released.release);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,129 @@
+//! The route that submits many transactions in one request, in order, each with its own result.
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures::StreamExt as _;
+use futures::future::join_all;
+use http::HeaderMap;
+use sorcha_peer_core::event::Privacy;
+use sorcha_peer_core::types::bounds::HEADERS_PER_SIGNATURE_MAX;
+use sorcha_peer_node::handle::NodeHandle;
+use sorcha_text::excerpt;
+
+use crate::auth::access::{Access, Permission};
+use crate::context::RequestContext;
+use crate::error::{ApiError, JsonResult};
+use crate::publish::ack_level::{AckLevel, HolderWaits};
+use crate::publish::body_budget::BufferedBody;
+use crate::publish::pipeline::{Pipeline, is_temporary};
+use crate::publish::submit::{CompleteSubmission, DurableSubmission};
+use crate::rest::extractors::parse_json;
+use crate::rest::query::Query;
+use crate::rest::route::{ApiState, Route};
+use crate::rest::routes::submit::{ACK, KEY_CHARS_MAX, WAIT, declared_length, read_body, status_of};
+use crate::rest::submissions_json::{
+    AcceptedSubmission, SubmissionJson, SubmissionList, SubmissionResult, SubmissionResults,
+};
+
+/// Submissions of one request that are in flight. Guess: one full signature's worth is written while the next is prepared.
+const WINDOW: usize = 2 * HEADERS_PER_SIGNATURE_MAX;
+/// With less room on the disk, submissions go one by one: a nearly full store may refuse one group commit and accept a smaller, later
+/// one. Guess: several of the largest requests.
+const WINDOW_ROOM_BYTES_MIN: u64 = 32 * 1024 * 1024;
+
+type Outcome = Result<DurableSubmission, ApiError>;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/v1/submissions", "submitMany", Permission::Application, submit_many)
+            .summary("Submit many transactions in order")
+            .description("Takes at most 1,000 submissions and 4 MiB of JSON. Each result has the `status` and the fields of the response to a single submission. After a result with 429, 503 or 507, the later submissions get that status too: send them again with the same keys. Any other refusal affects only its own submission. Peers up to 0.2.0 respond with 404.")
+            .json_body::<SubmissionList>()
+            .schema::<SubmissionResults>()
+            .parameters(&[ACK, WAIT])
+            .errors(&[408, 413, 429])
+            .example(r#"curl --json '{"submissions":[{"register":"R","body":"aGVsbG8=","key":"1"}]}' http://HOST/v1/submissions"#),
+    ]
+}
+
+async fn submit_many(
+    State(api): State<ApiState>,
+    context: RequestContext,
+    query: Query,
+    headers: HeaderMap,
+    body: Body,
+) -> JsonResult<SubmissionResults> {
+    let level = AckLevel::parse(&context.node, query.given(&ACK), query.number(&WAIT))?;
+    let incoming = api.body_budget.start_batch(&context.access, declared_length(&headers))?;
+    let mut request = read_body(body, incoming).await?;
+    // The text is freed here. Its share of the budget covers the bodies until they are durable.
+    let list: SubmissionList = parse_json(&std::mem::take(&mut request.bytes))?;
+    let mut outcomes = accept_all(&context, &api.holder_waits, list.submissions, level).await;
+    drop(request);
+    repeat_temporary_refusal(&mut outcomes);
+    let results = join_all(outcomes.into_iter().map(|outcome| await_result(&context.node, outcome)));
+    Ok(Json(SubmissionResults { results: results.await }))
+}
+
+/// Returns when each submission is durable or refused.
+async fn accept_all(
+    context: &RequestContext,
+    holder_waits: &HolderWaits,
+    submissions: Vec<SubmissionJson>,
+    level: AckLevel,
+) -> Vec<Outcome> {
+    let has_room = context.node.store().room_bytes().is_none_or(|bytes| bytes >= WINDOW_ROOM_BYTES_MIN);
+    let (pipeline, access) = (&Pipeline::new(context, holder_waits), &context.access);
+    let submitted = futures::stream::iter(submissions)
+        .map(move |next| pipeline.submit(move || admit(access, next, level)));
+    let outcomes = submitted.buffered(if has_room { WINDOW } else { 1 }).boxed();
+    outcomes.collect().await
+}
+
+/// Checks a submission, and counts it against the application's rate.
+fn admit(
+    access: &Access,
+    submission: SubmissionJson,
+    level: AckLevel,
+) -> Result<CompleteSubmission, ApiError> {
+    let SubmissionJson { register, body, key, headers, private } = submission;
+    let (register, key) = (register.unwrap_or_default(), key.unwrap_or_default());
+    access.check_write(&register)?;
+    // The characters that the header `Idempotency-Key` can carry. Others are reserved for the keys that serving peers share.
+    if key.len() > KEY_CHARS_MAX || !key.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) {
+        let shown = excerpt(&key);
+        let message =
+            format!("key '{shown}' is not valid: use at most {KEY_CHARS_MAX} characters of visible ASCII");
+        return Err(ApiError::invalid("key", message));
+    }
+    let headers = headers.map(|checked| checked.0).transpose()?.unwrap_or_default();
+    let body = STANDARD.decode(body).map_err(|error| {
+        ApiError::invalid("body", format!("the body is not standard base64 with padding: {error}"))
+    })?;
+    access.admit_submission()?;
+    let privacy = if private == Some(true) { Privacy::Required } else { Privacy::Optional };
+    let body = BufferedBody::within_batch(body.into());
+    Ok(CompleteSubmission { register, body, headers, idempotency_key: key, level, privacy })
+}
+
+/// Gives the first temporary refusal to all later submissions that were refused, so that the caller can send the whole rest again.
+fn repeat_temporary_refusal(outcomes: &mut [Outcome]) {
+    let mut refusals = outcomes.iter_mut().filter_map(|outcome| outcome.as_mut().err());
+    let Some(first) = refusals.find(|error| is_temporary(error)) else { return };
+    for later in refusals {
+        later.clone_from(first);
+    }
+}
+
+async fn await_result(node: &NodeHandle, outcome: Outcome) -> SubmissionResult {
+    match outcome {
+        Ok(durable) => {
+            let response = durable.response(node).await;
+            SubmissionResult::Accepted(AcceptedSubmission { status: status_of(&response).as_u16(), response })
+        }
+        Err(error) => SubmissionResult::Refused(error.problem()),
+    }
+}
