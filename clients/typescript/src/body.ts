@@ -18,21 +18,26 @@ export class Incomplete extends Unavailable {
 }
 
 /** Asks for a body, first at the peer that delivered its transaction. */
-export async function openBody(endpoint: Endpoint, address: string, id: string): Promise<Answer> {
+export async function openBody(
+  endpoint: Endpoint,
+  address: string,
+  id: string,
+  signal?: AbortSignal,
+): Promise<Answer> {
   const connection = new Connection(endpoint, address);
   const path = `/v1/transactions/${id}/body`;
   const attempt = () =>
     connection
-      .send({ method: "GET", path, headers: { Connection: "close" }, waitMs: BODY_WAIT_MS })
+      .send({ method: "GET", path, headers: { Connection: "close" }, waitMs: BODY_WAIT_MS, signal })
       .catch((cause) => {
         // Another peer than the one that delivered the transaction may not have it yet.
         const isMissing = cause instanceof Refused && cause.status === 404;
         throw isMissing ? Object.assign(new Unavailable(cause.message, 0), { cause }) : cause;
       });
   return connection
-    .retry({ patienceMs: endpoint.tls ? FAILOVER_PERIOD_MS : 0 }, attempt)
+    .retry({ patienceMs: endpoint.tls ? FAILOVER_PERIOD_MS : 0, signal }, attempt)
     .catch((error: Error) => {
-      throw error.cause instanceof Refused ? error.cause : error;
+      throw error?.cause instanceof Refused ? error.cause : error;
     });
 }
 

@@ -1,11 +1,12 @@
 /** HTTP to one peer at a time: a connection that is kept, and where to go on when it fails. */
 
-import http from "node:http";
-import https from "node:https";
-import { setTimeout as sleep } from "node:timers/promises";
+import type { Agent } from "node:http";
 import type { Endpoint } from "./endpoint.js";
-import { CertificateError, messageOf, Refused, Unavailable } from "./errors.js";
+import { CertificateError, messageOf, Refused, refusesParameter, Unavailable } from "./errors.js";
 import { type Answer, exchange, type Request, Silent, Unreadable, Untrusted } from "./exchange.js";
+import { saysAlone } from "./linked-peer.js";
+import { pause } from "./signals.js";
+import { isUnfit, UnfitPeers } from "./unfit.js";
 
 // clients/README.md explains these times, which are the same in all client libraries.
 /** How long a peer may be silent beyond the time for which it was asked to wait. */
@@ -18,28 +19,58 @@ export const FAILOVER_PERIOD_MS = 15_000;
 /** The peers need 3 s to notice that one is gone, and then name its successor. */
 const TAKE_OVER_AFTER_MS = 4_000;
 const WARN_AFTER_MS = 5_000;
-/** After this time a firewall may have forgotten an idle connection. Guess. */
-const IDLE_TIMEOUT_MS = 60_000;
+export const PATIENCE_MS = 60_000;
+const STANDBY_PAUSE_MS = 1_000;
+/** The shortest time between two moves to a linked peer, which may send the client back. Guess. */
+const MOVE_PAUSE_MS = 1_000;
+/** Parameters that peers before 0.3.0 refuse, and without which a request still works. */
+const OPTIONAL_PARAMETERS = ["ordered", "results"] as const;
 /** The peer is busy, stops, or has no room at the moment: a later try may succeed. */
 const TEMPORARY = new Set([408, 429, 502, 503, 504, 507]);
+
+type OptionalParameter = (typeof OPTIONAL_PARAMETERS)[number];
+
+/** The body of an error response. */
+export interface Problem {
+  detail?: string;
+  field?: string;
+  peer?: string;
+  inUse?: boolean;
+}
+
+export interface CallOptions {
+  /** Milliseconds for which a peer that is busy or away is tried again: a minute by default. */
+  patienceMs?: number;
+  /** Ends the attempts. The request may have taken effect nevertheless. */
+  signal?: AbortSignal;
+}
 
 export interface Patience {
   patienceMs: number;
   signal?: AbortSignal | undefined;
   /** Whether another attempt is possible at all. */
   canRepeat?: () => boolean;
+  /** No other peer could accept the request if this one refuses it. */
+  needsThisPeer?: boolean;
 }
 
 /** Sends one request at a time. It has an agent of its own, because each socket to one address may lead to another peer. */
 export class Connection {
   /** The next take asks to move the cursor to this peer. */
   takesOver = false;
-  readonly #agent: http.Agent;
+  /** The cursor has live consumers at a peer that this client cannot reach. */
+  isStandby = false;
+  /** Whether the peer knows a parameter, as far as it has shown that. */
+  readonly parameters = new Map<OptionalParameter, boolean>();
+  #agent: Agent;
+  #isAlone = false;
+  #movedAtMs = Number.NEGATIVE_INFINITY;
+  #hasSucceeded = false;
   #index: number;
   /** The peer that serves the cursor, if another one has named it. */
   #redirect: string | undefined;
-  /** Of the last request: the token, the status or 0, and the peer that a 421 has named. */
-  #last = { token: "", status: 0, servedBy: "" };
+  /** Of the last request: the token, the status or 0, and what a 421 has said. */
+  #last = { token: "", status: 0, servedBy: "", inUse: false };
   #silenceMs = 0;
   #failingSinceMs = 0;
   #misdirectedSinceMs = 0;
@@ -51,10 +82,7 @@ export class Connection {
     readonly endpoint: Endpoint,
     address?: string,
   ) {
-    const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
-    this.#agent = endpoint.tls
-      ? new https.Agent({ ...options, secureContext: endpoint.tls, maxCachedSessions: 0 })
-      : new http.Agent(options);
+    this.#agent = endpoint.createAgent();
     this.#index = endpoint.preferred;
     this.#redirect = address === this.address ? undefined : address;
     this.#endOutage();
@@ -68,19 +96,64 @@ export class Connection {
   /** The next request connects again. */
   close(): void {
     this.#agent.destroy();
+    this.#isAlone = false;
+    this.parameters.clear();
+  }
+
+  mayUse(parameter: OptionalParameter): boolean {
+    return this.parameters.get(parameter) !== false;
+  }
+
+  /** Whether the peer is alone, and a linked one is known. */
+  get shouldMove(): boolean {
+    return (
+      this.#isAlone && this.endpoint.search.hasResult && performance.now() - this.#movedAtMs > MOVE_PAUSE_MS
+    );
+  }
+
+  /** Leaves a peer that is alone for a linked one, if there is one. `beforeMove` can still use the old peer. */
+  async preferLinkedPeer(beforeMove?: () => Promise<void>): Promise<void> {
+    if (this.#isAlone) {
+      await this.endpoint.search.ready;
+    }
+    if (!this.shouldMove) {
+      return;
+    }
+    await beforeMove?.();
+    const linked = this.endpoint.search.takeResult();
+    if (linked) {
+      this.close();
+      this.#agent = linked.agent ?? this.#agent;
+      this.#index = this.endpoint.preferred = linked.index;
+      this.#redirect = undefined;
+      this.#movedAtMs = performance.now();
+    }
+  }
+
+  /** Whether the peer is too old to have a route for POST. A peer that has the route answers GET with 405. */
+  async lacksRoute(path: string, signal: AbortSignal | undefined): Promise<boolean> {
+    const last = this.#last;
+    const error = await this.json("id", { method: "GET", path, signal }).catch((each: unknown) => each);
+    this.#last = last;
+    return error instanceof Refused && error.status === 404;
   }
 
   /** Makes one attempt, and returns the answer if the peer accepts the request. */
   async send(request: Request): Promise<Answer> {
     const token = this.endpoint.readToken();
-    const headers = { ...request.headers, ...(token ? { Authorization: `Bearer ${token}` } : {}) };
-    this.#last = { token, status: 0, servedBy: "" };
+    const credentials = token ? { Authorization: `Bearer ${token}` } : {};
+    const headers = { ...request.headers, ...credentials };
+    this.#last = { token, status: 0, servedBy: "", inUse: false };
     let answer: Answer;
-    let problem: { detail?: string; peer?: string };
+    let problem: Problem;
     try {
       const silenceMs = this.#silenceMs + (request.waitMs ?? 0);
       answer = await exchange(this.endpoint, this.#agent, this.address, { ...request, headers }, silenceMs);
       this.#last.status = answer.message.statusCode ?? 0;
+      this.#isAlone = !!this.endpoint.tls && saysAlone(answer.message);
+      if (this.#isAlone) {
+        this.endpoint.search.start(credentials);
+      }
       if (this.#last.status < 400) {
         return answer;
       }
@@ -89,14 +162,22 @@ export class Connection {
       request.signal?.throwIfAborted();
       throw this.#explain(error);
     }
-    const { status } = this.#last;
-    const reason = String(problem.detail || answer.message.statusMessage);
+    const detail = String(problem.detail || answer.message.statusMessage);
+    const retryAfterMs = 1000 * (Number(answer.message.headers["retry-after"]) || 0);
+    throw this.noteProblem(this.#last.status, { ...problem, detail }, retryAfterMs);
+  }
+
+  /** Returns the error for a refused request or item, and remembers what `retry` needs to know about it. */
+  noteProblem(status: number, problem: Problem, retryAfterMs = 0): Refused | Unavailable {
+    const { detail = `status ${status}`, field, peer, inUse } = problem;
+    this.#last.status = status;
     if (status === 421 && this.endpoint.tls) {
-      this.#last.servedBy = /^[\w.:[\]-]+$/.exec(problem.peer ?? "")?.[0] ?? "";
+      this.#last.servedBy = /^[\w.:[\]-]+$/.exec(peer ?? "")?.[0] ?? "";
+      this.#last.inUse = inUse === true;
     } else if (!TEMPORARY.has(status)) {
-      throw new Refused(status, reason);
+      return new Refused(status, detail, field);
     }
-    throw new Unavailable(reason, 1000 * (Number(answer.message.headers["retry-after"]) || 0));
+    return new Unavailable(detail, retryAfterMs);
   }
 
   /** Like `send`, and parses the answer. One that ends early or lacks `field` counts as no answer. */
@@ -115,22 +196,79 @@ export class Connection {
     return parsed;
   }
 
-  /** Repeats an attempt while its error is temporary. */
-  async retry<T>({ patienceMs, signal, canRepeat }: Patience, attempt: () => Promise<T>): Promise<T> {
+  /** Repeats an attempt while its error is temporary, or while another peer may accept what this one refuses. */
+  async retry<T>(patience: Patience, attempt: () => Promise<T>): Promise<T> {
+    const { patienceMs, signal, canRepeat, needsThisPeer } = patience;
+    let unfit: UnfitPeers | undefined;
     for (const untilMs = performance.now() + patienceMs; ; ) {
+      signal?.throwIfAborted();
       try {
         const result = await attempt();
         this.#endOutage();
+        this.#hasSucceeded = true;
+        if (unfit) {
+          this.endpoint.preferred = this.#index;
+          this.endpoint.warnRarely("a peer has refused what another one accepts", `: ${unfit.error.message}`);
+        }
         return result;
       } catch (error) {
-        const pauseMs = this.#prepareRetry(error);
-        const leftMs = untilMs - performance.now();
-        if (pauseMs === undefined || leftMs <= 0 || canRepeat?.() === false) {
+        signal?.throwIfAborted();
+        if (this.#adaptRequest(error) && canRepeat?.() !== false) {
+          continue;
+        }
+        let pauseMs = 0;
+        const index = this.#redirect ? undefined : this.#index;
+        if (error instanceof Unavailable) {
+          pauseMs = this.#prepareRetry(error);
+        } else if (isUnfit(error) && this.endpoint.tls && !needsThisPeer) {
+          unfit ??= new UnfitPeers(this.endpoint.addresses.length, error);
+          this.#useNextAddress();
+        } else {
+          this.#endOutage();
           throw error;
         }
-        await sleep(Math.min(pauseMs, leftMs), undefined, { signal }).catch(() => signal?.throwIfAborted());
+        if (this.#last.inUse || this.#last.status === 429) {
+          unfit = undefined;
+        } else if (this.#last.servedBy) {
+          unfit?.noteFit();
+        } else if (unfit && !this.#skipUnfit(unfit, index, error)) {
+          // A consumer that has worked waits for its peer to return.
+          if (!(unfit.hasOutage && this.#hasSucceeded && patienceMs === Infinity)) {
+            this.#endOutage();
+            throw unfit.error;
+          }
+          unfit = undefined;
+        }
+        const leftMs = untilMs - performance.now();
+        if ((leftMs <= 0 && (!unfit || this.#last.servedBy)) || canRepeat?.() === false) {
+          this.endpoint.preferred = unfit ? this.#index : this.endpoint.preferred;
+          throw error;
+        }
+        await pause(leftMs > 0 ? Math.min(pauseMs, leftMs) : pauseMs, signal);
       }
     }
+  }
+
+  /** Whether the same peer may accept the next attempt, which has a new token or lacks a parameter. */
+  #adaptRequest(error: unknown): boolean {
+    const unknown = OPTIONAL_PARAMETERS.find((name) => this.mayUse(name) && refusesParameter(error, name));
+    if (unknown) {
+      this.parameters.set(unknown, false);
+    }
+    return !!unknown || (this.#last.status === 401 && this.endpoint.readToken() !== this.#last.token);
+  }
+
+  /** Counts a failure at an address, or without `index` after a redirect. Returns whether an address is left to try. */
+  #skipUnfit(unfit: UnfitPeers, index: number | undefined, error: unknown): boolean {
+    if (index !== undefined) {
+      unfit.count(index, error);
+    } else if (performance.now() - unfit.sinceMs > FAILOVER_PERIOD_MS) {
+      unfit.hasOutage ||= !isUnfit(error);
+      return false;
+    }
+    const next = unfit.findNext(this.#index);
+    this.#index = next ?? this.#index;
+    return next !== undefined;
   }
 
   #explain(error: unknown): unknown {
@@ -144,15 +282,23 @@ export class Connection {
     if (error instanceof Untrusted && !this.#redirect) {
       return new CertificateError(this.address, error);
     }
-    return new Unavailable(`the peer does not answer: ${this.address}: ${messageOf(error)}`, 0);
+    // The peer may return with a newer version.
+    this.parameters.clear();
+    const reason = `the peer does not answer: ${this.address}: ${messageOf(error)}`;
+    return Object.assign(new Unavailable(reason, 0), { cause: error });
   }
 
-  /** Chooses where and after what pause the next attempt is made, if any. */
-  #prepareRetry(error: unknown): number | undefined {
-    const { token, status, servedBy } = this.#last;
-    if (!(error instanceof Unavailable)) {
-      this.#endOutage();
-      return status === 401 && this.endpoint.readToken() !== token ? 0 : undefined;
+  /** Chooses where the next attempt is made, and returns the pause before it. */
+  #prepareRetry(error: Unavailable): number {
+    const { status, servedBy, inUse } = this.#last;
+    this.isStandby = inUse && this.#misdirectedSinceMs > 0 && this.#followed.has(servedBy);
+    if (this.isStandby) {
+      this.endpoint.warnRarely(
+        `waiting as a standby: the cursor is in use at ${servedBy}, which this client cannot reach`,
+      );
+      this.#failingSinceMs = this.#pauseMs = 0;
+      this.#follow(servedBy);
+      return STANDBY_PAUSE_MS;
     }
     this.#failingSinceMs ||= performance.now();
     const outageMs = performance.now() - this.#failingSinceMs;
@@ -177,7 +323,10 @@ export class Connection {
       this.#followed.clear();
     }
     // A peer that is named for the first time may just have taken over.
-    if (this.#followed.has(servedBy) && performance.now() - this.#misdirectedSinceMs > TAKE_OVER_AFTER_MS) {
+    const isUnreachable =
+      this.#followed.has(servedBy) && performance.now() - this.#misdirectedSinceMs > TAKE_OVER_AFTER_MS;
+    this.takesOver &&= !this.#last.inUse;
+    if (isUnreachable && !this.#last.inUse) {
       this.takesOver = true;
       this.#misdirectedSinceMs = 0;
     } else {
@@ -188,15 +337,20 @@ export class Connection {
   }
 
   #failOver(): void {
-    this.close();
-    this.#index = (this.#index + 1) % this.endpoint.addresses.length;
-    if (!this.#redirect) {
+    const wasRedirected = !!this.#redirect;
+    this.#useNextAddress();
+    if (!wasRedirected) {
       this.endpoint.preferred = this.#index;
       this.endpoint.failedAtMs = performance.now();
     } else if (this.#last.status) {
       // The peer that serves the cursor can be reached, and hands it over by itself.
       this.#misdirectedSinceMs = 0;
     }
+  }
+
+  #useNextAddress(): void {
+    this.close();
+    this.#index = (this.#index + 1) % this.endpoint.addresses.length;
     this.#redirect = undefined;
     this.takesOver = false;
   }
@@ -210,11 +364,11 @@ export class Connection {
   #endOutage(): void {
     this.#failingSinceMs = this.#misdirectedSinceMs = this.#pauseMs = 0;
     this.#silenceMs = this.endpoint.tls ? SILENCE_MS_MIN : SILENCE_MS_MAX;
-    this.takesOver = false;
+    this.takesOver = this.isStandby = false;
   }
 }
 
-function parseProblem(text: string): { detail?: string; peer?: string } {
+function parseProblem(text: string): Problem {
   try {
     return JSON.parse(text) ?? {};
   } catch {

@@ -1,11 +1,16 @@
 /** Where the peers are, how they are verified, and the application's token. */
 
 import { readFileSync } from "node:fs";
+import http from "node:http";
+import https from "node:https";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { messageOf } from "./errors.js";
+import { LinkedPeerSearch } from "./linked-peer.js";
 
 /** The time before a warning is emitted again. */
 const WARNING_PAUSE_MS = 60_000;
+/** After this time a firewall may have forgotten an idle connection. Guess. */
+const IDLE_TIMEOUT_MS = 60_000;
 
 export interface PeerOptions {
   /** That of an application. */
@@ -30,6 +35,7 @@ export class Endpoint {
   failedAtMs = 0;
   /** How long connecting may take, as the last attempt suggests. */
   connectTimeoutMs = 0;
+  readonly search: LinkedPeerSearch = new LinkedPeerSearch(this);
   readonly #options: PeerOptions;
   readonly #warned = new Map<string, number>();
   #fileToken = "";
@@ -45,6 +51,13 @@ export class Endpoint {
       );
     }
     this.readToken();
+  }
+
+  createAgent(): http.Agent {
+    const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
+    return this.tls
+      ? new https.Agent({ ...options, secureContext: this.tls, maxCachedSessions: 0 })
+      : new http.Agent(options);
   }
 
   /** Returns the last token while its file is being replaced. */

@@ -6,6 +6,8 @@ export class Refused extends Error {
     /** As in HTTP. */
     readonly status: number,
     reason: string,
+    /** The parameter at fault, if the peer names one. */
+    readonly field?: string | undefined,
   ) {
     super(reason);
     this.name = "Refused";
@@ -30,6 +32,23 @@ export class CertificateError extends Error {
     const advice = "check the address and the root certificates";
     super(`the certificate of ${address} is not trusted: ${advice} (${cause.message.trim()})`, { cause });
     this.name = "CertificateError";
+  }
+}
+
+/** Whether the peer is too old to know a query parameter. */
+export function refusesParameter(error: unknown, name: string): boolean {
+  return (
+    error instanceof Refused &&
+    error.status === 400 &&
+    error.message.includes(`parameter '${name}'`) &&
+    !error.message.includes("' is given")
+  );
+}
+
+/** Throws unless an option is a whole number above 0. */
+export function checkCount(name: string, value: number): void {
+  if (!Number.isInteger(value) || value < 1) {
+    throw new RangeError(`${name} is ${JSON.stringify(value)}: give a whole number of at least 1`);
   }
 }
 

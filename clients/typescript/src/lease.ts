@@ -1,54 +1,59 @@
 /** A batch that a consumer works on, and the timer that extends its lease. */
 
 import type { Connection } from "./connection.js";
+import { cursorPath } from "./cursor.js";
 import { Refused, Unavailable } from "./errors.js";
+import type { EventFields } from "./events.js";
+import { Results } from "./results.js";
+import type { Delivery } from "./transaction.js";
 
 /** It bounds the work that is repeated after a crash, because each extension saves the progress. */
 const EXTEND_PAUSE_MS_MAX = 2_000;
-/** What the peer keeps of a reason. */
-const REASON_CHARS_MAX = 200;
 
 export interface Terms {
   cursor: string;
   batch: string;
-  /** The peer accepts `failed` and `reason`; peers before 0.2.0 refuse them. */
-  countsAttempts: boolean;
   leaseMs: number;
   workMaxMs: number;
 }
 
-export function cursorPath(cursor: string): string {
-  return `/v1/cursors/${encodeURIComponent(cursor)}`;
-}
-
 /** Is extended in the background, which has the connection until `stop` resolves. */
 export class Lease {
-  /** How many events after the processed ones have failed if the work ends now, and why. */
-  failed = 0;
-  reason = "";
+  readonly results: Results;
   isReported = false;
-  #processed = 0;
+  /** Once an extension has used `results`, all later requests for this batch do. */
+  #prefersCharacters = false;
   #extendedMs = performance.now();
-  #progressedMs = performance.now();
   #timer: NodeJS.Timeout | undefined;
   #extending: Promise<void> | undefined;
 
   constructor(
     readonly connection: Connection,
     readonly terms: Terms,
+    readonly events: EventFields[],
+    /** What all transactions of the batch share. */
+    readonly delivery: Readonly<Delivery>,
   ) {
+    this.results = new Results(events.length);
     this.#schedule();
   }
 
-  advance(events: number): void {
-    this.#processed += events;
-    this.#progressedMs = performance.now();
-    this.failed = 0;
+  /**
+   * Whether another consumer may get the same events: the lease is lost, was not extended in time, as when the program
+   * blocks the event loop, or is that of a peer which the other peers have lost.
+   */
+  isAtRisk(): boolean {
+    return performance.now() - this.#extendedMs > this.terms.leaseMs / 2 || this.connection.shouldMove;
   }
 
-  /** Whether it is lost, or was not extended in time, as when the program blocks the event loop. */
-  isAtRisk(): boolean {
-    return performance.now() - this.#extendedMs > this.terms.leaseMs / 2;
+  /** Whether the peer can acknowledge events that follow a failed one. The first call asks it, with an extension. */
+  async acceptsResults(): Promise<boolean> {
+    if (!this.connection.parameters.has("results")) {
+      await this.stop();
+      this.#prefersCharacters = true;
+      await this.#extendNow();
+    }
+    return this.connection.parameters.get("results") === true;
   }
 
   async stop(): Promise<void> {
@@ -56,16 +61,23 @@ export class Lease {
     clearTimeout(this.#timer);
   }
 
-  /** The parameters of a take that acknowledge the batch. */
+  /** The parameters of a take that end the batch. */
   done(): string {
-    const query = new URLSearchParams({ done: this.terms.batch, processed: `${this.#processed}` });
-    if (this.terms.countsAttempts) {
-      query.set("failed", `${this.failed}`);
-      if (this.failed > 0) {
-        query.set("reason", this.reason.slice(0, REASON_CHARS_MAX));
+    const { results } = this;
+    let parameters: Record<string, string>;
+    if (this.connection.mayUse("results") && (this.#prefersCharacters || !results.fitsCounts)) {
+      parameters = results.toCharacters();
+    } else {
+      // Peers before 0.2.0 count no attempts, and refuse `failed` and `reason`.
+      const countsAttempts = this.events.some((event) => "attempt" in event);
+      parameters = countsAttempts ? results.toCounts() : { processed: `${results.processed}` };
+      if (results.hasLaterAcknowledgements) {
+        this.connection.endpoint.warnRarely(
+          "processed transactions come again, because peers before 0.3.0 acknowledge only the beginning of a batch: upgrade the peer",
+        );
       }
     }
-    return `&${query}`;
+    return `&${new URLSearchParams({ done: this.terms.batch, ...parameters })}`;
   }
 
   reportLoss(): void {
@@ -78,27 +90,30 @@ export class Lease {
   }
 
   #schedule(): void {
-    const extend = () => {
-      this.#extending = this.#extend().then((goesOn) => (goesOn ? this.#schedule() : undefined));
-    };
-    this.#timer = setTimeout(extend, Math.min(this.terms.leaseMs / 3, EXTEND_PAUSE_MS_MAX)).unref();
+    const pauseMs = Math.min(this.terms.leaseMs / 3, EXTEND_PAUSE_MS_MAX);
+    this.#timer = setTimeout(() => this.#extendNow(), pauseMs).unref();
+  }
+
+  #extendNow(): Promise<void> {
+    this.#extending = this.#extend().then((goesOn) => (goesOn ? this.#schedule() : undefined));
+    return this.#extending;
   }
 
   /** Returns whether to extend again. */
   async #extend(): Promise<boolean> {
-    const { cursor, batch, leaseMs, workMaxMs } = this.terms;
+    const { cursor, workMaxMs } = this.terms;
     const beganMs = performance.now();
-    if (beganMs - this.#progressedMs > workMaxMs) {
+    if (beganMs - this.results.changedAtMs > workMaxMs) {
       process.emitWarning(
         `the lease is no longer extended, because the work makes no progress: cursor ${cursor}`,
       );
       return false;
     }
-    const path = `${cursorPath(cursor)}/extend?batch=${batch}&lease=${leaseMs}&processed=${this.#processed}`;
     let extended = false;
     try {
-      const attempt = () => this.connection.json<{ extended: boolean }>("extended", { method: "POST", path });
-      ({ extended } = await this.connection.retry({ patienceMs: 0 }, attempt));
+      extended = await this.connection.retry({ patienceMs: 0, needsThisPeer: true }, () =>
+        this.#sendExtension(),
+      );
     } catch (error) {
       const status = error instanceof Refused ? error.status : 0;
       // The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
@@ -109,6 +124,20 @@ export class Lease {
     this.#extendedMs = extended ? beganMs : Number.NEGATIVE_INFINITY;
     if (!extended) {
       this.reportLoss();
+    }
+    return extended;
+  }
+
+  async #sendExtension(): Promise<boolean> {
+    const { connection, results, terms } = this;
+    this.#prefersCharacters ||= !results.isPrefix;
+    const usesCharacters = this.#prefersCharacters && connection.mayUse("results");
+    const progress = usesCharacters ? results.toCharacters() : { processed: `${results.processed}` };
+    const query = new URLSearchParams({ batch: terms.batch, lease: `${terms.leaseMs}`, ...progress });
+    const path = `${cursorPath(terms.cursor)}/extend?${query}`;
+    const { extended } = await connection.json<{ extended: boolean }>("extended", { method: "POST", path });
+    if (usesCharacters) {
+      connection.parameters.set("results", true);
     }
     return extended;
   }

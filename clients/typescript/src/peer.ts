@@ -1,22 +1,39 @@
-/** The peer as an application uses it: submit and subscribe. */
+/** The peer as an application uses it: submit and consume. */
 
-import { Consumer, type SubscribeOptions } from "./consumer.js";
+import type { CallOptions, Connection } from "./connection.js";
+import { type ConsumeOptions, Dispatcher } from "./consume.js";
+import { BATCH_SIZE, type SubscribeOptions } from "./consumer.js";
 import type { Content } from "./content.js";
+import { type CursorInfo, moveCursor, readCursor, readRecordTerms } from "./cursor.js";
+import { Database, type DatabaseSource } from "./database.js";
 import { Endpoint, type PeerOptions } from "./endpoint.js";
+import { Unavailable } from "./errors.js";
+import { type FetchedBatch, type FetchOptions, fetchBatch } from "./fetch.js";
 import { Pool } from "./pool.js";
+import { prune } from "./prune.js";
 import type { Receipt } from "./receipt.js";
-import { type SubmitOptions, submit } from "./submission.js";
-import { restartable } from "./subscription.js";
+import { LinkedController, withEitherSignal } from "./signals.js";
+import { type AckOptions, type SubmitOptions, submit, toDraft } from "./submission.js";
+import { type Submission, type SubmissionResult, submitMany } from "./submit-many.js";
+import { readRuns, restartable } from "./subscription.js";
 import type { Batch, Transaction } from "./transaction.js";
+
+/** How long a submission that is under way may still take after `close`. Guess. */
+const CLOSE_GRACE_MS = 2_000;
 
 /** The peer at `HOST:PORT`, or the peers at one or more `https://HOST:PORT` with commas between them. */
 export class Peer {
   readonly #endpoint: Endpoint;
   readonly #pool: Pool;
+  /** Apart from the submissions, because these connections follow a cursor to the peer that serves it. */
+  readonly #cursorPool: Pool;
+  #closed = new LinkedController();
+  #graceEnded = new LinkedController([this.#closed.signal], CLOSE_GRACE_MS);
 
   constructor(address = "127.0.0.1:7451", options: PeerOptions = {}) {
     this.#endpoint = new Endpoint(address, options);
     this.#pool = new Pool(this.#endpoint);
+    this.#cursorPool = new Pool(this.#endpoint);
   }
 
   /** The peer that SORCHA_API, SORCHA_TOKEN, SORCHA_TOKEN_FILE, SORCHA_CA and SORCHA_CA_FILE describe. */
@@ -31,8 +48,16 @@ export class Peer {
     return new Peer(SORCHA_API || undefined, options);
   }
 
-  /** Closes the connections that are kept for later submissions. The `Peer` stays usable. */
+  /**
+   * Ends the calls that are running, and closes idle connections. `consume` and subscriptions end as with their signal.
+   * Other calls fail with `Unavailable`, unless they finish within two seconds. The `Peer` stays usable for new calls.
+   */
   close(): void {
+    this.#closed.abort(new Unavailable("the client was closed", 0));
+    this.#closed = new LinkedController();
+    this.#graceEnded = new LinkedController([this.#closed.signal], CLOSE_GRACE_MS);
+    this.#endpoint.search.close();
+    this.#cursorPool.close();
     this.#pool.close();
   }
 
@@ -46,7 +71,72 @@ export class Peer {
 
   /** Like `submit`, and also says whether the transaction is private, a duplicate, and held by other peers. */
   submitWithReceipt(body: Content, options: SubmitOptions = {}): Promise<Receipt> {
-    return this.#pool.use((connection) => submit(connection, body, options));
+    return this.#call(this.#pool, options, async (connection, linked) =>
+      submit(connection, await toDraft(body, options), linked),
+    );
+  }
+
+  /**
+   * Publishes any number of transactions in order, many with each request. Check the `error` of each result: a refused
+   * submission does not stop the others. After `Unavailable` or a cancellation, all later ones get the same error.
+   */
+  submitMany(submissions: Iterable<Submission>, options: AckOptions = {}): Promise<SubmissionResult[]> {
+    return this.#call(this.#pool, options, (connection, linked) =>
+      submitMany(connection, submissions, linked),
+    );
+  }
+
+  /**
+   * Calls the handler for every transaction. Returning acknowledges it, and throwing makes it come again. The peer keeps
+   * the place under the name `cursor`. After the signal or `close`, this resolves once the running handlers have ended.
+   */
+  async consume<Source extends DatabaseSource | undefined = undefined>(
+    cursor: string,
+    options: ConsumeOptions<Source>,
+  ): Promise<void> {
+    await new Dispatcher(this.#endpoint, cursor, options, this.#closed.signal).run();
+  }
+
+  /** Takes one batch, which is empty if nothing comes in time. Call `ack` or `fail` on its transactions, and close it. */
+  fetch(cursor: string, options: FetchOptions = {}): Promise<FetchedBatch> {
+    return withEitherSignal(this.#closed.signal, options.signal, (signal) =>
+      fetchBatch(this.#cursorPool, cursor, { ...options, signal }),
+    );
+  }
+
+  /** The lag and the failures of a cursor. */
+  cursor(name: string, options: CallOptions = {}): Promise<CursorInfo> {
+    return this.#call(this.#cursorPool, options, (connection, linked) =>
+      readCursor(connection, name, linked),
+    );
+  }
+
+  /** Moves a cursor to `earliest`, `latest` or a time. What a database has recorded as processed is still skipped. */
+  moveCursor(name: string, to: string | Date, options: CallOptions = {}): Promise<CursorInfo> {
+    return this.#call(this.#cursorPool, options, (connection, linked) =>
+      moveCursor(connection, name, to, linked),
+    );
+  }
+
+  /**
+   * Deletes a cursor's old records of processed transactions, and returns their number. The age of a record counts from
+   * the first call that sees it. Choose more than the peers' `retention.age`, and call this daily, outside any database
+   * transaction.
+   */
+  prune(
+    database: DatabaseSource,
+    cursor: string,
+    olderThanMs: number,
+    options: CallOptions = {},
+  ): Promise<number> {
+    return this.#call(this.#cursorPool, options, async (connection, linked) =>
+      prune(
+        new Database(database),
+        await readRecordTerms(connection, cursor, linked),
+        olderThanMs,
+        linked.signal,
+      ),
+    );
   }
 
   /**
@@ -54,9 +144,9 @@ export class Peer {
    * processed when the next one is asked for, unless its `fail` was called.
    */
   subscribe(cursor: string, options: SubscribeOptions = {}): AsyncGenerator<Transaction, void, undefined> {
-    const endpoint = this.#endpoint;
+    const start = this.#prepareLoop(cursor, options, BATCH_SIZE, 1);
     return restartable(async function* () {
-      for await (const run of new Consumer(endpoint, cursor, options).run(100, 1)) {
+      for await (const run of start()) {
         yield* run;
       }
     });
@@ -71,6 +161,29 @@ export class Peer {
     options: SubscribeOptions & { size?: number } = {},
   ): AsyncGenerator<Batch, void, undefined> {
     const { size = 1000 } = options;
-    return restartable(() => new Consumer(this.#endpoint, cursor, options).run(size, size));
+    return restartable(this.#prepareLoop(cursor, options, size, size));
+  }
+
+  /** A subscription that `close` has ended stays ended when the program enters its loop again. */
+  #prepareLoop(cursor: string, options: SubscribeOptions, size: number, runMax: number) {
+    let closed: AbortSignal | undefined;
+    const start = () => {
+      closed ??= this.#closed.signal;
+      return readRuns(this.#endpoint, cursor, options, { size, runMax, closed });
+    };
+    return async function* (): AsyncGenerator<Batch, void, undefined> {
+      yield* start();
+    };
+  }
+
+  /** Runs `work` with a connection, and with a signal in its options that also follows `close`. */
+  #call<Options extends CallOptions, T>(
+    pool: Pool,
+    options: Options,
+    work: (connection: Connection, options: Options) => Promise<T>,
+  ): Promise<T> {
+    return withEitherSignal(this.#graceEnded.signal, options.signal, (signal) =>
+      pool.use((connection) => work(connection, { ...options, signal })),
+    );
   }
 }

@@ -3,12 +3,18 @@
  * libraries; clients/README.md describes them.
  */
 
-const TABLES = [
-  "CREATE TABLE IF NOT EXISTS sorcha_processed (id CHAR(64) PRIMARY KEY)",
-  "CREATE TABLE IF NOT EXISTS sorcha_processed_by (id CHAR(64), cursor_name TEXT, PRIMARY KEY (id, cursor_name))",
-];
-const KEYS_TABLE =
-  "CREATE TABLE IF NOT EXISTS sorcha_processed_keys (key_hash TEXT, cursor_name TEXT, published_ms BIGINT NOT NULL, PRIMARY KEY (key_hash, cursor_name))";
+import {
+  type AsyncSqlDatabase,
+  countRows,
+  createInPostgres,
+  runInPostgres,
+  type SqlDatabase,
+  type Statement,
+  type Table,
+  toCreate,
+} from "./sql.js";
+
+export const TABLES: Table[] = ["sorcha_processed", "sorcha_processed_by"];
 const ADD_ID = "INSERT INTO sorcha_processed (id) VALUES (?) ON CONFLICT DO NOTHING";
 const ADD_FIRST_CURSOR =
   "INSERT INTO sorcha_processed_by (id, cursor_name) VALUES (?, ?) ON CONFLICT DO NOTHING";
@@ -27,19 +33,6 @@ const FORGET_ID = `DELETE FROM sorcha_processed WHERE id = ?
 const FORGET_CURSOR = "DELETE FROM sorcha_processed_by WHERE id = ? AND cursor_name = ?";
 const SAVEPOINT = "SAVEPOINT sorcha_once";
 const GUARD = "SAVEPOINT sorcha_guard";
-
-/** SQL with its parameters. */
-type Statement = [string, ...string[]];
-
-/** A database that runs a statement and says how many rows it changed, as node:sqlite and better-sqlite3 do. */
-export interface SqlDatabase {
-  prepare(sql: string): { run(...parameters: string[]): { changes: number | bigint } };
-}
-
-/** One connection to PostgreSQL, such as a `Client` of the package `pg`. */
-export interface AsyncSqlDatabase {
-  query(sql: string, parameters?: string[]): Promise<{ rowCount: number | null }>;
-}
 
 /** A transaction, and what tells whether it was processed before. */
 export interface Entry<T> {
@@ -81,7 +74,7 @@ export function recordNew<T>(database: SqlDatabase, entries: Entry<T>[]): Record
     }
   };
   for (const table of tablesFor(entries)) {
-    run([table]);
+    run([toCreate(table)]);
   }
   // SQLite refuses to begin a transaction within another.
   const isAutocommit = succeeds("BEGIN");
@@ -91,7 +84,7 @@ export function recordNew<T>(database: SqlDatabase, entries: Entry<T>[]): Record
     run([SAVEPOINT]);
     while (!step.done) {
       const needed = "once needs a synchronous database driver that counts changed rows in `changes`";
-      step = steps.next(hasChanged(run(step.value)?.changes, needed));
+      step = steps.next(countRows(run(step.value)?.changes, needed) > 0);
     }
   } finally {
     if (isAutocommit) {
@@ -113,28 +106,16 @@ export async function recordNewAsync<T>(
   entries: Entry<T>[],
 ): Promise<Records<T>> {
   for (const table of tablesFor(entries)) {
-    await database.query("SAVEPOINT sorcha");
-    // The statement fails if another worker creates the table at the same time.
-    await database.query(table).catch(async () => {
-      await database.query("ROLLBACK TO SAVEPOINT sorcha");
-      await database.query(table);
-    });
-    await database.query("RELEASE SAVEPOINT sorcha");
+    await createInPostgres(database, table);
   }
-  const run = async ([sql, ...parameters]: Statement) => {
-    let number = 0;
-    return database.query(
-      sql.replaceAll("?", () => `$${++number}`),
-      parameters,
-    );
-  };
+  const run = (statement: Statement) => runInPostgres(database, statement);
   await run([GUARD]);
   await run([SAVEPOINT]);
   const steps = record(entries);
   let step = steps.next();
   while (!step.done) {
     const needed = "onceAsync needs a database driver that counts changed rows in `rowCount`";
-    step = steps.next(hasChanged((await run(step.value)).rowCount, needed));
+    step = steps.next(countRows((await run(step.value)).rowCount, needed) > 0);
   }
   // A statement outside a transaction has no transaction id before its first write.
   const withinTransaction = ([sql, ...parameters]: Statement): Statement => [
@@ -173,35 +154,45 @@ function toForget({ id, cursor, keyHash, publishedMs }: Entry<unknown>): Stateme
   return [...key, [FORGET_ID, id, cursor], [FORGET_CURSOR, id, cursor]];
 }
 
-function tablesFor(entries: Entry<unknown>[]): string[] {
-  return entries.some((entry) => entry.keyHash) ? [...TABLES, KEYS_TABLE] : TABLES;
+export function tablesFor(entries: Entry<unknown>[]): Table[] {
+  return entries.some((entry) => entry.keyHash) ? [...TABLES, "sorcha_processed_keys"] : TABLES;
 }
 
-function hasChanged(rows: number | bigint | null | undefined, needed: string): boolean {
-  if (!(Number(rows ?? -1) >= 0)) {
-    throw new TypeError(needed);
-  }
-  return Number(rows) > 0;
+function sortBy<T>(entries: Entry<T>[], field: "id" | "keyHash"): Entry<T>[] {
+  return entries.toSorted(
+    ({ [field]: left = "" }, { [field]: right = "" }) => Number(left > right) - Number(left < right),
+  );
 }
 
-/** Yields each statement with its parameters, and is told whether it has changed a row. */
-function* record<T>(entries: Entry<T>[]): Generator<Statement, Entry<T>[], boolean> {
-  const fresh: Entry<T>[] = [];
+/**
+ * Yields each statement with its parameters, and is told whether it has changed a row. All workers lock ids and then keys
+ * in ascending order, so that they cannot deadlock.
+ */
+export function* record<T>(entries: Entry<T>[]): Generator<Statement, Entry<T>[], boolean> {
+  const fresh = new Set(entries);
   let withoutCursor = 0;
-  for (const entry of entries) {
-    const { id, cursor, keyHash, publishedMs, duplicateWindowMs } = entry;
+  for (const entry of sortBy(entries, "id")) {
+    const { id, cursor } = entry;
     // The cursor's name without an application, from before the peer named one.
     const shortCursor = cursor.slice(cursor.lastIndexOf(":") + 1);
     if (yield [ADD_ID, id]) {
       yield [ADD_FIRST_CURSOR, id, cursor];
     } else if (yield [FIND_CURSOR, id, cursor, shortCursor]) {
-      continue;
+      fresh.delete(entry);
     } else if (!(yield [ADD_FURTHER_CURSOR, cursor, id])) {
-      withoutCursor += 1;
-      continue;
+      // The id may just have been pruned for another cursor.
+      if (yield [ADD_ID, id]) {
+        yield [ADD_FIRST_CURSOR, id, cursor];
+      } else {
+        withoutCursor += 1;
+        fresh.delete(entry);
+      }
     }
-    if (!keyHash || (yield [ADD_KEY, keyHash, cursor, `${publishedMs}`, `${duplicateWindowMs}`])) {
-      fresh.push(entry);
+  }
+  for (const entry of sortBy([...fresh], "keyHash")) {
+    const { cursor, keyHash, publishedMs, duplicateWindowMs } = entry;
+    if (keyHash && !(yield [ADD_KEY, keyHash, cursor, `${publishedMs}`, `${duplicateWindowMs}`])) {
+      fresh.delete(entry);
     }
   }
   if (withoutCursor > 0) {
@@ -209,5 +200,5 @@ function* record<T>(entries: Entry<T>[]): Generator<Statement, Entry<T>[], boole
       `once skips ${withoutCursor} transactions that sorcha_processed lists without a cursor: if another application processed them, assign them to its cursor as clients/README.md shows`,
     );
   }
-  return fresh;
+  return [...fresh];
 }

@@ -1,10 +1,10 @@
 /** Sends one transaction until a peer has it, and waits for its holders. */
 
 import { randomUUID } from "node:crypto";
-import { type Connection, FAILOVER_WAIT_MS } from "./connection.js";
+import { type CallOptions, type Connection, FAILOVER_WAIT_MS, PATIENCE_MS } from "./connection.js";
 import { type Content, toBody } from "./content.js";
 import { isHeaderValue } from "./endpoint.js";
-import { Refused, Unavailable } from "./errors.js";
+import { Refused, refusesParameter, Unavailable } from "./errors.js";
 import type { Request } from "./exchange.js";
 import { Pending, type Receipt } from "./receipt.js";
 
@@ -12,11 +12,27 @@ import { Pending, type Receipt } from "./receipt.js";
 const WAIT_MS_MAX = 3_600_000;
 /** A route of its own, because older peers would ignore a parameter and publish the transaction. */
 const PRIVATE_ROUTE = "/v1/private-transactions";
+/** Peers have it since 0.3.0, as they have headers. */
+export const MANY_ROUTE = "/v1/submissions";
+/** A token of RFC 9110, section 5.6.2. */
+const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 
-export interface SubmitOptions {
+/** What a transaction has beside its body. */
+export interface TransactionOptions {
   register?: string;
   /** A second submission with the same key (at most 64 characters of visible ASCII) returns the id of the first. */
   key?: string;
+  /**
+   * Text for consumers, such as `content-type` or `traceparent`: at most 1 KiB in all. An erasure cannot remove headers,
+   * so keep personal data in the body.
+   */
+  headers?: Record<string, string>;
+  /** Makes the peer refuse the transaction unless `register` is a private register. */
+  private?: boolean;
+}
+
+/** What a submission waits for. */
+export interface AckOptions extends CallOptions {
   /**
    * How many other peers must hold the transaction; "local": none; "site" or "zone": one in another site or zone. If
    * fewer do after `waitMs`, `Pending` is thrown. The default is the peer's: none if its storage is durable.
@@ -24,90 +40,163 @@ export interface SubmitOptions {
   ack?: number | "local" | "site" | "zone";
   /** Milliseconds for which the peer waits for those of `ack`: 30 seconds by default, an hour at most. */
   waitMs?: number;
-  /** Makes the peer refuse the transaction unless `register` is a private register. */
-  private?: boolean;
-  /** Milliseconds for which a peer that is busy or away is tried again: a minute by default. */
-  patienceMs?: number;
-  /** Ends the attempts. The transaction may be stored nevertheless. */
-  signal?: AbortSignal;
 }
 
-interface Submitted extends Receipt {
+export interface SubmitOptions extends TransactionOptions, AckOptions {}
+
+export interface SubmitAnswer extends Receipt {
   pending: boolean;
   warning?: string;
   otherRegister?: string | null;
 }
 
-export async function submit(
-  connection: Connection,
-  content: Content,
-  options: SubmitOptions,
-): Promise<Receipt> {
-  const { register = "", ack, patienceMs = 60_000, signal } = options;
-  const key = options.key || randomUUID();
+/** A submission whose values are checked. */
+export interface Draft {
+  register: string;
+  key: string;
+  headers: [string, string][];
+  isPrivate: boolean;
+  body: Uint8Array | ReadableStream<Uint8Array>;
+  /** From the last answer that had an id. */
+  receipt?: Receipt;
+}
+
+/** Programs without types also pass numbers. */
+export function chooseKey(given: unknown): string {
+  return given || given === 0 ? String(given) : randomUUID();
+}
+
+export async function toDraft(content: Content, options: TransactionOptions): Promise<Draft> {
+  const { register = "" } = options;
+  const key = chooseKey(options.key);
   if (!isHeaderValue(key)) {
     throw new Refused(400, `the key '${key}' has characters other than visible ASCII: encode or hash it`);
   }
   if (register === null) {
     throw new TypeError("the register is null: name one, or leave the option out");
   }
-  const body = await toBody(content);
+  const headers = toPairs(options.headers ?? {});
+  return {
+    register: String(register),
+    key,
+    headers,
+    isPrivate: !!options.private,
+    body: await toBody(content),
+  };
+}
+
+/** Programs without types also pass a `Map` or `Headers`, in which `Object.entries` finds nothing. */
+function toPairs(headers: object): [string, string][] {
+  const pairs = Object.entries(
+    Symbol.iterator in Object(headers) ? Object.fromEntries(headers as Map<string, unknown>) : headers,
+  );
+  for (const [name, value] of pairs) {
+    if (!HEADER_NAME.test(name)) {
+      throw new Refused(400, `'${name}' is no name of a header: use letters, digits and dashes`, "header");
+    }
+    if (typeof value !== "string") {
+      throw new TypeError(`the header '${name}' is of the type ${typeof value}: give a string`);
+    }
+  }
+  return pairs as [string, string][];
+}
+
+/** The waits for holders that follow each other. `bytes` is the size of a request that can be repeated at another peer. */
+export function* sliceWait({ waitMs }: AckOptions, bytes: number | undefined): Generator<number> {
+  let leftMs = Math.min(Math.max(Math.round(waitMs ?? 30_000), 1), WAIT_MS_MAX);
+  // A long wait would hide a silent peer. Each repetition sends the body again, so a MiB adds a second.
+  const longestMs = bytes === undefined ? leftMs : FAILOVER_WAIT_MS + 1000 * (bytes >>> 20);
+  do {
+    yield Math.min(leftMs, longestMs);
+    leftMs -= longestMs;
+  } while (leftMs > 0);
+}
+
+export function toWaitParameters({ ack }: AckOptions, waitMs: number): Record<string, string> {
+  return { wait: `${waitMs}`, ...(ack === undefined ? {} : { ack: `${ack}` }) };
+}
+
+export function readAnswer(
+  draft: Draft,
+  answer: SubmitAnswer,
+  { ack }: AckOptions,
+): Receipt | Pending | Refused {
+  const { key, register, receipt: earlier } = draft;
+  const { id, holders, otherRegister } = answer;
+  if (typeof otherRegister === "string") {
+    const owner = `the key '${key}' belongs to transaction ${id} in the register '${otherRegister}'`;
+    return new Refused(409, `${owner}: use another key for '${register}'`);
+  }
+  if (answer.warning && earlier?.id !== id) {
+    process.emitWarning(answer.warning);
+  }
+  const { duplicate } = earlier?.id === id ? earlier : answer;
+  draft.receipt = { id, private: answer.private ?? undefined, duplicate, holders };
+  return answer.pending ? new Pending(draft.receipt, ack ?? 1, key) : draft.receipt;
+}
+
+/** Whether the peer has closed the connection. If it does so during a large body, its refusal is lost. */
+export function isReset(error: unknown): boolean {
+  return error instanceof Unavailable && ["EPIPE", "ECONNRESET"].includes(Object(error.cause).code);
+}
+
+export async function submit(connection: Connection, draft: Draft, options: AckOptions): Promise<Receipt> {
+  const { patienceMs = PATIENCE_MS, signal } = options;
+  const { register, key, body } = draft;
   const headers = { "Idempotency-Key": key, "Content-Type": "application/octet-stream" };
   // A stream stays locked once an attempt has begun to read it.
   const canRepeat = () => body instanceof Uint8Array || !body.locked;
-  let leftMs = Math.min(Math.max(Math.round(options.waitMs ?? 30_000), 1), WAIT_MS_MAX);
-  // A long wait would hide a silent peer. Each repetition sends the body again, so a MiB adds a second.
-  const isSliced = connection.endpoint.tls && body instanceof Uint8Array;
-  const longestMs = isSliced ? FAILOVER_WAIT_MS + 1000 * (body.length >>> 20) : leftMs;
-  for (let earlier: Receipt | undefined; ; ) {
-    const waitMs = Math.min(leftMs, longestMs);
-    const query = new URLSearchParams({
-      register,
-      wait: `${waitMs}`,
-      ...(ack === undefined ? {} : { ack: `${ack}` }),
-    });
-    const path = `${options.private ? PRIVATE_ROUTE : "/v1/transactions"}?${query}`;
+  const bytes = connection.endpoint.tls && body instanceof Uint8Array ? body.length : undefined;
+  let result: Receipt | Error | undefined;
+  for (const waitMs of sliceWait(options, bytes)) {
+    const query = new URLSearchParams({ register, ...toWaitParameters(options, waitMs) });
+    for (const [name, value] of draft.headers) {
+      query.append("header", `${name}:${value}`);
+    }
+    const path = `${draft.isPrivate ? PRIVATE_ROUTE : "/v1/transactions"}?${query}`;
     const request: Request = { method: "POST", path, headers, body, waitMs, signal };
+    await connection.preferLinkedPeer();
     const answer = await connection.retry({ patienceMs, signal, canRepeat }, () =>
-      options.private ? postPrivately(connection, request) : connection.json<Submitted>("id", request),
+      post(connection, draft, request),
     );
-    const { id, holders, otherRegister } = answer;
-    if (typeof otherRegister === "string") {
-      const owner = `the key '${key}' belongs to transaction ${id} in the register '${otherRegister}'`;
-      throw new Refused(409, `${owner}: use another key for '${register}'`);
+    result = readAnswer(draft, answer, options);
+    if (!(result instanceof Error)) {
+      return result;
     }
-    if (answer.warning && earlier?.id !== id) {
-      process.emitWarning(answer.warning);
-    }
-    const { duplicate } = earlier?.id === id ? earlier : answer;
-    earlier = { id, private: answer.private ?? undefined, duplicate, holders };
-    leftMs -= waitMs;
-    if (!answer.pending) {
-      return earlier;
-    }
-    if (leftMs <= 0) {
-      throw new Pending(earlier, ack ?? 1, key);
+    if (result instanceof Refused) {
+      break;
     }
   }
+  throw result;
 }
 
-async function postPrivately(connection: Connection, request: Request): Promise<Submitted> {
+/** Makes one attempt, and explains the refusal of a peer that is too old. */
+async function post(connection: Connection, draft: Draft, request: Request): Promise<SubmitAnswer> {
   try {
-    return await connection.json<Submitted>("id", request);
+    return await connection.json<SubmitAnswer>("id", request);
   } catch (error) {
-    let status = error instanceof Refused && error.status === 405 ? 405 : notFound(error);
-    // The refusal is lost when an old peer closes the connection during a large body. Every peer with TLS has the route.
-    if (error instanceof Unavailable && !connection.endpoint.tls) {
-      status = notFound(
-        await connection.json("id", { method: "GET", path: PRIVATE_ROUTE }).catch((each) => each),
+    const lacks = (route: string) => connection.lacksRoute(route, request.signal);
+    if (draft.isPrivate) {
+      const reason =
+        "this peer is older than 0.2.0 and cannot promise that a submission stays private: upgrade it";
+      if (error instanceof Refused && [404, 405].includes(error.status) && error.field !== "register") {
+        throw new Refused(error.status, reason);
+      }
+      // The refusal is lost when an old peer closes the connection during a large body. Every peer with TLS has the route.
+      if (error instanceof Unavailable && !connection.endpoint.tls && (await lacks(PRIVATE_ROUTE))) {
+        throw new Refused(404, reason);
+      }
+    }
+    if (
+      refusesParameter(error, "header") ||
+      (draft.headers.length > 0 && isReset(error) && (await lacks(MANY_ROUTE)))
+    ) {
+      throw new Refused(
+        400,
+        "this peer is older than 0.3.0 and accepts no headers: upgrade the peer",
+        "header",
       );
     }
-    const reason =
-      "this peer is older than 0.2.0 and cannot promise that a submission stays private: upgrade it";
-    throw status ? new Refused(status, reason) : error;
+    throw error;
   }
-}
-
-function notFound(error: unknown): number | undefined {
-  return error instanceof Refused && error.status === 404 ? 404 : undefined;
 }

@@ -4,14 +4,8 @@ import { checkLength, openBody } from "./body.js";
 import type { Endpoint } from "./endpoint.js";
 import { Refused } from "./errors.js";
 import { Once } from "./once.js";
-import {
-  type AsyncSqlDatabase,
-  type Entry,
-  type Records,
-  recordNew,
-  recordNewAsync,
-  type SqlDatabase,
-} from "./processed.js";
+import { type Entry, type Records, recordNew, recordNewAsync } from "./processed.js";
+import type { AsyncSqlDatabase, SqlDatabase } from "./sql.js";
 
 /** A transaction as the peer sends it. */
 export interface TransactionFields {
@@ -26,6 +20,7 @@ export interface TransactionFields {
   late: boolean;
   attempt?: number;
   idempotencyHash?: string;
+  headers?: Record<string, string>;
   /** In base64; large bodies are left out. */
   body?: string;
 }
@@ -43,10 +38,12 @@ export interface Delivery {
   isErased?: boolean;
   /** The calls of `once` with these transactions. */
   onces?: Once<Transaction>[];
+  /** Gets each call of `ack`, and with a reason each call of `fail`. */
+  onResult?: (transaction: Transaction, failure?: string) => void;
 }
 
-/** Lets `Batch` read what `Transaction` keeps private. */
-let toEntry: (transaction: Transaction) => Entry<Transaction>;
+/** Lets the library read what `Transaction` keeps private. */
+export let toEntry: (transaction: Transaction) => Entry<Transaction>;
 
 /** One transaction. */
 export class Transaction {
@@ -116,8 +113,22 @@ export class Transaction {
     return this.#fields.attempt ?? 0;
   }
 
-  /** Keeps it from counting as processed, so that it comes again. In a `Batch`, all of the batch does. */
+  /** What its publisher has set, with names in lower case. An erasure cannot remove headers. */
+  get headers(): Readonly<Record<string, string>> {
+    return this.#fields.headers ?? {};
+  }
+
+  /**
+   * Counts it as processed, whatever happens to the rest of its batch. It has no effect within `consume`, where the
+   * handler's end decides, or after `once`, where the database decides.
+   */
+  ack(): void {
+    this.#delivery.onResult?.(this);
+  }
+
+  /** Keeps it from counting as processed, so that it comes again. In `batches`, so do all of its batch without `ack`. */
   fail(reason: unknown): void {
+    this.#delivery.onResult?.(this, String(reason));
     this.#delivery.failure = String(reason);
     for (const once of this.#delivery.onces ?? []) {
       once.fail(this);
@@ -131,24 +142,24 @@ export class Transaction {
   }
 
   /** The whole body. Large ones are fetched each time: use `stream` for them. */
-  async body(): Promise<Uint8Array> {
+  async body(options?: { signal?: AbortSignal }): Promise<Uint8Array> {
     const text = this.#fields.body;
     if (text !== undefined) {
       this.#noteRead();
       return Buffer.from(text, "base64");
     }
-    return new Uint8Array(await new Response(await this.stream()).arrayBuffer());
+    return new Uint8Array(await new Response(await this.stream(options)).arrayBuffer());
   }
 
   /**
    * The body in parts. The stream fails with `Incomplete` if it ends early. A body that was erased after its delivery
    * throws `Refused` with the status 410.
    */
-  async stream(): Promise<ReadableStream<Uint8Array>> {
+  async stream(options?: { signal?: AbortSignal }): Promise<ReadableStream<Uint8Array>> {
     this.#noteRead();
     const { endpoint, address } = this.#delivery;
     try {
-      return checkLength(await openBody(endpoint, address, this.id), this.size);
+      return checkLength(await openBody(endpoint, address, this.id, options?.signal), this.size);
     } catch (error) {
       this.#delivery.isErased ||= error instanceof Refused && error.status === 410;
       throw error;
@@ -168,6 +179,8 @@ export interface Gap {
   register?: string;
   /** They will not come any more. */
   final: boolean;
+  /** Why they were not delivered, unless retention has removed them. */
+  reason?: string;
 }
 
 /** The order of a private register's owner to erase the bodies of transactions. It may come more than once. */
@@ -188,9 +201,8 @@ export interface Erasure {
 export class Missed extends Error {
   constructor(readonly gap: Gap) {
     const which = gap.origin ? `numbers of ${gap.origin}` : "positions";
-    super(
-      `${which} ${gap.first} to ${gap.last} were removed before they were read: pass onMissed to continue without them`,
-    );
+    const why = gap.reason ? `were not all delivered (${gap.reason})` : "were removed before they were read";
+    super(`${which} ${gap.first} to ${gap.last} ${why}: pass onMissed to continue without them`);
     this.name = "Missed";
   }
 }

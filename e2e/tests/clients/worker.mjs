@@ -1,27 +1,12 @@
 // Does what worker.py does.
-import { createReadStream, createWriteStream, existsSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { createReadStream, createWriteStream, existsSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Peer, Pending, Refused, Unavailable } from "sorcha";
-
-/** A database with the interface of node:sqlite, which Node.js has since version 22. */
-async function open(file) {
-  try {
-    const { DatabaseSync } = await import("node:sqlite");
-    return new DatabaseSync(file);
-  } catch {
-    const { default: sqlite } = await import("node-sqlite3-wasm");
-    // Of a process that was killed.
-    rmSync(`${file}.lock`, { recursive: true, force: true });
-    const database = new sqlite.Database(file);
-    // This library never rolls back the journal of a killed process, but it does recover a write-ahead log.
-    database.exec("PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL");
-    const prepare = (sql) => ({ run: (...parameters) => database.run(sql, parameters) });
-    return { exec: (sql) => database.exec(sql), prepare };
-  }
-}
+import * as handlerJobs from "./worker-handlers.mjs";
+import { open } from "./worker-sqlite.mjs";
 
 async function submit({ receipt, wait, patience, ...options }, file) {
   if (wait !== undefined) options.waitMs = 1000 * wait;
@@ -184,7 +169,9 @@ async function bill(cursor, database) {
 const [job, address, first, second] = process.argv.slice(2);
 const peer = address === "env" ? Peer.fromEnv() : new Peer(address, { token: process.env.TOKEN });
 
-if (job === "publish") {
+if (job in handlerJobs) {
+  await handlerJobs[job](peer, first, second);
+} else if (job === "publish") {
   const begin = existsSync(first) ? Number(readFileSync(first, "utf8")) : 0;
   for (let number = begin; number < Number(second); number++) {
     const event = `${basename(first)}-${number}`;

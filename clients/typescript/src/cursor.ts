@@ -1,0 +1,99 @@
+/** Reads and moves a cursor. */
+
+import { type CallOptions, type Connection, PATIENCE_MS } from "./connection.js";
+import { Refused } from "./errors.js";
+import type { Request } from "./exchange.js";
+
+/** The state of a cursor, as the peer in use knows it. */
+export interface CursorInfo {
+  name: string;
+  /** Everything up to this position is acknowledged. */
+  position: number;
+  /** The lag: transactions that match the cursor's filter and are not acknowledged. */
+  behind: number;
+  /** Transactions that have failed and wait for their next attempt. Only the serving peer knows them. */
+  retrying: number;
+  /** Transactions that were set aside because they kept failing. */
+  parked: number;
+  /** Whether transactions were removed before the cursor reached them. */
+  gap: boolean;
+  /** Why failing transactions keep the cursor from advancing, if they do. Only the serving peer knows this. */
+  stuck: string | undefined;
+  /** The name of the peer that serves a cursor which fails over. */
+  servedBy: string | undefined;
+}
+
+export function cursorPath(cursor: string): string {
+  return `/v1/cursors/${encodeURIComponent(cursor)}`;
+}
+
+export async function readCursor(
+  connection: Connection,
+  name: string,
+  options: CallOptions,
+): Promise<CursorInfo> {
+  try {
+    return toInfo(await call(connection, "name", { method: "GET", path: cursorPath(name) }, options));
+  } catch (error) {
+    const isOld = error instanceof Refused && error.status === 405;
+    throw isOld ? new Refused(405, "this peer is too old to describe a cursor: upgrade the peer") : error;
+  }
+}
+
+export async function moveCursor(
+  connection: Connection,
+  name: string,
+  to: string | Date,
+  options: CallOptions,
+): Promise<CursorInfo> {
+  const query = new URLSearchParams({ to: to instanceof Date ? to.toISOString() : to });
+  const path = `${cursorPath(name)}/move?${query}`;
+  try {
+    return toInfo(await call(connection, "name", { method: "POST", path }, options));
+  } catch (error) {
+    if (
+      error instanceof Refused &&
+      error.status === 404 &&
+      (await connection.lacksRoute(path, options.signal))
+    ) {
+      throw new Refused(404, "this peer is older than 0.3.0 and cannot move a cursor: upgrade the peer");
+    }
+    throw error;
+  }
+}
+
+/** The name under which `once` records a cursor, and the time within which it drops duplicates. */
+export async function readRecordTerms(
+  connection: Connection,
+  name: string,
+  options: CallOptions,
+): Promise<{ cursor: string; duplicateWindowMs: number }> {
+  type Answer = { events: unknown; cursor?: string; duplicateWindowMs?: number };
+  const request: Request = { method: "POST", path: `${cursorPath(name)}/take?wait=0&max=0` };
+  const { cursor = name, duplicateWindowMs = 0 } = await call<Answer>(connection, "events", request, options);
+  return { cursor, duplicateWindowMs };
+}
+
+async function call<T = CursorInfo>(
+  connection: Connection,
+  field: NoInfer<keyof T & string>,
+  request: Request,
+  { patienceMs = PATIENCE_MS, signal }: CallOptions,
+): Promise<T> {
+  await connection.preferLinkedPeer();
+  return connection.retry({ patienceMs, signal }, () => connection.json<T>(field, { ...request, signal }));
+}
+
+function toInfo(fields: CursorInfo): CursorInfo {
+  const { name, position, behind, retrying = 0, parked = 0, gap = false, stuck, servedBy } = fields;
+  return {
+    name,
+    position,
+    behind,
+    retrying,
+    parked,
+    gap,
+    stuck: stuck || undefined,
+    servedBy: servedBy || undefined,
+  };
+}

@@ -1,0 +1,212 @@
+/** Sends many transactions in order, with as few requests as possible. */
+
+import { type Connection, PATIENCE_MS, type Problem } from "./connection.js";
+import type { Content } from "./content.js";
+import { Refused, Unavailable } from "./errors.js";
+import { Pending, type Receipt } from "./receipt.js";
+import { pause } from "./signals.js";
+import {
+  type AckOptions,
+  chooseKey,
+  type Draft,
+  isReset,
+  MANY_ROUTE,
+  readAnswer,
+  type SubmitAnswer,
+  sliceWait,
+  submit,
+  type TransactionOptions,
+  toDraft,
+  toWaitParameters,
+} from "./submission.js";
+import { isUnfit } from "./unfit.js";
+
+/** The peer's limit. */
+const GROUP_ITEMS_MAX = 1_000;
+/** Below the peer's limit of 4 MiB, and below the 1 MiB that nginx accepts by default. */
+const GROUP_BYTES_MAX = 1_000_000;
+/** For a larger body, base64 costs more than a request of its own. Guess. */
+const BODY_BYTES_MAX = 256 * 1024;
+/** The pause after the peer has accepted only the beginning of a group. Guess. */
+const BUSY_PAUSE_MS = 50;
+
+/** One of the transactions of `submitMany`. */
+export interface Submission extends TransactionOptions {
+  body: Content;
+}
+
+/** What `submitWithReceipt` would have returned or thrown. Submitting again with `key` is safe. */
+export type SubmissionResult =
+  { key: string; receipt: Receipt; error?: undefined } | { key: string; receipt?: undefined; error: Error };
+
+type ItemAnswer = { status: number } & SubmitAnswer & Problem;
+
+interface Item {
+  submission: Submission & { key: string };
+  result?: Receipt | Error | undefined;
+}
+
+interface EncodedItem {
+  item: Item;
+  draft: Draft;
+  json: string;
+}
+
+export async function submitMany(
+  connection: Connection,
+  submissions: Iterable<Submission>,
+  options: AckOptions,
+): Promise<SubmissionResult[]> {
+  const items = [...submissions].map((given, index): Item => {
+    if (!("body" in Object(given))) {
+      throw new TypeError(`submission ${index} has no body: give objects such as { body, register }`);
+    }
+    return { submission: { ...given, key: chooseKey(given.key) } };
+  });
+  const interruption = await new GroupSender(connection, options)
+    .sendAll(items)
+    .catch((error: unknown) => error);
+  return items.map(({ submission: { key }, result = toError(interruption) }) =>
+    result instanceof Error ? { key, error: result } : { key, receipt: result },
+  );
+}
+
+function toError(thrown: unknown): Error {
+  return thrown instanceof Error ? thrown : new Error(String(thrown), { cause: thrown });
+}
+
+/** Undefined: the body needs a request of its own. */
+function encode({ register, key, headers, isPrivate, body }: Draft): string | undefined {
+  if (!(body instanceof Uint8Array) || body.length > BODY_BYTES_MAX) {
+    return undefined;
+  }
+  // HTTP trims the key of a single submission, and both ways must give the same key.
+  const fields = { register, key: key.trim(), headers: Object.fromEntries(headers), private: isPrivate };
+  return JSON.stringify({ ...fields, body: Buffer.from(body).toString("base64") });
+}
+
+/** Gives each item its result. Its methods throw if no later item may be sent, because that could change the order. */
+class GroupSender {
+  #hasRoute = true;
+
+  constructor(
+    readonly connection: Connection,
+    readonly options: AckOptions,
+  ) {}
+
+  async sendAll(items: Item[]): Promise<void> {
+    const group: EncodedItem[] = [];
+    let bytes = 0;
+    for (const item of items) {
+      const draft = await toDraft(item.submission.body, item.submission).catch(toError);
+      if (draft instanceof Error) {
+        item.result = draft;
+        continue;
+      }
+      const json = this.#hasRoute ? encode(draft) : undefined;
+      const size = Buffer.byteLength(json ?? "");
+      if (!json || group.length === GROUP_ITEMS_MAX || bytes + size > GROUP_BYTES_MAX) {
+        await this.#sendGroup(group.splice(0));
+        bytes = 0;
+      }
+      if (json && this.#hasRoute) {
+        group.push({ item, draft, json });
+        bytes += size;
+      } else {
+        await this.#sendAlone(item, draft);
+      }
+    }
+    await this.#sendGroup(group);
+  }
+
+  async #sendAlone(item: Item, draft: Draft): Promise<void> {
+    item.result = await submit(this.connection, draft, this.options).catch(toError);
+    this.options.signal?.throwIfAborted();
+    if (item.result instanceof Unavailable) {
+      throw item.result;
+    }
+  }
+
+  async #sendGroup(group: EncodedItem[]): Promise<void> {
+    const findOpen = () => group.filter(({ item }) => !item.result || item.result instanceof Pending);
+    try {
+      for (const waitMs of sliceWait(this.options, this.connection.endpoint.tls && GROUP_BYTES_MAX)) {
+        await this.#store(new Set(findOpen()), waitMs);
+      }
+    } catch (error) {
+      // The peer is older than 0.3.0, or the request as a whole is refused because of one item or its size.
+      if (!(error instanceof Refused && [400, 404, 405, 413].includes(error.status))) {
+        throw error;
+      }
+      this.#hasRoute = error.status === 400;
+      for (const { item, draft } of findOpen()) {
+        await this.#sendAlone(item, draft);
+      }
+    }
+  }
+
+  /** Repeats the request until each item is stored or refused. Patience and backoff start again after any progress. */
+  async #store(open: Set<EncodedItem>, waitMs: number): Promise<void> {
+    const { patienceMs = PATIENCE_MS, signal } = this.options;
+    while (open.size > 0) {
+      await this.connection.preferLinkedPeer();
+      try {
+        await this.connection.retry({ patienceMs, signal }, () => this.#attempt(open, waitMs));
+      } catch (error) {
+        if (isUnfit(error) && [...open].every(({ item }) => item.result)) {
+          return;
+        }
+        throw error;
+      }
+      if (open.size > 0) {
+        await pause(BUSY_PAUSE_MS, signal);
+      }
+    }
+  }
+
+  /** Removes from `open` what needs no further attempt. An item that another peer may accept stays. */
+  async #attempt(open: Set<EncodedItem>, waitMs: number): Promise<void> {
+    const sent = [...open];
+    const answers = await this.#post(sent, waitMs);
+    let refusal: Error | undefined;
+    for (const [index, encoded] of sent.entries()) {
+      const answer = answers[index];
+      if (!answer || !(answer.status >= 400 || answer.id)) {
+        throw new Unavailable("the answer lacks a result: check that the address is that of a peer", 0);
+      }
+      const result =
+        answer.status >= 400
+          ? this.connection.noteProblem(answer.status, answer)
+          : readAnswer(encoded.draft, answer, this.options);
+      if (result instanceof Unavailable) {
+        if (open.size < sent.length) {
+          return;
+        }
+        throw result;
+      }
+      encoded.item.result = result;
+      if (isUnfit(result)) {
+        refusal = result;
+      } else {
+        open.delete(encoded);
+      }
+    }
+    if (refusal) {
+      throw refusal;
+    }
+  }
+
+  async #post(items: EncodedItem[], waitMs: number): Promise<ItemAnswer[]> {
+    const { signal } = this.options;
+    const path = `${MANY_ROUTE}?${new URLSearchParams(toWaitParameters(this.options, waitMs))}`;
+    const body = Buffer.from(`{"submissions":[${items.map(({ json }) => json).join(",")}]}`);
+    const headers = { "Content-Type": "application/json" };
+    try {
+      const request = { method: "POST", path, headers, body, waitMs, signal } as const;
+      return (await this.connection.json<{ results: ItemAnswer[] }>("results", request)).results;
+    } catch (error) {
+      const isOld = isReset(error) && (await this.connection.lacksRoute(MANY_ROUTE, signal));
+      throw isOld ? new Refused(404, "this peer is older than 0.3.0") : error;
+    }
+  }
+}
