@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
+	"sync"
 	"time"
 )
 
@@ -29,9 +30,15 @@ const (
 	failoverPeriod = 15 * time.Second
 	// takeOverAfter exceeds the 3 s that the peers need to notice that one is gone, and to name its successor.
 	takeOverAfter = 4 * time.Second
-	warnAfter     = 5 * time.Second
-	idleTimeout   = time.Minute
-	forever       = time.Duration(1<<63 - 1)
+	// standbyPause lies between the attempts of a consumer whose cursor is in use at a peer that it cannot reach.
+	standbyPause = time.Second
+	// upgradePause is how long a connection remembers that its peer lacks a feature. Guess.
+	upgradePause = time.Minute
+	// defaultPatience is how long a single call tries a peer that is busy or away.
+	defaultPatience = time.Minute
+	warnAfter       = 5 * time.Second
+	idleTimeout     = time.Minute
+	forever         = time.Duration(1<<63 - 1)
 )
 
 var hostAndPort = regexp.MustCompile(`^[\w.:\[\]-]+$`)
@@ -40,7 +47,9 @@ var hostAndPort = regexp.MustCompile(`^[\w.:\[\]-]+$`)
 // because each TCP connection to one address may lead to another peer.
 type connection struct {
 	client *Client
-	http   *http.Client
+	// mutex is held for each attempt, because a consumer shares the connection with the extensions of its leases.
+	mutex sync.Mutex
+	http  *http.Client
 	// index is that of the configured address.
 	index int
 	// redirect is the address of the peer that serves the cursor, if another one has named it.
@@ -48,11 +57,15 @@ type connection struct {
 	// takesOver asks the next take to move the cursor to this peer.
 	takesOver bool
 	silence   time.Duration
+	// isEstablished says that a peer has served this consumer, so its settings are right, and it waits for such a peer to return.
+	isEstablished bool
+	// lacking says when the peer refused a parameter or route as unknown.
+	lacking map[string]time.Time
+	last    attemptResult
 
-	// Of the last request: the token, the status or 0, and the peer that a 421 has named.
-	token    string
-	status   int
-	servedBy string
+	// A connection that has left a lone peer in vain does not try that again before staysUntil.
+	staysUntil time.Time
+	stay       time.Duration
 
 	failingSince, misdirectedSince time.Time
 	// followed has the peers that have been named since misdirectedSince.
@@ -60,11 +73,25 @@ type connection struct {
 	pause    time.Duration
 }
 
+// attemptResult describes the last request of a connection.
+type attemptResult struct {
+	token string
+	// status is 0 without an answer.
+	status int
+	// servedBy is the peer that a 421 has named, and isInUse says that the cursor has consumers there.
+	servedBy string
+	isInUse  bool
+	// isAlone says that the peer has lost all other serving peers.
+	isAlone     bool
+	hasTimedOut bool
+}
+
 type request struct {
 	method, path string
 	// key is the idempotency key of a submission.
-	key  string
-	body io.Reader
+	key         string
+	contentType string
+	body        io.Reader
 	// wait is how long the peer may take on purpose.
 	wait time.Duration
 }
@@ -98,16 +125,40 @@ func (connection *connection) address() string {
 }
 
 // close makes the next request connect again.
-func (connection *connection) close() { connection.http.CloseIdleConnections() }
+func (connection *connection) close() {
+	connection.http.CloseIdleConnections()
+	connection.lacking, connection.last.isAlone = nil, false
+}
+
+// lacks says that the peer is too old for a parameter or route.
+func (connection *connection) lacks(feature string) bool {
+	return time.Since(connection.lacking[feature]) < upgradePause
+}
+
+func (connection *connection) noteLack(feature string) {
+	if connection.lacking == nil {
+		connection.lacking = map[string]time.Time{}
+	}
+	connection.lacking[feature] = time.Now()
+}
+
+// learnLack returns whether an error is the first refusal of a parameter as unknown. The caller then asks without it.
+func (connection *connection) learnLack(err error, parameter string) bool {
+	if !isUnknownParameter(err, parameter) || connection.lacks(parameter) {
+		return false
+	}
+	connection.noteLack(parameter)
+	return true
+}
 
 // send makes one attempt, and returns the body of the answer if the peer accepts the request. It must be closed.
 func (connection *connection) send(ctx context.Context, what request) (io.ReadCloser, error) {
-	connection.status, connection.servedBy = 0, ""
+	connection.last = attemptResult{}
 	token, err := connection.client.readToken()
 	if err = cmp.Or(connection.client.invalid, err); err != nil {
 		return nil, err
 	}
-	connection.token = token
+	connection.last.token = token
 	watched, watchdog := watch(ctx, connection.silence+what.wait)
 	outgoing, err := http.NewRequestWithContext(watched, what.method, connection.address()+what.path, watchdog.upload(what.body))
 	if err != nil {
@@ -119,26 +170,35 @@ func (connection *connection) send(ctx context.Context, what request) (io.ReadCl
 	}
 	if what.key != "" {
 		outgoing.Header.Set("Idempotency-Key", what.key)
-		outgoing.Header.Set("Content-Type", "application/octet-stream")
+	}
+	if what.contentType != "" {
+		outgoing.Header.Set("Content-Type", what.contentType)
 	}
 	answer, err := connection.http.Do(outgoing)
 	if err != nil {
 		watchdog.stop()
-		return nil, cmp.Or(ctx.Err(), connection.explain(err))
+		return nil, cmp.Or(contextError(ctx), connection.explain(err))
 	}
 	body := watchdog.download(answer.Body)
-	if connection.status = answer.StatusCode; answer.StatusCode < http.StatusBadRequest {
+	connection.last.isAlone = connection.client.tls != nil && answer.Header.Get("Sorcha-Alone") == "true"
+	if connection.last.status = answer.StatusCode; answer.StatusCode < http.StatusBadRequest {
+		if !connection.last.isAlone {
+			connection.stay = 0
+		}
 		return body, nil
 	}
 	defer body.Close()
-	var problem struct{ Detail, Peer string }
+	var problem struct {
+		Detail, Field, Peer string
+		InUse               bool
+	}
 	if readJSON(body, &problem) != nil || problem.Detail == "" {
 		problem.Detail = answer.Status
 	}
 	if answer.StatusCode == http.StatusMisdirectedRequest && connection.client.tls != nil {
-		connection.servedBy = hostAndPort.FindString(problem.Peer)
+		connection.last.servedBy, connection.last.isInUse = hostAndPort.FindString(problem.Peer), problem.InUse
 	} else if !isTemporary(answer.StatusCode) {
-		return nil, &RefusedError{Status: answer.StatusCode, Reason: problem.Detail}
+		return nil, &RefusedError{Status: answer.StatusCode, Reason: problem.Detail, field: problem.Field}
 	}
 	seconds, _ := strconv.Atoi(answer.Header.Get("Retry-After"))
 	return nil, &UnavailableError{Reason: problem.Detail, RetryAfter: time.Duration(seconds) * time.Second}
@@ -159,6 +219,8 @@ func (connection *connection) explain(err error) error {
 	if errors.Is(err, errSilent) {
 		connection.silence = min(2*connection.silence, silenceMax)
 	}
+	var network net.Error
+	connection.last.hasTimedOut = errors.Is(err, errSilent) || errors.As(err, &network) && network.Timeout()
 	var unverified *tls.CertificateVerificationError
 	isUntrusted := errors.As(err, &unverified) || errors.Is(err, http.ErrSchemeMismatch)
 	// The name of a peer that is gone may lead to another server for a while.
@@ -176,7 +238,7 @@ func (connection *connection) call(ctx context.Context, what request, parsed any
 	}
 	defer body.Close()
 	if err := readJSON(body, parsed); err != nil {
-		return cmp.Or[error](ctx.Err(), &UnavailableError{Reason: fmt.Sprintf("the peer's answer cannot be read: %v", err)})
+		return cmp.Or[error](contextError(ctx), &UnavailableError{Reason: fmt.Sprintf("the peer's answer cannot be read: %v", err)})
 	}
 	return nil
 }
@@ -190,13 +252,21 @@ func readJSON(body io.Reader, parsed any) error {
 	return json.Unmarshal(text, parsed)
 }
 
-// retry repeats an attempt while its error is temporary, for at most patience.
+// retry repeats an attempt while its error is temporary, for at most patience. If a peer is unfit, it tries the other addresses.
 func (connection *connection) retry(ctx context.Context, patience time.Duration, attempt func() error) error {
+	var refusals refusalRound
+	step := func() (time.Duration, bool, error) {
+		connection.mutex.Lock()
+		defer connection.mutex.Unlock()
+		if ctx.Err() != nil {
+			return 0, false, contextError(ctx)
+		}
+		return connection.chooseNext(attempt(), &refusals)
+	}
 	for began := time.Now(); ; {
-		err := attempt()
-		pause, isTemporary := connection.prepareRetry(err)
+		pause, goesOn, err := step()
 		left := patience - time.Since(began)
-		if !isTemporary || left <= 0 {
+		if !goesOn || left <= 0 {
 			return err
 		}
 		if err := sleep(ctx, min(pause, left)); err != nil {
@@ -205,16 +275,51 @@ func (connection *connection) retry(ctx context.Context, patience time.Duration,
 	}
 }
 
+// chooseNext is like prepareRetry, and also leaves an unfit peer. Its error is the one to report if no attempt follows.
+func (connection *connection) chooseNext(err error, refusals *refusalRound) (time.Duration, bool, error) {
+	client := connection.client
+	if client.tls == nil || !isUnfit(err) || connection.hasNewToken() {
+		if err == nil && refusals.best != nil {
+			client.preferred.Store(int64(connection.index))
+		}
+		pause, goesOn := connection.prepareRetry(err)
+		if goesOn && refusals.noteUnavailable(connection) {
+			return 0, false, refusals.best
+		}
+		return pause, goesOn, err
+	}
+	isFinal := refusals.noteRefusal(connection, err) || connection.takesOver
+	connection.advance()
+	if isFinal {
+		connection.reset()
+	}
+	return 0, !isFinal, refusals.best
+}
+
+// hasNewToken says that the peer has refused a token which has been replaced since.
+func (connection *connection) hasNewToken() bool {
+	if connection.last.status != http.StatusUnauthorized {
+		return false
+	}
+	token, err := connection.client.readToken()
+	return err == nil && token != connection.last.token
+}
+
 // prepareRetry takes the result of an attempt, and chooses where and after what pause the next one is made, if any.
 func (connection *connection) prepareRetry(err error) (time.Duration, bool) {
 	var unavailable *UnavailableError
 	if !errors.As(err, &unavailable) {
 		connection.reset()
-		if connection.status != http.StatusUnauthorized {
-			return 0, false
+		return 0, connection.hasNewToken()
+	}
+	if connection.last.isInUse && connection.isMisdirectedFor(standbyPause) {
+		if connection.isMisdirectedFor(takeOverAfter) {
+			connection.client.warnRarely("the cursor is in use at a peer that this consumer cannot reach, so it waits as a standby",
+				"peer", connection.last.servedBy)
 		}
-		token, err := connection.client.readToken()
-		return 0, err == nil && token != connection.token
+		connection.follow()
+		connection.failingSince, connection.pause = time.Now(), 0
+		return standbyPause, true
 	}
 	if connection.failingSince.IsZero() {
 		connection.failingSince = time.Now()
@@ -223,10 +328,10 @@ func (connection *connection) prepareRetry(err error) (time.Duration, bool) {
 	if outage > warnAfter {
 		connection.client.warnRarely("the peer is unavailable, and is tried again", "error", err)
 	}
-	if connection.client.tls == nil || connection.status == http.StatusTooManyRequests {
+	if connection.client.tls == nil || connection.last.status == http.StatusTooManyRequests {
 		return max(connection.backOff(100*time.Millisecond, 30*time.Second), unavailable.RetryAfter), true
 	}
-	if connection.servedBy != "" {
+	if connection.last.servedBy != "" {
 		connection.follow()
 	} else {
 		connection.failOver()
@@ -237,32 +342,71 @@ func (connection *connection) prepareRetry(err error) (time.Duration, bool) {
 	return connection.backOff(250*time.Millisecond, 5*time.Second), true
 }
 
+// isMisdirectedFor says that redirects have not helped for so long. A peer that is named for the first time may just have taken over.
+func (connection *connection) isMisdirectedFor(duration time.Duration) bool {
+	since := connection.misdirectedSince
+	return !since.IsZero() && connection.followed[connection.last.servedBy] && time.Since(since) > duration
+}
+
 // follow goes to the peer that serves the cursor, or stays and takes the cursor over if that has not helped for long.
 func (connection *connection) follow() {
 	if connection.misdirectedSince.IsZero() {
 		connection.misdirectedSince, connection.followed = time.Now(), map[string]bool{}
 	}
-	// A peer that is named for the first time may just have taken over.
-	if connection.followed[connection.servedBy] && time.Since(connection.misdirectedSince) > takeOverAfter {
+	if connection.last.isInUse {
+		connection.takesOver = false
+	} else if connection.isMisdirectedFor(takeOverAfter) {
 		connection.takesOver, connection.misdirectedSince = true, time.Time{}
 		return
 	}
 	connection.close()
-	connection.redirect, connection.followed[connection.servedBy] = "https://"+connection.servedBy, true
+	connection.redirect, connection.followed[connection.last.servedBy] = "https://"+connection.last.servedBy, true
 }
 
 func (connection *connection) failOver() {
-	connection.close()
-	connection.index = (connection.index + 1) % len(connection.client.addresses)
-	if connection.redirect == "" {
-		// The idle connections probably lead to the same peer, and each would wait for its own timeout.
-		connection.client.preferred.Store(int64(connection.index))
-		connection.client.Close()
-	} else if connection.status != 0 {
+	isRedirected := connection.redirect != ""
+	connection.advance()
+	if !isRedirected {
+		connection.client.prefer(connection.index)
+	} else if connection.last.status != 0 {
 		// The peer that serves the cursor can be reached, and hands it over by itself.
 		connection.misdirectedSince = time.Time{}
 	}
+}
+
+// advance makes the next request connect to the next address.
+func (connection *connection) advance() {
+	connection.close()
+	connection.index = (connection.index + 1) % len(connection.client.addresses)
 	connection.redirect, connection.takesOver = "", false
+}
+
+// leaveLonePeer moves to a linked peer if this one is alone. Before it moves, it calls beforeLeaving unless that is nil.
+func (connection *connection) leaveLonePeer(ctx context.Context, beforeLeaving func()) {
+	connection.mutex.Lock()
+	wantsToLeave, lone := connection.wantsToLeave(), connection.address()
+	connection.mutex.Unlock()
+	if !wantsToLeave {
+		return
+	}
+	linked := connection.client.linkedPeers.connect(ctx, connection.client, lone)
+	if linked == nil {
+		return
+	}
+	if beforeLeaving != nil {
+		beforeLeaving()
+	}
+	connection.mutex.Lock()
+	defer connection.mutex.Unlock()
+	connection.close()
+	connection.http, connection.index, connection.redirect = linked.http, linked.index, ""
+	connection.stay = min(max(2*connection.stay, stayMin), stayMax)
+	connection.staysUntil = time.Now().Add(connection.stay)
+	connection.client.prefer(connection.index)
+}
+
+func (connection *connection) wantsToLeave() bool {
+	return connection.last.isAlone && time.Now().After(connection.staysUntil)
 }
 
 // backOff returns a pause that is longer after each failure, and different for each client.
@@ -278,14 +422,6 @@ func (connection *connection) reset() {
 	if connection.client.tls != nil {
 		connection.silence = silenceMin
 	}
-}
-
-func sleep(ctx context.Context, pause time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(pause):
-	}
-	return ctx.Err()
 }
 
 func milliseconds(duration time.Duration) string {

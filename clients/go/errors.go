@@ -1,18 +1,48 @@
 package peer
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
+	"strings"
 	"time"
 )
+
+// ErrShutdown ends the calls of a client after its Shutdown.
+var ErrShutdown = errors.New("the client is shut down")
+
+// ErrLeaseLost says that the peer has not accepted the results of a batch, as after a failover.
+var ErrLeaseLost = errors.New("the lease of a batch is lost, so its transactions may come again")
 
 // RefusedError is an answer of the peer that a later attempt would not change.
 type RefusedError struct {
 	// Status is that of HTTP.
 	Status int
 	Reason string
+
+	// field is the part of the request that is at fault, if the peer names one.
+	field string
 }
 
 func (refused *RefusedError) Error() string { return refused.Reason }
+
+// refusalOf returns the refusal that an error is, or one with the status 0.
+func refusalOf(err error) *RefusedError {
+	refused := &RefusedError{}
+	errors.As(err, &refused)
+	return refused
+}
+
+func isUnknownParameter(err error, name string) bool {
+	refused := refusalOf(err)
+	return refused.Status == http.StatusBadRequest && strings.Contains(refused.Reason, "parameter '"+name+"'") && refused.field != name
+}
+
+// isFilterConflict says that other consumers of the cursor ask for other registers. Peers up to 0.2.0 name no field.
+func isFilterConflict(err error) bool {
+	refused := refusalOf(err)
+	return refused.Status == http.StatusConflict && (refused.field == "cursor" || strings.HasPrefix(refused.Reason, "the other consumers"))
+}
 
 // UnavailableError says that the peer cannot answer now.
 type UnavailableError struct {

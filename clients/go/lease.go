@@ -2,51 +2,56 @@ package peer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
 	// extendPauseMax bounds the work that is repeated after a crash, because each extension saves the progress.
 	extendPauseMax = 2 * time.Second
-	// reasonCharsMax is what the peer keeps of a reason.
-	reasonCharsMax = 200
+	// reportTimeout is how long a silent peer can hold up the end of a batch. Guess: far more than a write to a busy disk.
+	reportTimeout = 10 * time.Second
 )
 
-// lease is a batch that a consumer works on. It is extended in the background, which has the connection until stop returns.
+// lease is a batch that a consumer works on. It is extended in the background until stop returns.
 type lease struct {
+	connection    *connection
 	cursor, batch string
 	// address is that of the peer that gave the batch.
 	address  string
 	duration time.Duration
+	results  *batchResults
 	stop     func()
 
 	// countsAttempts says that the peer accepts failed and reason; peers before 0.2.0 refuse them.
 	countsAttempts bool
-	// failed is how many events after the processed ones have failed if the work ends now.
-	failed     int
-	reason     string
-	isReported bool
-
-	mutex                sync.Mutex
-	processed            int
-	extended, progressed time.Time
+	// isReported says that no warning of its loss is due any more.
+	isReported atomic.Bool
+	// isAbandoned says that the lease is lost, or that its peer is alone while a linked one answers.
+	isAbandoned atomic.Bool
+	extended    atomic.Pointer[time.Time]
 }
 
+// startLease needs the mutex of the connection.
 func startLease(ctx context.Context, connection *connection, cursor string, answer *taken, options SubscribeOptions) *lease {
 	lease := &lease{
-		cursor: cursor, batch: answer.Batch, address: connection.address(), duration: options.Lease,
+		connection: connection, cursor: cursor, batch: answer.Batch, address: connection.address(), duration: options.Lease,
+		results:        newBatchResults(len(answer.Events)),
 		countsAttempts: slices.ContainsFunc(answer.Events, func(each event) bool { return each.Attempt > 0 }),
-		extended:       time.Now(), progressed: time.Now(),
 	}
+	now := time.Now()
+	lease.extended.Store(&now)
+	// A program may finish its work after ctx has ended.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stopping, stopped := make(chan struct{}), make(chan struct{})
 	lease.stop = sync.OnceFunc(func() {
+		defer cancel()
+		defer time.AfterFunc(reportTimeout, cancel).Stop()
 		close(stopping)
 		<-stopped
 	})
@@ -55,11 +60,18 @@ func startLease(ctx context.Context, connection *connection, cursor string, answ
 		for {
 			select {
 			case <-stopping:
+				// The take that ends the batch carries only one reason.
+				if lease.results.report(false).isPartial {
+					lease.extend(ctx)
+				}
 				return
 			case <-time.After(min(options.Lease/3, extendPauseMax)):
 			}
-			// A program may finish its work after ctx has ended.
-			if !lease.extend(context.WithoutCancel(ctx), connection, options.WorkMax) {
+			if stalled := lease.results.sinceProgress(); stalled > options.WorkMax {
+				slog.Warn("the lease is no longer extended, because the work makes no progress", "cursor", cursor, "for", stalled)
+				return
+			}
+			if !lease.extend(ctx) {
 				return
 			}
 		}
@@ -68,70 +80,84 @@ func startLease(ctx context.Context, connection *connection, cursor string, answ
 }
 
 // extend returns whether to extend again.
-func (lease *lease) extend(ctx context.Context, connection *connection, workMax time.Duration) bool {
-	lease.mutex.Lock()
-	processed, stalled, began := lease.processed, time.Since(lease.progressed), time.Now()
-	lease.mutex.Unlock()
-	if stalled > workMax {
-		slog.Warn("the lease is no longer extended, because the work makes no progress", "cursor", lease.cursor, "for", stalled)
+func (lease *lease) extend(ctx context.Context) bool {
+	connection := lease.connection
+	connection.mutex.Lock()
+	defer connection.mutex.Unlock()
+	began := time.Now()
+	err := lease.sendProgress(ctx)
+	if _, isTemporary := connection.prepareRetry(err); isTemporary || ctx.Err() != nil {
+		return isTemporary
+	}
+	if status := refusalOf(err).Status; status == http.StatusUnauthorized || status == http.StatusNotFound {
+		// The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
+		return status == http.StatusUnauthorized
+	}
+	if err != nil {
+		lease.isAbandoned.Store(true)
+		lease.reportLoss()
 		return false
 	}
-	path := fmt.Sprintf("%s/extend?batch=%s&lease=%s&processed=%d", cursorPath(lease.cursor), lease.batch, milliseconds(lease.duration), processed)
-	var answer struct{ Extended *bool }
-	err := connection.call(ctx, request{method: http.MethodPost, path: path}, &answer)
-	if err == nil && answer.Extended == nil {
-		err = &UnavailableError{Reason: "the answer has no extended: check that the address is that of a peer"}
+	lease.extended.Store(&began)
+	if client := connection.client; connection.wantsToLeave() && client.linkedPeers.poll(client, connection.address()) {
+		lease.isAbandoned.Store(true)
 	}
-	if _, isTemporary := connection.prepareRetry(err); isTemporary {
-		return true
-	}
-	var refused *RefusedError
-	if errors.As(err, &refused) && (refused.Status == http.StatusUnauthorized || refused.Status == http.StatusNotFound) {
-		// The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
-		return refused.Status == http.StatusUnauthorized
-	}
-	isExtended := err == nil && *answer.Extended
-	if !isExtended {
-		began = time.Time{}
-		lease.reportLoss()
-	}
-	lease.mutex.Lock()
-	defer lease.mutex.Unlock()
-	lease.extended = began
-	return isExtended
+	return true
 }
 
-func (lease *lease) advance(events int) {
-	lease.mutex.Lock()
-	defer lease.mutex.Unlock()
-	lease.processed, lease.progressed, lease.failed = lease.processed+events, time.Now(), 0
+// sendProgress extends the lease with the results so far, in one request for each reason.
+func (lease *lease) sendProgress(ctx context.Context) error {
+	for {
+		report := lease.results.report(false)
+		path := fmt.Sprintf("%s/extend?batch=%s&lease=%s", cursorPath(lease.cursor), lease.batch, milliseconds(lease.duration))
+		hasOutcomes := report.needsOutcomes && !lease.connection.lacks("results")
+		if hasOutcomes {
+			path += "&results=" + report.outcomes + report.reasonParameter()
+		} else {
+			path += fmt.Sprintf("&processed=%d", report.processed)
+		}
+		var answer struct{ Extended *bool }
+		switch err := lease.connection.call(ctx, request{method: http.MethodPost, path: path}, &answer); {
+		case lease.connection.learnLack(err, "results"):
+			continue
+		case err != nil:
+			return err
+		case answer.Extended == nil:
+			return &UnavailableError{Reason: "the answer has no extended: check that the address is that of a peer"}
+		case !*answer.Extended:
+			return ErrLeaseLost
+		case !hasOutcomes:
+			return nil
+		}
+		if lease.results.noteSent(report); !report.isPartial {
+			return nil
+		}
+	}
 }
 
-// isAtRisk says that the lease is lost, or was not extended in time.
+// isAtRisk says that another consumer may get the rest of the batch.
 func (lease *lease) isAtRisk() bool {
-	lease.mutex.Lock()
-	defer lease.mutex.Unlock()
-	return time.Since(lease.extended) > lease.duration/2
+	return lease.isAbandoned.Load() || time.Since(*lease.extended.Load()) > lease.duration/2
 }
 
 func (lease *lease) reportLoss() {
-	if !lease.isReported {
-		slog.Warn("the lease of a batch is lost, so its transactions may come again", "cursor", lease.cursor, "batch", lease.batch)
+	if !lease.isReported.Swap(true) {
+		slog.Warn(ErrLeaseLost.Error(), "cursor", lease.cursor, "batch", lease.batch)
 	}
-	lease.isReported = true
 }
 
-// done returns the parameters of a take that acknowledge the batch, if there is one.
-func (lease *lease) done() string {
-	if lease == nil {
-		return ""
+// done returns the parameters of a take that end the batch, and whether they tell all results. It needs the mutex of the connection.
+func (lease *lease) done() (string, bool) {
+	report := lease.results.report(true)
+	if report.needsOutcomes && !lease.connection.lacks("results") {
+		return "&done=" + lease.batch + "&results=" + report.outcomes + report.reasonParameter(), true
 	}
-	parameters := fmt.Sprintf("&done=%s&processed=%d", lease.batch, lease.processed)
+	parameters := fmt.Sprintf("&done=%s&processed=%d", lease.batch, report.processed)
 	if lease.countsAttempts {
-		parameters += fmt.Sprintf("&failed=%d", lease.failed)
-		if lease.failed > 0 {
-			parameters += "&reason=" + url.QueryEscape(fmt.Sprintf("%.*s", reasonCharsMax, lease.reason))
+		parameters += fmt.Sprintf("&failed=%d", report.failed)
+		if report.failed > 0 {
+			parameters += report.reasonParameter()
 		}
 	}
-	return parameters
+	return parameters, report.processed+report.failed == len(report.outcomes)
 }

@@ -59,6 +59,8 @@ type Client struct {
 	warned    map[string]time.Time
 
 	withdrawals withdrawals
+	linkedPeers linkedPeerFinder
+	calls       runningCalls
 }
 
 // New returns a client of the peer that answers at an address. If the address is not valid, every request says so.
@@ -101,7 +103,14 @@ func NewWithOptions(address string, options Options) (*Client, error) {
 	return client, nil
 }
 
-// Close closes the connections that are kept for later submissions. The client stays usable.
+// Shutdown ends all running and later calls with ErrShutdown, as if their contexts were cancelled, and does not wait for them.
+// Consume lets its running handlers finish, and returns nil.
+func (client *Client) Shutdown() {
+	client.calls.cancelAll()
+	client.Close()
+}
+
+// Close closes the connections that are kept for later submissions. The client stays usable: to end its calls, use Shutdown.
 func (client *Client) Close() {
 	client.mutex.Lock()
 	idle := client.idle
@@ -110,6 +119,12 @@ func (client *Client) Close() {
 	for _, connection := range idle {
 		connection.close()
 	}
+}
+
+// prefer makes new connections start at an address. The idle ones probably lead to the peer that was left, and are closed.
+func (client *Client) prefer(index int) {
+	client.preferred.Store(int64(index))
+	client.Close()
 }
 
 func parseAddresses(text string) ([]string, error) {
@@ -189,7 +204,7 @@ func (client *Client) acquire() *connection {
 func (client *Client) release(connection *connection) {
 	client.mutex.Lock()
 	defer client.mutex.Unlock()
-	if len(client.idle) < idleMax && connection.failingSince.IsZero() {
+	if len(client.idle) < idleMax && connection.failingSince.IsZero() && !client.calls.isShutDown.Load() {
 		client.idle = append(client.idle, connection)
 	} else {
 		connection.close()

@@ -11,14 +11,7 @@ import (
 	"strings"
 )
 
-// The tables that record which cursor has processed which transaction are the same in all client libraries;
-// clients/README.md describes them.
 const (
-	createIDs     = "CREATE TABLE IF NOT EXISTS sorcha_processed (id CHAR(64) PRIMARY KEY)"
-	createCursors = "CREATE TABLE IF NOT EXISTS sorcha_processed_by (id CHAR(64), cursor_name TEXT, PRIMARY KEY (id, cursor_name))"
-	createKeys    = "CREATE TABLE IF NOT EXISTS sorcha_processed_keys " +
-		"(key_hash TEXT, cursor_name TEXT, published_ms BIGINT NOT NULL, PRIMARY KEY (key_hash, cursor_name))"
-
 	addID            = "INSERT INTO sorcha_processed (id) VALUES (%s) ON CONFLICT DO NOTHING"
 	addFirstCursor   = "INSERT INTO sorcha_processed_by (id, cursor_name) VALUES (%s, %s) ON CONFLICT DO NOTHING"
 	findCursor       = "UPDATE sorcha_processed_by SET id = id WHERE id = %s AND cursor_name IN (%s, %s)"
@@ -44,17 +37,15 @@ const (
 //
 // If you do not process all of the result, call Fail on the first that you leave out before you commit, or roll tx back.
 func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Batch, error) {
-	tables := []string{createIDs, createCursors}
+	tables := []table{idsTable, cursorsTable}
 	if slices.ContainsFunc(batch, func(each *Transaction) bool { return each.idempotencyHash != "" }) {
-		tables = append(tables, createKeys)
+		tables = append(tables, keysTable)
 	}
-	for _, table := range tables {
-		if err := createTable(ctx, tx, table); err != nil {
-			return nil, err
-		}
+	if err := ensureTables(ctx, tx, tables...); err != nil {
+		return nil, err
 	}
 	records := recorder{tx: tx, placeholder: placeholder}
-	for _, transaction := range batch {
+	for _, transaction := range sortByID(batch) {
 		if transaction.delivery != nil && transaction.delivery.client.withdrawals.remove(transaction) {
 			if err := records.forget(ctx, transaction); err != nil {
 				return nil, err
@@ -64,51 +55,16 @@ func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Ba
 	if _, err := tx.ExecContext(ctx, onceSavepoint); err != nil {
 		return nil, err
 	}
-	var fresh Batch
-	withoutCursor := 0
-	for _, transaction := range batch {
-		run := cmp.Or(transaction.delivery, &delivery{})
-		id, cursor, hash, isNew := transaction.ID, run.cursor, transaction.idempotencyHash, false
-		// The cursor's name without an application, from before the peer named one.
-		shortCursor := cursor[strings.LastIndex(cursor, ":")+1:]
-		switch {
-		case records.changesRows(ctx, addID, id):
-			records.changesRows(ctx, addFirstCursor, id, cursor)
-			isNew = true
-		case records.changesRows(ctx, findCursor, id, cursor, shortCursor):
-		case records.changesRows(ctx, addFurtherCursor, cursor, id):
-			isNew = true
-		default:
-			withoutCursor++
-		}
-		if isNew && (hash == "" || records.changesRows(ctx, addKey, hash, cursor, transaction.Published.UnixMilli(), run.duplicateWindowMs)) {
-			fresh = append(fresh, transaction)
-		}
-		if records.err != nil {
-			return nil, records.err
-		}
-	}
-	if withoutCursor > 0 {
-		slog.Warn(fmt.Sprintf("once skips %d transactions that sorcha_processed lists without a cursor: "+
-			"if another application processed them, assign them to its cursor as clients/README.md shows", withoutCursor))
+	fresh, err := records.record(ctx, batch)
+	if err != nil {
+		return nil, err
 	}
 	followOnce(ctx, records, fresh)
 	return fresh, nil
 }
 
-// createTable tries twice, because in PostgreSQL the statement fails if another worker creates the table at the same time.
-func createTable(ctx context.Context, tx *sql.Tx, create string) error {
-	run := func(statement string) error {
-		_, err := tx.ExecContext(ctx, statement)
-		return err
-	}
-	if err := run("SAVEPOINT sorcha"); err != nil {
-		return err
-	}
-	if first := run(create); first != nil && (run("ROLLBACK TO SAVEPOINT sorcha") != nil || run(create) != nil) {
-		return first
-	}
-	return run("RELEASE SAVEPOINT sorcha")
+func sortByID(batch Batch) Batch {
+	return slices.SortedStableFunc(slices.Values(batch), func(one, other *Transaction) int { return cmp.Compare(one.ID, other.ID) })
 }
 
 // recorder runs statements until one fails, and keeps its error.
@@ -116,6 +72,62 @@ type recorder struct {
 	tx          *sql.Tx
 	placeholder string
 	err         error
+}
+
+// record returns the transactions that had no record, in their order. All workers write ids and then keys in ascending order, so
+// that they cannot deadlock when their peers deliver in different orders.
+func (records recorder) record(ctx context.Context, batch Batch) (Batch, error) {
+	isNew, withoutCursor := map[*Transaction]bool{}, 0
+	// A batch that the program has put together may have a transaction twice.
+	batch = slices.DeleteFunc(slices.Clone(batch), func(each *Transaction) bool {
+		isRepeated := isNew[each]
+		isNew[each] = true
+		return isRepeated
+	})
+	for _, transaction := range sortByID(batch) {
+		isAdded, hasCursor := records.recordID(ctx, transaction.ID, cmp.Or(transaction.delivery, &delivery{}).cursor)
+		isNew[transaction] = isAdded
+		if !hasCursor {
+			withoutCursor++
+		}
+	}
+	byKey := func(one, other *Transaction) int { return cmp.Compare(one.idempotencyHash, other.idempotencyHash) }
+	for _, transaction := range slices.SortedStableFunc(slices.Values(batch), byKey) {
+		if hash, run := transaction.idempotencyHash, transaction.delivery; isNew[transaction] && hash != "" {
+			isNew[transaction] = records.changesRows(ctx, addKey, hash, run.cursor, transaction.Published.UnixMilli(), run.duplicateWindowMs)
+		}
+	}
+	if records.err != nil {
+		return nil, records.err
+	}
+	if withoutCursor > 0 {
+		slog.Warn(fmt.Sprintf("once skips %d transactions that sorcha_processed lists without a cursor: "+
+			"if another application processed them, assign them to its cursor as clients/README.md shows", withoutCursor))
+	}
+	var fresh Batch
+	for _, transaction := range batch {
+		if isNew[transaction] {
+			fresh = append(fresh, transaction)
+		}
+	}
+	return fresh, nil
+}
+
+// recordID tries twice, because Prune may delete the record of another cursor between two statements.
+func (records *recorder) recordID(ctx context.Context, id, cursor string) (isNew, hasCursor bool) {
+	// The cursor's name without an application, from before the peer named one.
+	shortCursor := cursor[strings.LastIndex(cursor, ":")+1:]
+	for range 2 {
+		switch {
+		case records.changesRows(ctx, addID, id):
+			return records.changesRows(ctx, addFirstCursor, id, cursor), true
+		case records.changesRows(ctx, findCursor, id, cursor, shortCursor):
+			return false, true
+		case records.changesRows(ctx, addFurtherCursor, cursor, id):
+			return true, true
+		}
+	}
+	return false, false
 }
 
 // restore records a transaction again after forget. It works on a copy, so that an error does not stop later calls.

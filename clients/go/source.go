@@ -28,6 +28,9 @@ func newSource(body io.Reader) (*source, error) {
 	if value := reflect.ValueOf(body); body == nil || value.Kind() == reflect.Pointer && value.IsNil() {
 		return nil, errors.New("the body is nil: submit an io.Reader, such as a strings.Reader, a bytes.Reader or an open file")
 	}
+	if buffer, isBuffer := body.(*bytes.Buffer); isBuffer {
+		body = bytes.NewReader(buffer.Bytes())
+	}
 	source := &source{body: body}
 	seeker, isSeeker := body.(io.Seeker)
 	if !isSeeker {

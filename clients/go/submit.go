@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -16,6 +17,9 @@ import (
 
 // privateRoute is a route of its own, because older peers would ignore a parameter and publish the transaction.
 const privateRoute = "/v1/private-transactions"
+
+// defaultWait is how long a submission waits for other peers to hold it.
+const defaultWait = 30 * time.Second
 
 // FailureDomain is a kind of group of peers that can be lost together.
 type FailureDomain string
@@ -43,6 +47,32 @@ type SubmitOptions struct {
 	Wait time.Duration
 	// Private makes the peer refuse the transaction unless Register is a private register.
 	Private bool
+	// Headers reach the consumers with the body, as in &peer.Headers{"content-type": "application/json"}. An erasure cannot
+	// remove them, so keep personal data out of them. The pointer keeps SubmitOptions comparable.
+	Headers *Headers
+}
+
+// check refuses what cannot be sent unchanged.
+func (options SubmitOptions) check() error {
+	if !isHeaderValue(options.Key) {
+		reason := fmt.Sprintf("the key %q has characters other than visible ASCII: encode or hash it", options.Key)
+		return &RefusedError{Status: http.StatusBadRequest, Reason: reason}
+	}
+	if options.Headers == nil {
+		return nil
+	}
+	return options.Headers.check()
+}
+
+// holdersQuery returns the parameters that ask for other peers to hold a transaction.
+func (options SubmitOptions) holdersQuery(wait time.Duration) url.Values {
+	query := url.Values{"wait": {milliseconds(max(wait, time.Millisecond))}}
+	if options.AckOutside != "" {
+		query.Set("ack", string(options.AckOutside))
+	} else if options.Ack > 0 {
+		query.Set("ack", strconv.Itoa(options.Ack))
+	}
+	return query
 }
 
 // Receipt describes a transaction that the peer has stored.
@@ -76,7 +106,7 @@ func (pending *PendingError) Error() string {
 }
 
 // Submit publishes a transaction, once, and returns its id, also with a *PendingError. A body that cannot seek, such as a pipe,
-// is sent only once, even if the peer is busy.
+// is sent only once, even if the peer is busy. A *bytes.Buffer can be sent again, and is emptied once the transaction is stored.
 func (client *Client) Submit(ctx context.Context, body io.Reader, options SubmitOptions) (string, error) {
 	receipt, err := client.SubmitWithReceipt(ctx, body, options)
 	return receipt.ID, err
@@ -90,66 +120,84 @@ type submitted struct {
 	OtherRegister *string
 }
 
+// result returns what the answer means to the caller. earlier is from the previous answer to the same submission, if any.
+func (answer submitted) result(earlier Receipt, options SubmitOptions) (Receipt, error) {
+	if answer.OtherRegister != nil {
+		reason := fmt.Sprintf("the key '%s' belongs to transaction %s in the register '%s': use another key for '%s'",
+			options.Key, answer.ID, *answer.OtherRegister, options.Register)
+		return Receipt{}, &RefusedError{Status: http.StatusConflict, Reason: reason, field: "idempotencyKey"}
+	}
+	if answer.ID == earlier.ID {
+		answer.Duplicate = earlier.Duplicate
+	} else if answer.Warning != "" {
+		slog.Warn(answer.Warning)
+	}
+	if answer.Pending {
+		return answer.Receipt, &PendingError{Receipt: answer.Receipt, Wanted: max(options.Ack, 1), Key: options.Key, Outside: options.AckOutside}
+	}
+	return answer.Receipt, nil
+}
+
+func isPending(err error) bool {
+	var pending *PendingError
+	return errors.As(err, &pending)
+}
+
 // SubmitWithReceipt is like Submit, and also says whether the transaction is private, a duplicate, and held by other peers.
 func (client *Client) SubmitWithReceipt(ctx context.Context, body io.Reader, options SubmitOptions) (Receipt, error) {
+	ctx, end := client.calls.begin(ctx)
+	defer end()
 	options.Key = cmp.Or(options.Key, rand.Text())
-	if !isHeaderValue(options.Key) {
-		reason := fmt.Sprintf("the key %q has characters other than visible ASCII: encode or hash it", options.Key)
-		return Receipt{}, &RefusedError{Status: http.StatusBadRequest, Reason: reason}
-	}
-	source, err := newSource(body)
-	if err != nil {
+	if err := options.check(); err != nil {
 		return Receipt{}, err
 	}
-	receipt, err := client.submitSource(ctx, source, options)
-	if err != nil {
-		source.rewind()
+	connection := client.acquire()
+	defer client.release(connection)
+	receipt, err := connection.submitBody(ctx, body, options)
+	if buffer, isBuffer := body.(*bytes.Buffer); isBuffer && receipt.ID != "" {
+		buffer.Next(buffer.Len())
 	}
 	return receipt, err
 }
 
-// submitSource repeats the submission until enough peers hold it, or the wait is over.
-func (client *Client) submitSource(ctx context.Context, source *source, options SubmitOptions) (Receipt, error) {
-	connection := client.acquire()
-	defer client.release(connection)
-	var last submitted
-	for left := cmp.Or(max(options.Wait, 0), 30*time.Second); left > 0 && (last.ID == "" || last.Pending); {
+// submitBody repeats the submission until enough peers hold it, or the wait is over.
+func (connection *connection) submitBody(ctx context.Context, body io.Reader, options SubmitOptions) (Receipt, error) {
+	source, err := newSource(body)
+	if err != nil {
+		return Receipt{}, err
+	}
+	var receipt Receipt
+	for left := cmp.Or(max(options.Wait, 0), defaultWait); ; {
 		wait := left
-		if client.tls != nil && source.canRepeat() {
+		if connection.client.tls != nil && source.canRepeat() {
 			// A long wait would hide a silent peer. Each repetition sends the body again, so a MiB adds a second.
 			wait = min(left, failoverWait+time.Duration(source.size>>20)*time.Second)
 		}
+		connection.leaveLonePeer(ctx, nil)
 		answer, err := connection.submit(ctx, source, options, wait)
+		if err == nil {
+			receipt, err = answer.result(receipt, options)
+		}
+		if left -= wait; left > 0 && isPending(err) {
+			continue
+		}
 		if err != nil {
-			return last.Receipt, err
+			source.rewind()
 		}
-		if answer.OtherRegister != nil {
-			reason := fmt.Sprintf("the key '%s' belongs to transaction %s in the register '%s': use another key for '%s'",
-				options.Key, answer.ID, *answer.OtherRegister, options.Register)
-			return Receipt{}, &RefusedError{Status: http.StatusConflict, Reason: reason}
-		}
-		if answer.ID == last.ID {
-			answer.Duplicate = last.Duplicate
-		} else if answer.Warning != "" {
-			slog.Warn(answer.Warning)
-		}
-		last, left = answer, left-wait
+		return receipt, err
 	}
-	if last.Pending {
-		return last.Receipt, &PendingError{Receipt: last.Receipt, Wanted: max(options.Ack, 1), Key: options.Key, Outside: options.AckOutside}
-	}
-	return last.Receipt, nil
 }
 
 // submit sends the submission until a peer answers.
 func (connection *connection) submit(ctx context.Context, source *source, options SubmitOptions, wait time.Duration) (submitted, error) {
-	query := url.Values{"register": {options.Register}, "wait": {milliseconds(max(wait, time.Millisecond))}}
-	if options.AckOutside != "" {
-		query.Set("ack", string(options.AckOutside))
-	} else if options.Ack > 0 {
-		query.Set("ack", strconv.Itoa(options.Ack))
+	query := options.holdersQuery(wait)
+	query.Set("register", options.Register)
+	if options.Headers != nil {
+		query["header"] = options.Headers.pairs()
 	}
-	post := request{method: http.MethodPost, path: "/v1/transactions?" + query.Encode(), key: options.Key, wait: wait}
+	post := request{
+		method: http.MethodPost, path: "/v1/transactions?" + query.Encode(), key: options.Key, contentType: "application/octet-stream", wait: wait,
+	}
 	if options.Private {
 		post.path = privateRoute + "?" + query.Encode()
 	}
@@ -157,13 +205,16 @@ func (connection *connection) submit(ctx context.Context, source *source, option
 	var final error
 	retrying, giveUp := context.WithCancel(ctx)
 	defer giveUp()
-	err := connection.retry(retrying, cmp.Or(options.Patience, time.Minute), func() (err error) {
+	err := connection.retry(retrying, cmp.Or(options.Patience, defaultPatience), func() (err error) {
 		if post.body, err = source.open(); err != nil {
 			return err
 		}
 		answer = submitted{}
 		if err = connection.call(ctx, post, &answer); err == nil && answer.ID == "" {
 			err = &UnavailableError{Reason: "the answer has no id: check that the address is that of a peer"}
+		}
+		if isUnknownParameter(err, "header") {
+			refusalOf(err).Reason = "this peer is of version 0.2.0 or older and cannot publish headers: upgrade the peer"
 		}
 		// Every peer with TLS has the route.
 		if options.Private && err != nil && connection.client.tls == nil {

@@ -34,7 +34,11 @@ type Transaction struct {
 	Late bool
 	// Attempt is 1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count.
 	Attempt int
+	// Headers are those of its submission, with names in lower case. An erasure cannot remove them.
+	Headers Headers
 
+	// index is its place among the events of the leased batch.
+	index           int
 	delivery        *delivery
 	idempotencyHash string
 	// body is nil if the peer left it out because of its size.
@@ -54,14 +58,25 @@ type delivery struct {
 	failure           atomic.Pointer[string]
 	// isErased says that the peer has answered that one of the bodies is erased.
 	isErased atomic.Bool
+	// settle takes the result of Ack or Fail. It is nil in Consume, where the handler's return decides.
+	settle func(index int, result outcome, reason string)
 }
 
-// Fail keeps the transaction from counting as processed, so that it comes again. In a Batch, all of the batch does.
+// Ack marks the transaction as processed, whatever happens to the rest of its batch. With a database, call it after the commit.
+// The first call of Ack or Fail counts. In a handler of Consume it has no effect: return nil instead.
+func (transaction *Transaction) Ack() {
+	if run := transaction.delivery; run != nil && run.settle != nil {
+		run.settle(transaction.index, acknowledged, "")
+	}
+}
+
+// Fail keeps the transaction from counting as processed, so that it comes again. Within Batches, all transactions of the batch
+// come again except those whose Ack was called.
 func (transaction *Transaction) Fail(reason error) {
-	transaction.setFailure(reason)
 	for _, call := range transaction.onces {
 		call.fail(transaction)
 	}
+	transaction.setFailure(reason)
 }
 
 func (transaction *Transaction) noteRead() {
@@ -73,6 +88,9 @@ func (transaction *Transaction) noteRead() {
 func (transaction *Transaction) setFailure(reason error) {
 	if text := fmt.Sprint(reason); transaction.delivery != nil {
 		transaction.delivery.failure.Store(&text)
+		if settle := transaction.delivery.settle; settle != nil {
+			settle(transaction.index, failed, text)
+		}
 	}
 }
 
@@ -84,7 +102,11 @@ func (transaction *Transaction) Open(ctx context.Context) (io.ReadCloser, error)
 		return io.NopCloser(bytes.NewReader(transaction.body)), nil
 	}
 	client := transaction.delivery.client
-	reader := &countingReader{connection: client.acquire(), size: transaction.Size}
+	reader := &countingReader{connection: client.acquire(), size: transaction.Size, end: func() {}}
+	// A handler of Consume may finish its work after Shutdown.
+	if transaction.delivery.settle != nil {
+		ctx, reader.end = client.calls.begin(ctx)
+	}
 	connection, patience := reader.connection, time.Duration(0)
 	if client.tls != nil {
 		patience = failoverPeriod
@@ -104,6 +126,7 @@ func (transaction *Transaction) Open(ctx context.Context) (io.ReadCloser, error)
 		return err
 	})
 	if err != nil {
+		reader.end()
 		connection.close()
 		if refused != nil {
 			if refused.Status == http.StatusGone {
@@ -121,6 +144,7 @@ type countingReader struct {
 	connection     *connection
 	body           io.ReadCloser
 	received, size int64
+	end            func()
 	isClosed       atomic.Bool
 }
 
@@ -137,6 +161,7 @@ func (reader *countingReader) Close() error {
 	if reader.isClosed.Swap(true) {
 		return nil
 	}
+	defer reader.end()
 	defer reader.connection.client.release(reader.connection)
 	return reader.body.Close()
 }
@@ -164,6 +189,8 @@ type Gap struct {
 	Register string
 	// Final says that they will not come any more.
 	Final bool
+	// Reason says why they were not delivered, and what to do. Empty: retention has removed them, or they are delayed.
+	Reason string
 }
 
 // Erasure is the order of a private register's owner to erase the bodies of transactions. It may come more than once.
@@ -188,6 +215,10 @@ func (missed *MissedError) Error() string {
 	if missed.Gap.Origin != "" {
 		which = "numbers of " + missed.Gap.Origin
 	}
+	if missed.Gap.Reason != "" {
+		return fmt.Sprintf("transactions at %s %d to %d were not delivered (%s): set OnMissed to continue without them",
+			which, missed.Gap.First, missed.Gap.Last, missed.Gap.Reason)
+	}
 	return fmt.Sprintf("%s %d to %d were removed before they were read: set OnMissed to continue without them",
 		which, missed.Gap.First, missed.Gap.Last)
 }
@@ -198,14 +229,14 @@ type Batch []*Transaction
 // Fail keeps the batch from counting as processed, so that its transactions come again. If the database transaction of Once is
 // still open, what was written since Once is rolled back.
 func (batch Batch) Fail(reason error) {
-	failed := map[*once]Batch{}
+	byCall := map[*once]Batch{}
 	for _, transaction := range batch {
 		transaction.setFailure(reason)
 		for _, call := range transaction.onces {
-			failed[call] = append(failed[call], transaction)
+			byCall[call] = append(byCall[call], transaction)
 		}
 	}
-	for call, transactions := range failed {
+	for call, transactions := range byCall {
 		if len(transactions) == len(call.fresh) {
 			call.failAll()
 			continue

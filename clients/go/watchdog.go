@@ -15,6 +15,7 @@ var errSilent = errors.New("it is silent for too long")
 type watchdog struct {
 	timer      *time.Timer
 	limit      time.Duration
+	ctx        context.Context
 	cancel     context.CancelCauseFunc
 	isAnswered atomic.Bool
 }
@@ -22,7 +23,7 @@ type watchdog struct {
 // watch returns the context for a request, and its running watchdog.
 func watch(ctx context.Context, limit time.Duration) (context.Context, *watchdog) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	return ctx, &watchdog{timer: time.AfterFunc(limit, func() { cancel(errSilent) }), limit: limit, cancel: cancel}
+	return ctx, &watchdog{timer: time.AfterFunc(limit, func() { cancel(errSilent) }), limit: limit, ctx: ctx, cancel: cancel}
 }
 
 func (watchdog *watchdog) stop() {
@@ -35,7 +36,7 @@ func (watchdog *watchdog) upload(body io.Reader) io.Reader {
 	if _, isSmall := body.(*bytes.Reader); isSmall || body == nil {
 		return body
 	}
-	return &watchedUpload{body, watchdog}
+	return &watchedUpload{body: body, watchdog: watchdog}
 }
 
 func (watchdog *watchdog) download(body io.ReadCloser) io.ReadCloser {
@@ -46,15 +47,35 @@ func (watchdog *watchdog) download(body io.ReadCloser) io.ReadCloser {
 
 type watchedUpload struct {
 	body     io.Reader
+	buffer   []byte
 	watchdog *watchdog
 }
 
+// Read returns when the request ends, even if the body is a pipe that blocks: the transport waits for this call.
 func (upload *watchedUpload) Read(buffer []byte) (int, error) {
+	ctx := upload.watchdog.ctx
+	if ctx.Err() != nil {
+		return 0, context.Cause(ctx)
+	}
 	if !upload.watchdog.isAnswered.Load() {
 		upload.watchdog.timer.Stop()
 		defer upload.watchdog.timer.Reset(upload.watchdog.limit)
 	}
-	return upload.body.Read(buffer)
+	if len(upload.buffer) < len(buffer) {
+		upload.buffer = make([]byte, len(buffer))
+	}
+	count, read := 0, make(chan error, 1)
+	go func() {
+		var err error
+		count, err = upload.body.Read(upload.buffer[:len(buffer)])
+		read <- err
+	}()
+	select {
+	case err := <-read:
+		return copy(buffer, upload.buffer[:count]), err
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
 }
 
 type watchedDownload struct {

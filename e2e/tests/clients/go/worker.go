@@ -2,6 +2,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"database/sql"
@@ -36,6 +37,7 @@ func main() {
 		"publish": publish, "stream": stream, "consume": consume, "work": work, "read": read, "list": list,
 		"submit": submit, "copy": copyBodies, "gaps": gaps, "erasures": erasures, "uncounted": uncounted,
 		"bodies": bodies, "again": again, "bill": bill,
+		"handle": handle, "fetch": fetch, "many": many, "cursor": showCursor, "prune": prune, "closing": closing,
 	}[os.Args[1]]
 	if err := job(ctx, client, os.Args[3], os.Args[4]); err != nil {
 		log.Fatal(err)
@@ -181,10 +183,11 @@ func list(ctx context.Context, client *peer.Client, cursor, count string) error 
 
 func submit(ctx context.Context, client *peer.Client, text, path string) error {
 	var given struct {
-		Register, Key    string
-		Ack              any
-		Wait, Patience   float64
-		Private, Receipt bool
+		Register, Key            string
+		Ack                      any
+		Wait, Patience           float64
+		Private, Receipt, Buffer bool
+		Headers                  *peer.Headers
 	}
 	if err := json.Unmarshal([]byte(text), &given); err != nil {
 		return err
@@ -193,11 +196,15 @@ func submit(ctx context.Context, client *peer.Client, text, path string) error {
 	outside, _ := given.Ack.(string)
 	options := peer.SubmitOptions{
 		Register: given.Register, Key: given.Key, Ack: int(holders), AckOutside: peer.FailureDomain(outside), Private: given.Private,
-		Wait: seconds(given.Wait), Patience: seconds(given.Patience),
+		Wait: seconds(given.Wait), Patience: seconds(given.Patience), Headers: given.Headers,
 	}
+	var body io.Reader
 	body, err := os.Open(path)
 	if err != nil {
 		return err
+	}
+	if given.Buffer {
+		body = bytes.NewBuffer(must(io.ReadAll(body)))
 	}
 	var receipt peer.Receipt
 	if given.Receipt {
@@ -205,6 +212,10 @@ func submit(ctx context.Context, client *peer.Client, text, path string) error {
 	} else {
 		receipt.ID, err = client.Submit(ctx, body, options)
 	}
+	return json.NewEncoder(os.Stdout).Encode(describeResult(receipt, err))
+}
+
+func describeResult(receipt peer.Receipt, err error) map[string]any {
 	var (
 		pending     *peer.PendingError
 		refused     *peer.RefusedError
@@ -218,12 +229,12 @@ func submit(ctx context.Context, client *peer.Client, text, path string) error {
 		result = map[string]any{"error": "Refused", "message": err.Error(), "status": refused.Status}
 	case errors.As(err, &unavailable):
 		result = map[string]any{"error": "Unavailable", "message": err.Error()}
-	case err != nil:
-		return err
+	default:
+		check(err)
 	}
 	result["id"], result["private"] = receipt.ID, receipt.Private
 	result["duplicate"], result["holders"] = receipt.Duplicate, receipt.Holders
-	return json.NewEncoder(os.Stdout).Encode(result)
+	return result
 }
 
 func copyBodies(ctx context.Context, client *peer.Client, how, path string) error {
@@ -346,7 +357,7 @@ func openDatabase(path string) (*sql.DB, string, error) {
 		name, source, placeholder = "postgres", path, "$1"
 	}
 	database, err := sql.Open(name, source)
-	if err == nil {
+	if err == nil && name == "sqlite" {
 		_, err = database.Exec("CREATE TABLE IF NOT EXISTS handled (event TEXT)")
 	}
 	return database, placeholder, err

@@ -1,0 +1,127 @@
+package peer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"time"
+)
+
+// consumeTakeGrace exceeds the time of a take that finds transactions waiting. Guess.
+const consumeTakeGrace = time.Second
+
+var errNoHandler = errors.New("the handler is nil: give the function that processes a transaction")
+
+// Handler processes a transaction. Returning nil acknowledges it, and an error or a panic fails it. The context has the values of
+// the one that Consume was given, but is not cancelled with it, so that the handler can finish.
+type Handler func(ctx context.Context, transaction *Transaction) error
+
+// ConsumeOptions are those of Consume and ConsumeTx.
+type ConsumeOptions struct {
+	// Registers selects transactions; without any, all are delivered.
+	Registers []string
+	// Start is where a new cursor starts: earliest, latest, or a time such as 2026-01-31T12:00:00Z. Empty: earliest.
+	Start string
+	// Concurrency is how many handlers run at a time. 0: one.
+	Concurrency int
+	// ParkAfter makes the peer retry a failed transaction alone, and park it after so many attempts. 0: it is repeated for ever.
+	ParkAfter int
+	// Backoff is the pause after a failure, which doubles with ParkAfter. 0: a second.
+	Backoff time.Duration
+	// OnMissed gets each gap while no handler runs. Without it, transactions that were removed end Consume with a MissedError.
+	OnMissed func(Gap)
+	// OnErasure gets each erasure while no handler runs. If it returns an error, Consume ends with that, and the erasure comes again.
+	OnErasure func(Erasure) error
+	// Lease is after what time the batch of a program that has died goes to another consumer of the cursor. It is extended while
+	// the program works. 0: 30 seconds.
+	Lease time.Duration
+	// Size is the largest batch. 0: 100.
+	Size int
+	// WorkMax is how long the lease is extended without progress, so that a program that hangs loses its batch. 0: an hour.
+	WorkMax time.Duration
+}
+
+// Consume calls the handler for every transaction, and outlasts outages of the peers. The peer keeps the place under the name of
+// the cursor. Without Concurrency and ParkAfter, the transactions of one origin keep their order: after a failure nothing later
+// runs until the retry succeeds, and programs that share the cursor take turns.
+//
+// When ctx ends, Consume starts no further handler, waits for the running ones, reports their results, and returns nil.
+func (client *Client) Consume(ctx context.Context, cursor string, handler Handler, options ConsumeOptions) error {
+	if handler == nil {
+		return errNoHandler
+	}
+	if options.Concurrency < 0 {
+		return fmt.Errorf("the concurrency is %d: give the number of handlers that may run at a time", options.Concurrency)
+	}
+	ctx, end := client.calls.begin(ctx)
+	defer end()
+	consumer := newConsumer(newConnection(client), cursor, SubscribeOptions{
+		Registers: options.Registers, Start: options.Start, OnMissed: options.OnMissed, OnErasure: options.OnErasure,
+		Lease: cmp.Or(options.Lease, defaultLease), Size: cmp.Or(options.Size, defaultSize), WorkMax: options.WorkMax,
+		ParkAfter: options.ParkAfter, Backoff: options.Backoff,
+	})
+	defer consumer.connection.close()
+	consumer.conflictPatience, consumer.takeGrace = forever, consumeTakeGrace
+	if options.Concurrency > 1 {
+		return ignoreCancellation(ctx, newHandlerPool(consumer, handler, options.Concurrency).run(ctx))
+	}
+	consumer.isOrdered = options.ParkAfter == 0
+	return ignoreCancellation(ctx, consumer.run(ctx, func(answer *taken, lease *lease) (bool, error) {
+		return true, handleInOrder(ctx, consumer, handler, answer, lease)
+	}))
+}
+
+func ignoreCancellation(ctx context.Context, err error) error {
+	if errors.Is(err, ctx.Err()) || errors.Is(err, contextError(ctx)) {
+		return nil
+	}
+	return err
+}
+
+// handleInOrder works on a batch up to its first failure.
+func handleInOrder(ctx context.Context, consumer *consumer, handler Handler, answer *taken, lease *lease) error {
+	for index, event := range answer.Events {
+		if ctx.Err() != nil || index > 0 && lease.isAtRisk() {
+			break
+		}
+		if !event.isTransaction() {
+			if err := consumer.notify(answer, lease, index); err != nil {
+				return err
+			}
+			continue
+		}
+		lease.results.beginRun(index, 1)
+		result, reason := handler.call(ctx, event.transaction(consumer.newDelivery(answer, lease), index))
+		if lease.results.settleInRun(index, result, reason); result == failed {
+			return consumer.backOff(ctx)
+		}
+	}
+	return nil
+}
+
+// call runs the handler, and logs its failure.
+func (handler Handler) call(ctx context.Context, transaction *Transaction) (result outcome, reason string) {
+	run := transaction.delivery
+	defer func() {
+		if cause := recover(); cause != nil {
+			result, reason = failed, fmt.Sprint("panic: ", cause)
+			slog.Error("a handler has panicked", "cursor", run.cursor, "stack", string(debug.Stack()))
+		}
+		if run.isErased.Load() {
+			// An erased transaction is processed whatever the handler reports: no attempt can succeed.
+			result, reason = acknowledged, ""
+		} else if result == failed {
+			logFailure(run.cursor, Batch{transaction}, reason)
+		}
+	}()
+	if err := handler(context.WithoutCancel(ctx), transaction); err != nil {
+		return failed, err.Error()
+	}
+	if reason := run.failure.Load(); reason != nil {
+		return failed, *reason
+	}
+	return acknowledged, ""
+}

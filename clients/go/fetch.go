@@ -1,0 +1,141 @@
+package peer
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// defaultFetchTimeout is how long Fetch waits for the first transaction.
+const defaultFetchTimeout = 5 * time.Second
+
+// FetchOptions are those of Fetch.
+type FetchOptions struct {
+	// Registers selects transactions; without any, all are delivered.
+	Registers []string
+	// Start is where a new cursor starts: earliest, latest, or a time such as 2026-01-31T12:00:00Z. Empty: earliest.
+	Start string
+	// Size is the largest batch. 0: 100.
+	Size int
+	// Timeout is how long Fetch waits for the first transaction. A failover can take up to 15 seconds longer. 0: 5 seconds.
+	Timeout time.Duration
+	// ParkAfter makes the peer retry a failed transaction alone, and park it after so many attempts. 0: it comes again at once.
+	ParkAfter int
+	// Backoff is the pause after the first failure with ParkAfter, and doubles. 0: a second.
+	Backoff time.Duration
+	// OnMissed gets each gap. Without it, Fetch returns a MissedError if transactions were removed.
+	OnMissed func(Gap)
+	// OnErasure gets each erasure. If it returns an error, Fetch returns that, and the erasure comes again.
+	OnErasure func(Erasure) error
+	// Lease is after what time the batch of a program that has died goes to another consumer of the cursor. It is extended until
+	// the batch is closed. 0: 30 seconds.
+	Lease time.Duration
+	// WorkMax is how long the lease is extended without a call of Ack or Fail. 0: an hour.
+	WorkMax time.Duration
+}
+
+// FetchedBatch is the result of Fetch. Call Ack or Fail on each of its transactions, and Close it.
+type FetchedBatch struct {
+	// Transactions is empty if none has come in time.
+	Transactions Batch
+
+	delivery *delivery
+	finish   func() error
+}
+
+// Close reports the results to the peer, unless the last Ack or Fail has done so, and returns the error of that report.
+// Transactions without a result come again, and no attempt is counted for them.
+func (fetched *FetchedBatch) Close() error {
+	if fetched.finish == nil {
+		return nil
+	}
+	defer runtime.KeepAlive(fetched.delivery)
+	return fetched.finish()
+}
+
+// Fetch takes one batch of a cursor. It returns as soon as there is a transaction, or with an empty batch after the timeout.
+func (client *Client) Fetch(ctx context.Context, cursor string, options FetchOptions) (fetched *FetchedBatch, err error) {
+	ctx, end := client.calls.begin(ctx)
+	defer end()
+	consumer := newConsumer(client.acquire(), cursor, SubscribeOptions{
+		Registers: options.Registers, Start: options.Start, OnMissed: options.OnMissed, OnErasure: options.OnErasure,
+		Lease: cmp.Or(options.Lease, defaultLease), WorkMax: options.WorkMax, ParkAfter: options.ParkAfter, Backoff: options.Backoff,
+	})
+	defer func() {
+		// A batch with transactions keeps the connection until it is closed.
+		if fetched == nil || fetched.finish == nil {
+			client.release(consumer.connection)
+		}
+	}()
+	what := takeRequest{size: cmp.Or(options.Size, defaultSize), until: time.Now().Add(cmp.Or(options.Timeout, defaultFetchTimeout))}
+	for {
+		if what.patience = time.Until(what.until); client.tls != nil {
+			what.patience = max(what.patience, failoverPeriod)
+		}
+		consumer.connection.leaveLonePeer(ctx, nil)
+		answer, lease, err := consumer.take(ctx, what)
+		if lease != nil {
+			fetched, err = openBatch(ctx, consumer, answer, lease)
+		}
+		if fetched != nil || err != nil {
+			return fetched, err
+		}
+		if !time.Now().Before(what.until) {
+			return &FetchedBatch{}, nil
+		}
+	}
+}
+
+// openBatch handles the gaps and erasures at the start of a batch, and returns the transactions up to the next one.
+// If it returns none, it has ended the lease.
+func openBatch(ctx context.Context, consumer *consumer, answer *taken, lease *lease) (fetched *FetchedBatch, err error) {
+	defer func() {
+		if fetched == nil {
+			_ = consumer.finish(ctx, lease)
+		}
+	}()
+	for index, event := range answer.Events {
+		if event.isTransaction() {
+			return newFetchedBatch(ctx, consumer, answer, lease, index), nil
+		}
+		if err := consumer.notify(answer, lease, index); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+func newFetchedBatch(ctx context.Context, consumer *consumer, answer *taken, lease *lease, first int) *FetchedBatch {
+	var (
+		isClosed atomic.Bool
+		left     atomic.Int64
+	)
+	finish := sync.OnceValue(func() error {
+		isClosed.Store(true)
+		defer consumer.connection.client.release(consumer.connection)
+		return consumer.finish(ctx, lease)
+	})
+	run := consumer.newDelivery(answer, lease)
+	batch := answer.transactions(run, first, len(answer.Events))
+	left.Store(int64(len(batch)))
+	run.settle = func(index int, result outcome, reason string) {
+		switch {
+		case !lease.results.settle(index, result, reason):
+		case isClosed.Load():
+			run.client.warnRarely("Ack or Fail was called after the batch was closed, so the transaction comes again", "cursor", consumer.cursor)
+		case left.Add(-1) == 0:
+			_ = finish()
+		}
+	}
+	runtime.AddCleanup(run, func(cursor string) {
+		if !isClosed.Load() {
+			slog.Warn("a fetched batch was not closed, which has held up its transactions: call Close", "cursor", cursor)
+			go finish()
+		}
+	}, consumer.cursor)
+	return &FetchedBatch{Transactions: batch, delivery: run, finish: finish}
+}
