@@ -1,13 +1,30 @@
 namespace Sorcha.PeerNetwork;
 
 /// <summary>The base of the exceptions of this library.</summary>
-public abstract class PeerException(string message, Exception? cause = null) : Exception(message, cause);
+public abstract class PeerException(string message, Exception? cause = null) : Exception(message, cause)
+{
+    internal static PeerException FromStatus(int status, string reason, string? field, TimeSpan retryAfter = default) =>
+        // With these the peer is busy, stops, or has no room at the moment.
+        status is 408 or 429 or 502 or 503 or 504 or 507
+            ? new UnavailableException(reason) { Status = status, RetryAfter = retryAfter }
+            : new RefusedException(status, reason) { Field = field };
+}
 
 /// <summary>The peer refuses the request, and would again.</summary>
 public sealed class RefusedException(int status, string reason) : PeerException(reason)
 {
     /// <summary>As in HTTP.</summary>
     public int Status { get; } = status;
+
+    /// <summary>The parameter at fault, if the peer names one.</summary>
+    internal string? Field { get; init; }
+
+    /// <summary>Other consumers of the cursor use another filter. Peers before 0.3.0 name no field.</summary>
+    internal bool IsFilterConflict => Status == 409 && (Field == "cursor" || Mentions("the other consumers of cursor"));
+
+    internal bool IsUnknownParameter(string name) => Status == 400 && Field != name && Mentions($"parameter '{name}'");
+
+    internal bool Mentions(string text) => Message.Contains(text, StringComparison.Ordinal);
 }
 
 /// <summary>The peer cannot answer now.</summary>
@@ -15,6 +32,20 @@ public class UnavailableException(string reason, Exception? cause = null) : Peer
 {
     /// <summary>The peer's advice when to try again, or zero.</summary>
     public TimeSpan RetryAfter { get; init; }
+
+    /// <summary>As in HTTP, or 0 without an answer.</summary>
+    internal int Status { get; init; }
+
+    /// <summary>The peer that a 421 has named.</summary>
+    internal string? ServedBy { get; init; }
+
+    /// <summary>That peer has live consumers of the cursor.</summary>
+    internal bool IsInUse { get; init; }
+
+    internal bool IsSilent { get; init; }
+
+    /// <summary>The peer may have carried out the request.</summary>
+    internal bool IsAnswerLost { get; init; }
 }
 
 /// <summary>The connection ended before the body did. What was read is not the whole body: open it again.</summary>
@@ -44,9 +75,10 @@ public sealed class PendingException(Receipt receipt, int wanted, string key, st
     public string Key { get; } = key;
 }
 
-/// <summary>Transactions were removed before this subscriber read them.</summary>
+/// <summary>Transactions were removed or skipped before this subscriber read them.</summary>
 public sealed class MissedException(Gap gap) : PeerException(
-    $"{(gap.Origin is null ? "positions" : $"numbers of {gap.Origin}")} {gap.First} to {gap.Last} were removed before they were read: "
+    $"{(gap.Origin is null ? "positions" : $"numbers of {gap.Origin}")} {gap.First} to {gap.Last} "
+    + (gap.Reason is null ? "were removed before they were read: " : $"were skipped ({gap.Reason}): ")
     + "set OnMissed to continue without them")
 {
     /// <summary>Which ones.</summary>

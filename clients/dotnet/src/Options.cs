@@ -45,6 +45,30 @@ public sealed record SubmitOptions
 
     /// <summary>Makes the peer refuse the transaction unless <see cref="Register"/> is a private register.</summary>
     public bool Private { get; init; }
+
+    /// <summary>
+    /// Text pairs for consumers, such as <c>content-type</c>; at most 1 KiB in all. An erasure cannot remove headers, so keep personal
+    /// data in the body.
+    /// </summary>
+    public IReadOnlyDictionary<string, string>? Headers { get; init; }
+}
+
+/// <summary>The options that many submissions share.</summary>
+public sealed record SubmitManyOptions
+{
+    private static readonly SubmitOptions Defaults = new();
+
+    /// <summary>How many other peers must hold each transaction. The default is the peer's: none if its storage is durable.</summary>
+    public int? Ack { get; init; }
+
+    /// <inheritdoc cref="SubmitOptions.AckOutside"/>
+    public FailureDomain? AckOutside { get; init; }
+
+    /// <summary>How long the peer waits for the holders of a transaction. Once that has run out, later transactions wait only briefly.</summary>
+    public TimeSpan Wait { get; init; } = Defaults.Wait;
+
+    /// <summary>How long a peer that is busy or away is tried again without any progress.</summary>
+    public TimeSpan Patience { get; init; } = Defaults.Patience;
 }
 
 /// <summary>The options of a subscription.</summary>
@@ -76,6 +100,71 @@ public sealed record SubscribeOptions
 
     /// <summary>The pause after a failure, which doubles with <see cref="ParkAfter"/>.</summary>
     public TimeSpan Backoff { get; init; } = TimeSpan.FromSeconds(1);
+}
+
+/// <summary>What <see cref="ConsumeOptions"/> and <see cref="FetchOptions"/> share.</summary>
+public abstract record CursorOptions
+{
+    private static readonly SubscribeOptions Defaults = new();
+
+    /// <inheritdoc cref="SubscribeOptions.Registers"/>
+    public IReadOnlyList<string> Registers { get; init; } = [];
+
+    /// <inheritdoc cref="SubscribeOptions.Start"/>
+    public string Start { get; init; } = Defaults.Start;
+
+    /// <inheritdoc cref="SubscribeOptions.OnMissed"/>
+    public Func<Gap, CancellationToken, ValueTask>? OnMissed { get; init; }
+
+    /// <inheritdoc cref="SubscribeOptions.OnErasure"/>
+    public Func<Erasure, CancellationToken, ValueTask>? OnErasure { get; init; }
+
+    /// <inheritdoc cref="SubscribeOptions.Lease"/>
+    public TimeSpan Lease { get; init; } = TimeSpan.FromSeconds(30);
+
+    /// <inheritdoc cref="SubscribeOptions.WorkMax"/>
+    public TimeSpan WorkMax { get; init; } = Defaults.WorkMax;
+
+    /// <summary>The largest batch, at most 1,000.</summary>
+    public int Size { get; init; } = 100;
+
+    /// <inheritdoc cref="SubscribeOptions.ParkAfter"/>
+    public int ParkAfter { get; init; }
+
+    /// <inheritdoc cref="SubscribeOptions.Backoff"/>
+    public TimeSpan Backoff { get; init; } = Defaults.Backoff;
+
+    internal SubscribeOptions ToSubscribeOptions()
+    {
+        ArgumentOutOfRangeException.ThrowIfNegativeOrZero(Size);
+        ArgumentOutOfRangeException.ThrowIfLessThanOrEqual(Lease, TimeSpan.Zero);
+        ArgumentOutOfRangeException.ThrowIfLessThan(Backoff, TimeSpan.Zero);
+        return new()
+        {
+            Registers = Registers,
+            Start = Start,
+            OnMissed = OnMissed,
+            OnErasure = OnErasure,
+            Lease = Lease,
+            WorkMax = WorkMax,
+            ParkAfter = ParkAfter,
+            Backoff = Backoff,
+        };
+    }
+}
+
+/// <summary>The options of a consumer with a handler.</summary>
+public sealed record ConsumeOptions : CursorOptions
+{
+    /// <summary>How many handlers run at a time. With 1 and without parking, the transactions of each origin keep their order.</summary>
+    public int Concurrency { get; init; } = 1;
+}
+
+/// <summary>The options of a single fetch. Without parking, a failed transaction comes again at once.</summary>
+public sealed record FetchOptions : CursorOptions
+{
+    /// <summary>How long to wait for the first transaction.</summary>
+    public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(5);
 }
 
 /// <summary>A kind of group of peers that can be lost together. Both are settings of each peer.</summary>

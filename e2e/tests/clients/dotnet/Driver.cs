@@ -1,13 +1,22 @@
-// As much of a System.Data.Common driver as `OnceAsync` uses.
+// As much of a System.Data.Common driver as the library uses.
 #nullable disable
 using System.Collections;
 using System.Data;
 using System.Data.Common;
 
-sealed class DatabaseException(string message) : DbException(message);
+sealed class DatabaseException(string message, string state = null) : DbException(message)
+{
+    public override string SqlState => state;
+}
 
-/// <summary>A connection that passes each statement with its values to a function, which returns the number of changed rows.</summary>
-sealed class Driver(Func<string, object[], int> execute) : DbConnection
+sealed class DataSource(string url) : DbDataSource
+{
+    public override string ConnectionString => url;
+    protected override DbConnection CreateDbConnection() => Postgres.Open(url);
+}
+
+/// <summary>A connection that passes each statement with its values to a function, which returns the number of changed rows and the first text.</summary>
+sealed class Driver(Func<string, object[], (int Rows, string Text)> execute, Action close = null) : DbConnection
 {
     public override string ConnectionString { get; set; }
     public override string Database => "";
@@ -15,10 +24,12 @@ sealed class Driver(Func<string, object[], int> execute) : DbConnection
     public override string ServerVersion => "";
     public override ConnectionState State => ConnectionState.Open;
     public DbTransaction OpenTransaction { get; set; }
-    public int Execute(string sql, object[] values) => execute(sql, values);
+    public int Execute(string sql, object[] values) => execute(sql, values).Rows;
+    public string Query(string sql, object[] values) => execute(sql, values).Text;
     public override void ChangeDatabase(string name) => throw new NotSupportedException();
     public override void Open() { }
     public override void Close() { }
+    protected override void Dispose(bool disposing) => close?.Invoke();
     protected override DbCommand CreateDbCommand() => new Command(this);
 
     protected override DbTransaction BeginDbTransaction(IsolationLevel level)
@@ -34,6 +45,14 @@ sealed class DatabaseTransaction(Driver database) : DbTransaction
     protected override DbConnection DbConnection => database.OpenTransaction == this ? database : null;
     public override void Commit() => End("COMMIT");
     public override void Rollback() => End("ROLLBACK");
+
+    protected override void Dispose(bool disposing)
+    {
+        if (DbConnection is not null)
+        {
+            Rollback();
+        }
+    }
 
     private void End(string statement)
     {
@@ -54,14 +73,15 @@ sealed class Command(Driver database) : DbCommand
     protected override DbParameterCollection DbParameterCollection { get; } = new Parameters();
     public override void Cancel() { }
     public override void Prepare() { }
-    public override object ExecuteScalar() => throw new NotSupportedException();
+    public override object ExecuteScalar() => (object)database.Query(CommandText, Bind()) ?? DBNull.Value;
+    public override int ExecuteNonQuery() => database.Execute(CommandText, Bind());
     protected override DbDataReader ExecuteDbDataReader(CommandBehavior behavior) => throw new NotSupportedException();
     protected override DbParameter CreateDbParameter() => new Parameter();
 
     // Microsoft.Data.Sqlite demands the transaction, too.
-    public override int ExecuteNonQuery() => Transaction != database.OpenTransaction
+    private object[] Bind() => Transaction != database.OpenTransaction
         ? throw new InvalidOperationException("the command is not in the open transaction")
-        : database.Execute(CommandText, [.. Parameters.Cast<DbParameter>().OrderBy(each => each.ParameterName).Select(each => each.Value)]);
+        : [.. Parameters.Cast<DbParameter>().OrderBy(each => each.ParameterName).Select(each => each.Value)];
 }
 
 sealed class Parameter : DbParameter

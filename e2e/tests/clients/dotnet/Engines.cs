@@ -4,6 +4,7 @@ using System.Runtime.InteropServices;
 static class Sqlite
 {
     private const string Library = "libsqlite3.so.0";
+    private const int Row = 100;
     private const int Done = 101;
     /// <summary>SQLITE_TRANSIENT: SQLite copies the text.</summary>
     private const nint Transient = -1;
@@ -22,9 +23,10 @@ static class Sqlite
                     ? sqlite3_bind_int64(statement, place, number)
                     : sqlite3_bind_text(statement, place, (string)value, -1, Transient);
             }
-            var error = sqlite3_step(statement) == Done ? null : Marshal.PtrToStringUTF8(sqlite3_errmsg(database));
+            var error = sqlite3_step(statement) is Row or Done ? null : Marshal.PtrToStringUTF8(sqlite3_errmsg(database));
+            var text = Marshal.PtrToStringUTF8(sqlite3_column_text(statement, 0));
             sqlite3_finalize(statement);
-            return error is null ? sqlite3_changes(database) : throw new DatabaseException($"{sql}: {error}");
+            return error is null ? (sqlite3_changes(database), text) : throw new DatabaseException($"{sql}: {error}");
         });
     }
 
@@ -35,6 +37,7 @@ static class Sqlite
     [DllImport(Library)] private static extern int sqlite3_bind_int64(nint statement, int place, long value);
     [DllImport(Library)] private static extern int sqlite3_bind_text(nint statement, int place, string value, int bytes, nint release);
     [DllImport(Library)] private static extern int sqlite3_step(nint statement);
+    [DllImport(Library)] private static extern nint sqlite3_column_text(nint statement, int column);
     [DllImport(Library)] private static extern int sqlite3_finalize(nint statement);
     [DllImport(Library)] private static extern int sqlite3_changes(nint database);
     [DllImport(Library)] private static extern nint sqlite3_errmsg(nint database);
@@ -44,6 +47,8 @@ static class Postgres
 {
     private const string Library = "libpq.so.5";
     private const int CommandOk = 1;
+    private const int TuplesOk = 2;
+    private const int SqlStateField = 'C';
     // The types as which Npgsql sends a long and a string.
     private const uint BigInt = 20;
     private const uint Text = 25;
@@ -56,11 +61,13 @@ static class Postgres
             uint[] types = [.. values.Select(value => value is long ? BigInt : Text)];
             var result = PQexecParams(connection, sql.Replace("@p", "$"), values.Length, types, [.. values.Select(value => $"{value}")], 0, 0, 0);
             var (status, rows) = (PQresultStatus(result), Marshal.PtrToStringUTF8(PQcmdTuples(result)));
+            var text = status == TuplesOk && PQgetisnull(result, 0, 0) == 0 ? Marshal.PtrToStringUTF8(PQgetvalue(result, 0, 0)) : null;
+            var state = Marshal.PtrToStringUTF8(PQresultErrorField(result, SqlStateField));
             PQclear(result);
-            return status == CommandOk
-                ? int.Parse($"0{rows}")
-                : throw new DatabaseException($"{sql}: {Marshal.PtrToStringUTF8(PQerrorMessage(connection))}");
-        });
+            return status is CommandOk or TuplesOk
+                ? (int.Parse($"0{rows}"), text)
+                : throw new DatabaseException($"{sql}: {Marshal.PtrToStringUTF8(PQerrorMessage(connection))}", state);
+        }, () => PQfinish(connection));
     }
 
     [DllImport(Library)] private static extern nint PQconnectdb(string url);
@@ -68,5 +75,9 @@ static class Postgres
     [DllImport(Library)] private static extern int PQresultStatus(nint result);
     [DllImport(Library)] private static extern nint PQcmdTuples(nint result);
     [DllImport(Library)] private static extern void PQclear(nint result);
+    [DllImport(Library)] private static extern int PQgetisnull(nint result, int row, int column);
+    [DllImport(Library)] private static extern nint PQgetvalue(nint result, int row, int column);
+    [DllImport(Library)] private static extern nint PQresultErrorField(nint result, int field);
+    [DllImport(Library)] private static extern void PQfinish(nint connection);
     [DllImport(Library)] private static extern nint PQerrorMessage(nint connection);
 }

@@ -14,8 +14,8 @@ try
     {
         "publish" => Publish(peer, first, int.Parse(second)),
         "stream" => PublishUntil(peer, first, second),
-        "consume" => Consume(peer, first, second.StartsWith("postgres:") ? Postgres.Open(second) : Sqlite.Open(second)),
-        "uncounted" => Consume(peer, first, new Driver((_, _) => -1)),
+        "consume" => Consume(peer, first, Jobs.OpenDatabase(second)),
+        "uncounted" => Consume(peer, first, new Driver((_, _) => (-1, null))),
         "work" => Work(peer, first, Parse<WorkOptions>(second)),
         "read" => Read(peer, first, int.Parse(second)),
         "list" => List(peer, first, int.Parse(second)),
@@ -24,7 +24,13 @@ try
         "erasures" => Erasures(peer, first, second),
         "bodies" => Bodies(peer, second),
         "again" => Again(peer, first, second),
-        "bill" => Bill(peer, first.Split(','), second.StartsWith("postgres:") ? Postgres.Open(second) : Sqlite.Open(second)),
+        "bill" => Bill(peer, first.Split(','), Jobs.OpenDatabase(second)),
+        "handle" => Jobs.Handle(peer, first, Parse<HandleJob>(second)),
+        "fetch" => Jobs.Fetch(peer, first, Parse<FetchJob>(second)),
+        "many" => Jobs.Many(peer, Parse<SubmitJob>(first), Parse<ManyItem[]>(File.ReadAllText(second))),
+        "cursor" => Jobs.Cursor(peer, first, second),
+        "prune" => Jobs.Prune(peer, first, Parse<PruneJob>(second)),
+        "closing" => Jobs.Closing(peer, second),
         _ => Gaps(peer, first, second),
     });
     return 0;
@@ -68,7 +74,6 @@ static async Task PublishUntil(PeerClient peer, string name, string stop)
 
 static async Task Consume(PeerClient peer, string cursor, Driver database)
 {
-    database.Execute("CREATE TABLE IF NOT EXISTS handled (event TEXT)", []);
     await foreach (var batch in peer.BatchesAsync(cursor, new() { Registers = ["events"], Lease = Seconds(3), Size = 200 }))
     {
         await using var transaction = await database.BeginTransactionAsync();
@@ -161,6 +166,7 @@ static async Task Submit(PeerClient peer, SubmitJob given, string path)
         Ack = given.Ack is { ValueKind: JsonValueKind.Number } count ? count.GetInt32() : null,
         AckOutside = given.Ack is { ValueKind: JsonValueKind.String } name ? Enum.Parse<FailureDomain>(name.ToString(), true) : null,
         Private = given.Private,
+        Headers = given.Headers,
         Wait = Seconds(given.Wait),
         Patience = Seconds(given.Patience),
     };
@@ -295,7 +301,6 @@ static async Task Again(PeerClient peer, string how, string last)
 
 static async Task Bill(PeerClient peer, string[] ways, Driver database)
 {
-    database.Execute("CREATE TABLE IF NOT EXISTS handled (event TEXT)", []);
     foreach (var way in ways)
     {
         await foreach (var batch in peer.BatchesAsync(way, new() { Backoff = Seconds(0.001) }).Take(2))
@@ -333,7 +338,8 @@ static async Task Bill(PeerClient peer, string[] ways, Driver database)
     }
 }
 
-record SubmitJob(string? Key, JsonElement? Ack, bool Private, string Register = "", double Wait = 30, double Patience = 60);
+record SubmitJob(
+    string? Key, JsonElement? Ack, bool Private, Dictionary<string, string>? Headers, string Register = "", double Wait = 30, double Patience = 60);
 
 record WorkOptions(
     string? Slow, string? Hold, string? Bad, string? Outage, double Seconds, int ParkAfter, bool Leave, bool Batches,

@@ -6,13 +6,13 @@ namespace Sorcha.PeerNetwork;
 /// <summary>Transactions that were delivered together. It counts as processed when the next batch is asked for.</summary>
 public sealed class Batch : IReadOnlyList<Transaction>
 {
-    private readonly IReadOnlyList<Transaction> transactions;
-    private readonly Delivery delivery;
+    private readonly Transaction[] transactions;
+    private readonly LoopDelivery delivery;
 
-    internal Batch(IReadOnlyList<Transaction> transactions, Delivery delivery) => (this.transactions, this.delivery) = (transactions, delivery);
+    internal Batch(Transaction[] transactions, LoopDelivery delivery) => (this.transactions, this.delivery) = (transactions, delivery);
 
     /// <inheritdoc/>
-    public int Count => transactions.Count;
+    public int Count => transactions.Length;
 
     /// <inheritdoc/>
     public Transaction this[int index] => transactions[index];
@@ -34,6 +34,7 @@ public sealed class Batch : IReadOnlyList<Transaction>
     public async Task<IReadOnlyList<Transaction>> OnceAsync(DbTransaction databaseTransaction, CancellationToken cancellationToken = default)
     {
         var records = new Processed(databaseTransaction, delivery, cancellationToken);
+        await new Statements(databaseTransaction, cancellationToken).EnsureTablesAsync(Table.ListFor(transactions)).ConfigureAwait(false);
         var once = new Once(records, await records.RecordNewAsync(transactions).ConfigureAwait(false));
         // This call replaces one that was interrupted: the program retries, as after a deadlock.
         delivery.Onces.RemoveAll(each => each.IsInterrupted);
@@ -42,7 +43,7 @@ public sealed class Batch : IReadOnlyList<Transaction>
     }
 
     /// <inheritdoc/>
-    public IEnumerator<Transaction> GetEnumerator() => transactions.GetEnumerator();
+    public IEnumerator<Transaction> GetEnumerator() => transactions.AsEnumerable().GetEnumerator();
 
     IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
 }

@@ -5,12 +5,23 @@ namespace Sorcha.PeerNetwork;
 
 // The JSON of the peer's answers. Peers before 0.2.0 leave some fields out; an answer without a required one is not a peer's.
 
-internal sealed record Problem(string? Detail, string? Peer);
+internal sealed record Problem(string? Detail, string? Peer, string? Field, bool InUse);
 
 internal sealed record Extension([property: JsonRequired] bool Extended);
 
 internal sealed record Submitted(
     [property: JsonRequired] string Id, bool? Private, bool Duplicate, int Holders, bool Pending, string? Warning, string? OtherRegister);
+
+/// <summary>The result of one of many submissions: the fields of <see cref="Submitted"/> or those of a <see cref="Problem"/>.</summary>
+internal sealed record SubmittedItem(
+    [property: JsonRequired] int Status, string? Id, bool? Private, bool Duplicate, int Holders, bool Pending, string? Warning,
+    string? OtherRegister, string? Detail, string? Field);
+
+internal sealed record SubmittedItems([property: JsonRequired] SubmittedItem[] Results);
+
+internal sealed record CursorState(
+    [property: JsonRequired] string Name, ulong Position, long Behind, int Retrying, int Parked, bool Gap, bool Subscribed, string? ServedBy,
+    string? Stuck);
 
 internal sealed record Taken(
     string Batch, [property: JsonRequired] TakenEvent[] Events, bool Acknowledged, string? Cursor, string? Warning, long DuplicateWindowMs);
@@ -19,11 +30,17 @@ internal sealed record Taken(
 internal sealed record TakenEvent(
     string Event, string Id, string Register, bool Private, string Origin, long PublishedUnixMs, ulong Position, long BodyBytes, bool Late,
     int Attempt, string? IdempotencyHash, byte[]? Body, ulong From, ulong To, ulong FromSequence, ulong ToSequence, bool Removed,
-    string Signer, long IssuedUnixMs, string Reason, string[] Transactions);
+    string Signer, long IssuedUnixMs, string Reason, string[] Transactions, Dictionary<string, string>? Headers)
+{
+    [JsonIgnore]
+    public bool IsTransaction => Event == "transaction";
+}
 
 [JsonSourceGenerationOptions(JsonSerializerDefaults.Web)]
 [JsonSerializable(typeof(Problem))]
 [JsonSerializable(typeof(Extension))]
 [JsonSerializable(typeof(Submitted))]
+[JsonSerializable(typeof(SubmittedItems))]
+[JsonSerializable(typeof(CursorState))]
 [JsonSerializable(typeof(Taken))]
 internal sealed partial class Answers : JsonSerializerContext;

@@ -1,27 +1,6 @@
+using System.Collections.ObjectModel;
+
 namespace Sorcha.PeerNetwork;
-
-/// <summary>What the transactions share that the caller gets together. <c>Address</c> is that of the peer that delivered them.</summary>
-internal sealed record Delivery(Endpoint Endpoint, string Address, string Cursor, long DuplicateWindowMs)
-{
-    /// <summary>The reason, once the caller has reported a failure.</summary>
-    public string? Failure { get; set; }
-
-    /// <summary>The peer has answered that one of the bodies is erased.</summary>
-    public bool IsErased { get; set; }
-
-    /// <summary>The calls of <see cref="Batch.OnceAsync"/> with these transactions.</summary>
-    public List<Once> Onces { get; } = [];
-
-    /// <summary>Is called when the caller asks for more, or has left its loop.</summary>
-    public void Finish()
-    {
-        if (Onces.FindAll(once => !once.Finish()).Count > 0)
-        {
-            Failure ??= "the consumer has left its loop over once";
-        }
-        Onces.Clear();
-    }
-}
 
 /// <summary>One transaction.</summary>
 public sealed class Transaction
@@ -32,7 +11,7 @@ public sealed class Transaction
     private readonly TakenEvent fields;
     private readonly Delivery delivery;
 
-    internal Transaction(TakenEvent fields, Delivery delivery) => (this.fields, this.delivery) = (fields, delivery);
+    internal Transaction(Delivery delivery, int index) => (fields, this.delivery, Index) = (delivery.Lease.Events[index], delivery, index);
 
     /// <summary>64 hexadecimal digits, the same at every peer.</summary>
     public string Id => fields.Id;
@@ -64,20 +43,35 @@ public sealed class Transaction
     /// <summary>1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count.</summary>
     public int Attempt => fields.Attempt;
 
+    /// <summary>The text pairs that its publisher gave it. Names are in lower case, and are looked up in any case.</summary>
+    public IReadOnlyDictionary<string, string> Headers => field ??= fields.Headers is { } headers
+        ? new Dictionary<string, string>(headers, StringComparer.OrdinalIgnoreCase)
+        : ReadOnlyDictionary<string, string>.Empty;
+
+    /// <summary>Its place among the events of its lease.</summary>
+    internal int Index { get; }
+
+    /// <summary>The peer has answered that the body is erased, so no attempt can succeed.</summary>
+    internal bool IsErased { get; private set; }
+
     /// <summary>The same for a transaction and for a retry of its submission that overtook it at another peer.</summary>
     internal string? KeyHash => fields.IdempotencyHash is "" ? null : fields.IdempotencyHash;
 
-    /// <summary>Keeps it from counting as processed, so that it comes again. In a <see cref="Batch"/>, all of the batch does.</summary>
-    public void Fail(string reason)
-    {
-        delivery.Failure = reason ?? "";
-        delivery.Onces.ForEach(once => once.Fail(this));
-    }
+    /// <summary>
+    /// Marks it as processed, whatever happens to the rest of its batch. It has no effect after <see cref="Fail"/>, in a handler, whose
+    /// return acknowledges, or after <see cref="Batch.OnceAsync"/>, where the commit decides.
+    /// </summary>
+    public void Ack() => delivery.Ack(this);
+
+    /// <summary>
+    /// Keeps it from counting as processed, so that it comes again. In a <see cref="Batch"/>, so do all that are not acknowledged.
+    /// </summary>
+    public void Fail(string reason) => delivery.Fail(this, reason ?? "");
 
     /// <summary>The whole body. Large ones are fetched each time: use <see cref="OpenAsync"/> for them.</summary>
     public async ValueTask<byte[]> ReadAsync(CancellationToken cancellationToken = default)
     {
-        delivery.Onces.ForEach(once => once.Begin(this, isRead: true));
+        delivery.NoteRead(this);
         if (fields.Body is { } body)
         {
             return body;
@@ -92,12 +86,12 @@ public sealed class Transaction
     /// <exception cref="RefusedException">With the status 410: the body was erased after its delivery.</exception>
     public async Task<Stream> OpenAsync(CancellationToken cancellationToken = default)
     {
-        delivery.Onces.ForEach(once => once.Begin(this, isRead: true));
+        delivery.NoteRead(this);
         if (fields.Body is { } body)
         {
             return new MemoryStream(body, writable: false);
         }
-        var connection = new Connection(delivery.Endpoint, delivery.Address);
+        var connection = new Connection(delivery.Endpoint, delivery.Lease.Address);
         try
         {
             var patience = delivery.Endpoint.IsSecure ? Route.FailoverPeriod : TimeSpan.Zero;
@@ -109,7 +103,7 @@ public sealed class Transaction
         catch (Exception error)
         {
             connection.Dispose();
-            delivery.IsErased |= error is RefusedException { Status: 410 };
+            IsErased |= error is RefusedException { Status: 410 };
             if (error.InnerException is RefusedException missing)
             {
                 throw missing;

@@ -7,6 +7,9 @@ namespace Sorcha.PeerNetwork;
 /// <summary>What all connections of a client share: where the peers are, how they are verified, and the application's token.</summary>
 internal sealed class Endpoint
 {
+    /// <summary>How many connections are tried to reach another peer behind a single address, such as that of a Service. Guess.</summary>
+    public const int ConnectionsPerService = 6;
+
     /// <summary>The time before a warning is given again.</summary>
     private static readonly TimeSpan WarningPause = TimeSpan.FromMinutes(1);
 
@@ -31,6 +34,7 @@ internal sealed class Endpoint
                 : throw new ArgumentException($"root certificates are given, but '{address}' is without TLS: write https://HOST:PORT");
         }
         ReadToken();
+        Finder = new LinkedPeerFinder(this);
     }
 
     /// <summary>URLs without a path of the API.</summary>
@@ -50,6 +54,8 @@ internal sealed class Endpoint
 
     /// <summary>How long connecting may take, as the last attempt suggests.</summary>
     public TimeSpan ConnectTimeout { get; set; }
+
+    public LinkedPeerFinder Finder { get; }
 
     public static bool IsHeaderValue(string text) => text.All(each => each is '\t' or (>= ' ' and <= '~'));
 

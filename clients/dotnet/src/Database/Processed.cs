@@ -8,12 +8,6 @@ namespace Sorcha.PeerNetwork;
 /// </summary>
 internal sealed class Processed(DbTransaction database, Delivery delivery, CancellationToken cancellation)
 {
-    private const string CreateIds = "CREATE TABLE IF NOT EXISTS sorcha_processed (id CHAR(64) PRIMARY KEY)";
-    private const string CreateCursors =
-        "CREATE TABLE IF NOT EXISTS sorcha_processed_by (id CHAR(64), cursor_name TEXT, PRIMARY KEY (id, cursor_name))";
-    private const string CreateKeys = "CREATE TABLE IF NOT EXISTS sorcha_processed_keys"
-        + " (key_hash TEXT, cursor_name TEXT, published_ms BIGINT NOT NULL, PRIMARY KEY (key_hash, cursor_name))";
-
     private const string AddId = "INSERT INTO sorcha_processed (id) VALUES (@p1) ON CONFLICT DO NOTHING";
     private const string AddFirstCursor = "INSERT INTO sorcha_processed_by (id, cursor_name) VALUES (@p1, @p2) ON CONFLICT DO NOTHING";
 
@@ -33,41 +27,50 @@ internal sealed class Processed(DbTransaction database, Delivery delivery, Cance
         + " AND NOT EXISTS (SELECT 1 FROM sorcha_processed_by WHERE id = sorcha_processed.id AND cursor_name <> @p2)";
     private const string ForgetCursor = "DELETE FROM sorcha_processed_by WHERE id = CAST(@p1 AS CHAR(64)) AND cursor_name = @p2";
 
-    private readonly DbConnection connection =
-        database.Connection ?? throw new InvalidOperationException("the database transaction has ended: begin a new one");
+    private readonly Statements statements = new(database, cancellation);
 
-    /// <summary>Records and returns the transactions that their cursor has not processed.</summary>
+    /// <summary>Records and returns the transactions that their cursor has not processed. The tables must exist.</summary>
     public async Task<List<Transaction>> RecordNewAsync(IReadOnlyList<Transaction> transactions)
     {
-        string[] tables = transactions.Any(each => each.KeyHash is not null) ? [CreateIds, CreateCursors, CreateKeys] : [CreateIds, CreateCursors];
-        foreach (var table in tables)
+        await statements.ExecuteAsync("SAVEPOINT sorcha_once").ConfigureAwait(false);
+        // All workers lock rows in one order, first the ids and then the keys, so that they cannot deadlock.
+        var fresh = await RecordIdsAsync(transactions.OrderBy(each => each.Id, StringComparer.Ordinal)).ConfigureAwait(false);
+        foreach (var transaction in transactions.OrderBy(each => each.KeyHash, StringComparer.Ordinal).Where(fresh.Contains))
         {
-            await CreateTableAsync(table).ConfigureAwait(false);
+            var publishedMs = transaction.Published.ToUnixTimeMilliseconds();
+            if (transaction.KeyHash is { } hash
+                && !await ChangesRowsAsync(AddKey, hash, delivery.Cursor, publishedMs, delivery.DuplicateWindowMs).ConfigureAwait(false))
+            {
+                fresh.Remove(transaction);
+            }
         }
-        await ExecuteAsync("SAVEPOINT sorcha_once").ConfigureAwait(false);
-        var (fresh, withoutCursor, cursor) = (new List<Transaction>(), 0, delivery.Cursor);
+        return [.. transactions.Where(fresh.Contains)];
+    }
+
+    /// <summary>Throws if the database transaction was aborted. PostgreSQL would answer its commit with a silent rollback.</summary>
+    public Task VerifyAsync() => statements.ExecuteAsync("RELEASE SAVEPOINT sorcha_once");
+
+    private async Task<HashSet<Transaction>> RecordIdsAsync(IEnumerable<Transaction> transactions)
+    {
+        var (fresh, withoutCursor, cursor) = (new HashSet<Transaction>(), 0, delivery.Cursor);
         foreach (var transaction in transactions)
         {
-            var (id, publishedMs) = (transaction.Id, transaction.Published.ToUnixTimeMilliseconds());
-            if (await ChangesRowsAsync(AddId, id).ConfigureAwait(false))
+            var id = transaction.Id;
+            if (!await TryAddIdAsync(id).ConfigureAwait(false))
             {
-                await ChangesRowsAsync(AddFirstCursor, id, cursor).ConfigureAwait(false);
+                // The second name is the cursor's without an application, from before the peer named one.
+                if (await ChangesRowsAsync(FindCursor, id, cursor, cursor[(cursor.LastIndexOf(':') + 1)..]).ConfigureAwait(false))
+                {
+                    continue;
+                }
+                // Another cursor may just have pruned the id.
+                if (!await ChangesRowsAsync(AddFurtherCursor, cursor, id).ConfigureAwait(false) && !await TryAddIdAsync(id).ConfigureAwait(false))
+                {
+                    withoutCursor++;
+                    continue;
+                }
             }
-            // The second name is the cursor's without an application, from before the peer named one.
-            else if (await ChangesRowsAsync(FindCursor, id, cursor, cursor[(cursor.LastIndexOf(':') + 1)..]).ConfigureAwait(false))
-            {
-                continue;
-            }
-            else if (!await ChangesRowsAsync(AddFurtherCursor, cursor, id).ConfigureAwait(false))
-            {
-                withoutCursor++;
-                continue;
-            }
-            if (transaction.KeyHash is not { } hash
-                || await ChangesRowsAsync(AddKey, hash, cursor, publishedMs, delivery.DuplicateWindowMs).ConfigureAwait(false))
-            {
-                fresh.Add(transaction);
-            }
+            fresh.Add(transaction);
         }
         if (withoutCursor > 0)
         {
@@ -119,7 +122,7 @@ internal sealed class Processed(DbTransaction database, Delivery delivery, Cance
             {
                 return false;
             }
-            using var command = CreateCommand(open, statement, values);
+            using var command = Statements.CreateCommand(statements.Connection, open, statement, values);
             command.ExecuteNonQuery();
             return true;
         }
@@ -129,43 +132,16 @@ internal sealed class Processed(DbTransaction database, Delivery delivery, Cance
         }
     }
 
-    /// <summary>Tries twice, because in PostgreSQL the statement fails if another worker creates the table at the same time.</summary>
-    private async Task CreateTableAsync(string create)
+    private async Task<bool> TryAddIdAsync(string id)
     {
-        await ExecuteAsync("SAVEPOINT sorcha").ConfigureAwait(false);
-        try
+        var isNew = await ChangesRowsAsync(AddId, id).ConfigureAwait(false);
+        if (isNew)
         {
-            await ExecuteAsync(create).ConfigureAwait(false);
+            await ChangesRowsAsync(AddFirstCursor, id, delivery.Cursor).ConfigureAwait(false);
         }
-        catch (DbException)
-        {
-            await ExecuteAsync("ROLLBACK TO SAVEPOINT sorcha").ConfigureAwait(false);
-            await ExecuteAsync(create).ConfigureAwait(false);
-        }
-        await ExecuteAsync("RELEASE SAVEPOINT sorcha").ConfigureAwait(false);
+        return isNew;
     }
 
     private async Task<bool> ChangesRowsAsync(string statement, params object[] values) =>
-        await ExecuteAsync(statement, values).ConfigureAwait(false) is >= 0 and var rows
-            ? rows > 0
-            : throw new NotSupportedException("once needs a database driver that counts changed rows");
-
-    private async Task<int> ExecuteAsync(string statement, params object[] values)
-    {
-        using var command = CreateCommand(database, statement, values);
-        return await command.ExecuteNonQueryAsync(cancellation).ConfigureAwait(false);
-    }
-
-    private DbCommand CreateCommand(DbTransaction? open, string statement, object[] values)
-    {
-        var command = connection.CreateCommand();
-        (command.Transaction, command.CommandText) = (open, statement);
-        foreach (var (index, value) in values.Index())
-        {
-            var parameter = command.CreateParameter();
-            (parameter.ParameterName, parameter.Value) = ($"@p{index + 1}", value);
-            command.Parameters.Add(parameter);
-        }
-        return command;
-    }
+        await statements.CountChangesAsync(statement, values).ConfigureAwait(false) > 0;
 }

@@ -9,4 +9,8 @@ namespace Sorcha.PeerNetwork;
 /// <param name="Final">They will not come any more.</param>
 /// <param name="Origin">The SPIFFE URI of the peer that numbered them.</param>
 /// <param name="Register">The register within which the origin's numbers count; null: all open registers share them.</param>
-public sealed record Gap(ulong First, ulong Last, bool Final, string? Origin = null, string? Register = null);
+public sealed record Gap(ulong First, ulong Last, bool Final, string? Origin = null, string? Register = null)
+{
+    /// <summary>The peer's explanation, such as a change of the cursor's filter. Null: its retention has removed the transactions.</summary>
+    public string? Reason { get; init; }
+}

@@ -5,7 +5,7 @@ using System.Runtime.ExceptionServices;
 namespace Sorcha.PeerNetwork;
 
 /// <summary>Gives the body of a submission to one attempt after another. It leaves the stream open.</summary>
-internal sealed class Source(Stream body)
+internal sealed class Source(Stream body, string contentType = "application/octet-stream")
 {
     /// <summary>A body is written in parts of this size, so that its progress shows.</summary>
     private const int PartBytes = 64 * 1024;
@@ -44,7 +44,7 @@ internal sealed class Source(Stream body)
     public void ThrowIfUnreadable() => unreadable?.Throw();
 
     public HttpContent ToContent(CancellationTokenSource watchdog, TimeSpan silence) =>
-        new Content(this, watchdog, silence) { Headers = { ContentType = new("application/octet-stream") } };
+        new Content(this, watchdog, silence) { Headers = { ContentType = new(contentType) } };
 
     /// <summary>The time that the stream takes to give a part does not count as silence.</summary>
     private async Task CopyAsync(Stream socket, CancellationTokenSource watchdog, TimeSpan silence, CancellationToken cancellation)

@@ -13,7 +13,10 @@ internal sealed class Route
     /// <summary>The beginning of an outage, in which attempts follow each other quickly.</summary>
     public static readonly TimeSpan FailoverPeriod = TimeSpan.FromSeconds(15);
 
-    private static readonly TimeSpan SilenceMin = TimeSpan.FromSeconds(3);
+    /// <summary>The pause between the attempts of a consumer that waits for other consumers to end.</summary>
+    public static readonly TimeSpan StandbyPause = TimeSpan.FromSeconds(1);
+
+    public static readonly TimeSpan SilenceMin = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan SilenceMax = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan WarnAfter = TimeSpan.FromSeconds(5);
 
@@ -47,43 +50,66 @@ internal sealed class Route
     /// <summary>The next take asks to move the cursor to this peer.</summary>
     public bool TakesOver { get; private set; }
 
+    /// <summary>Other consumers use the cursor at a peer that this client cannot reach.</summary>
+    public bool IsStandby { get; private set; }
+
     /// <summary>How long the peer may be silent beyond the time for which it was asked to wait.</summary>
     public TimeSpan Silence { get; private set; }
 
-    public void AllowLongerSilence() => Silence = 2 * Silence < SilenceMax ? 2 * Silence : SilenceMax;
-
     public void EndOutage()
     {
-        (failingSince, misdirectedSince, pauseSeconds, TakesOver) = (null, null, 0, false);
+        (failingSince, misdirectedSince, pauseSeconds, TakesOver, IsStandby) = (null, null, 0, false, false);
         Silence = endpoint.IsSecure ? SilenceMin : SilenceMax;
     }
 
-    /// <summary>Takes a failure with its status or 0, and the peer that a 421 has named.</summary>
-    public (TimeSpan Pause, bool Reconnects) Recover(UnavailableException error, int status, string? servedBy)
+    /// <summary>Goes to one of the client's addresses, at which new connections then start, too.</summary>
+    public void MoveTo(string address)
     {
+        (index, redirect) = (Array.IndexOf(endpoint.Addresses, address), null);
+        if (endpoint.Preferred != index)
+        {
+            (endpoint.Preferred, endpoint.FailedAt) = (index, Stopwatch.GetTimestamp());
+        }
+    }
+
+    /// <summary>Leaves a peer that refuses what another one may accept.</summary>
+    public void SkipPeer() => FailOver(0);
+
+    public (TimeSpan Pause, bool Reconnects) Recover(UnavailableException error)
+    {
+        IsStandby &= IsRedirected;
+        if (error.IsSilent)
+        {
+            Silence = 2 * Silence < SilenceMax ? 2 * Silence : SilenceMax;
+        }
         var outage = Stopwatch.GetElapsedTime(failingSince ??= Stopwatch.GetTimestamp());
         if (outage > WarnAfter)
         {
             endpoint.WarnRarely("the peer is unavailable, and is tried again", $": {error.Message}");
         }
-        if (!endpoint.IsSecure || status == 429)
+        if (!endpoint.IsSecure || error.Status == 429)
         {
             var pause = BackOff(0.1, 30);
             return (pause > error.RetryAfter ? pause : error.RetryAfter, false);
         }
-        if (Uri.TryCreate($"https://{servedBy}", UriKind.Absolute, out var url))
+        if (Uri.TryCreate($"https://{error.ServedBy}", UriKind.Absolute, out var url))
         {
-            Follow($"https://{url.Authority}");
+            Follow($"https://{url.Authority}", error.IsInUse);
         }
         else
         {
-            FailOver(status);
+            FailOver(error.Status);
+        }
+        if (IsStandby && error.IsInUse)
+        {
+            (failingSince, pauseSeconds) = (null, 0);
+            return (StandbyPause, true);
         }
         return (outage < FailoverPeriod ? BackOff(0.04, 0.25) : BackOff(0.25, 5), !TakesOver);
     }
 
     /// <summary>Goes to the peer that serves the cursor, or stays and takes the cursor over if that has not helped for long.</summary>
-    private void Follow(string address)
+    private void Follow(string address, bool isInUse)
     {
         if (misdirectedSince is null)
         {
@@ -91,7 +117,13 @@ internal sealed class Route
         }
         // A peer that is named for the first time may just have taken over.
         var isNew = followed.Add(address);
-        TakesOver = Stopwatch.GetElapsedTime(misdirectedSince ??= Stopwatch.GetTimestamp()) > TakeOverAfter && !isNew;
+        var misdirected = Stopwatch.GetElapsedTime(misdirectedSince ??= Stopwatch.GetTimestamp());
+        TakesOver = misdirected > TakeOverAfter && !isNew && !isInUse;
+        IsStandby = misdirected > StandbyPause && !isNew && isInUse;
+        if (IsStandby && misdirected > TakeOverAfter)
+        {
+            endpoint.WarnRarely($"this consumer waits as a standby, because its cursor is in use at {address}, which it cannot reach");
+        }
         if (TakesOver)
         {
             misdirectedSince = null;

@@ -1,0 +1,46 @@
+using System.Text.Json.Serialization.Metadata;
+
+namespace Sorcha.PeerNetwork;
+
+/// <summary>The requests about a cursor that deliver no transactions.</summary>
+internal sealed class CursorCalls(Connection connection, string cursor, CancellationToken cancellation)
+{
+    public static string FormatPath(string cursor) => $"/v1/cursors/{Uri.EscapeDataString(cursor)}";
+
+    public Task<CursorInfo> GetAsync() => ReadInfoAsync(HttpMethod.Get, "");
+
+    public async Task<CursorInfo> MoveAsync(string to)
+    {
+        try
+        {
+            return await ReadInfoAsync(HttpMethod.Post, $"/move?to={Uri.EscapeDataString(to)}").ConfigureAwait(false);
+        }
+        catch (RefusedException refused) when (refused.Status == 404)
+        {
+            if (await connection.LacksRouteAsync($"{FormatPath(cursor)}/move", cancellation).ConfigureAwait(false))
+            {
+                throw new RefusedException(refused.Status, "a peer before 0.3.0 cannot move a cursor: upgrade the peer");
+            }
+            throw;
+        }
+    }
+
+    /// <summary>The answer has the stored name and the duplicate window. The request changes neither the cursor nor its filter.</summary>
+    public Task<Taken> TakeNothingAsync() => CallAsync(HttpMethod.Post, "/take?max=0", Answers.Default.Taken);
+
+    private async Task<CursorInfo> ReadInfoAsync(HttpMethod method, string action)
+    {
+        var state = await CallAsync(method, action, Answers.Default.CursorState).ConfigureAwait(false);
+        return new CursorInfo(
+            state.Name, state.Position, state.Behind, state.Retrying, state.Parked, state.Gap, state.Subscribed,
+            state.ServedBy is "" ? null : state.ServedBy, state.Stuck is "" ? null : state.Stuck);
+    }
+
+    private async Task<T> CallAsync<T>(HttpMethod method, string action, JsonTypeInfo<T> type)
+    {
+        await connection.PreferLinkedPeerAsync(cancellation).ConfigureAwait(false);
+        var request = new Request(method, FormatPath(cursor) + action);
+        return await connection.RetryAsync(Route.FailoverPeriod, () => connection.CallAsync(request, type, cancellation), cancellation)
+            .ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,169 @@
+using System.Diagnostics;
+using System.Text.Json;
+using System.Text.Json.Serialization.Metadata;
+
+namespace Sorcha.PeerNetwork;
+
+/// <summary>Sends one request at a time to the peer that its <see cref="Route"/> names, and retries there or at other peers.</summary>
+internal sealed class Connection(Endpoint endpoint, string? address = null) : IDisposable
+{
+    private PeerLink? link;
+    private Task<PeerLink?>? search;
+    private long? leftLonePeer;
+
+    /// <summary>That of the last request.</summary>
+    private string token = "";
+
+    public Endpoint Endpoint => endpoint;
+
+    public Route Route { get; private set; } = new(endpoint, address);
+
+    public PeerLink Link => link ??= new PeerLink(endpoint, Route.Address);
+
+    /// <summary>The next request connects again.</summary>
+    public void Dispose()
+    {
+        link?.Dispose();
+        link = null;
+        DiscardSearch();
+    }
+
+    /// <summary>Makes one attempt, and returns the body of the answer if the peer accepts the request.</summary>
+    public Task<Answer> SendAsync(Request request, CancellationToken cancellation) =>
+        Link.SendAsync(request, token = endpoint.ReadToken(), Route.Silence + request.Wait, cancellation);
+
+    /// <summary>Like <see cref="SendAsync"/>, and parses the answer. One that ends early or is not a peer's counts as no answer.</summary>
+    public async Task<T> CallAsync<T>(Request request, JsonTypeInfo<T> type, CancellationToken cancellation)
+    {
+        using var answer = await SendAsync(request, cancellation).ConfigureAwait(false);
+        try
+        {
+            return await JsonSerializer.DeserializeAsync(answer, type, cancellation).ConfigureAwait(false) ?? throw new JsonException();
+        }
+        catch (Exception error) when (error is IOException or JsonException)
+        {
+            var problem = error is IOException ? error.Message : "check that the address is that of a peer";
+            throw new UnavailableException($"the peer's answer cannot be read: {problem}", error) { IsAnswerLost = true };
+        }
+    }
+
+    /// <summary>Whether the peer is too old for a route. A peer that has the route refuses only the method.</summary>
+    public async Task<bool> LacksRouteAsync(string path, CancellationToken cancellation)
+    {
+        try
+        {
+            using var answer = await SendAsync(new Request(HttpMethod.Get, path), cancellation).ConfigureAwait(false);
+            return false;
+        }
+        catch (PeerException error)
+        {
+            return error is RefusedException { Status: 404 };
+        }
+    }
+
+    /// <summary>Repeats an attempt while its error is temporary, for at most <paramref name="patience"/>, or while a fit peer may be left.</summary>
+    public async Task<T> RetryAsync<T>(TimeSpan patience, Func<Task<T>> attempt, CancellationToken cancellation, Func<bool>? canRepeat = null)
+    {
+        var unfit = new UnfitPeers(endpoint, reportsLostAnswers: patience != TimeSpan.MaxValue);
+        for (var first = Stopwatch.GetTimestamp(); ; cancellation.ThrowIfCancellationRequested())
+        {
+            try
+            {
+                var result = await attempt().ConfigureAwait(false);
+                Route.EndOutage();
+                return result;
+            }
+            catch (RefusedException refused) when (refused.Status == 401 && endpoint.ReadToken() != token && canRepeat?.Invoke() != false)
+            {
+                Route.EndOutage();
+            }
+            catch (PeerException error) when (endpoint.IsSecure && UnfitPeers.IsSymptom(error))
+            {
+                var isAnyLeft = unfit.NoteRefusal(error, Route);
+                Route.SkipPeer();
+                Dispose();
+                if (!isAnyLeft || canRepeat?.Invoke() == false)
+                {
+                    Route.EndOutage();
+                    throw unfit.ChooseError(error);
+                }
+            }
+            catch (UnavailableException error)
+            {
+                unfit.NoteOutage(error, Route.Address);
+                var (pause, left) = (Recover(error), patience - Stopwatch.GetElapsedTime(first));
+                if (left <= TimeSpan.Zero || canRepeat?.Invoke() == false)
+                {
+                    throw unfit.ChooseError(error);
+                }
+                await Task.Delay(pause < left ? pause : left, cancellation).ConfigureAwait(false);
+            }
+            catch (PeerException)
+            {
+                Route.EndOutage();
+                throw;
+            }
+        }
+    }
+
+    /// <summary>Continues at the address that has worked for another connection.</summary>
+    public void Redirect(string working)
+    {
+        if (working != Route.Address)
+        {
+            Dispose();
+            Route = new Route(endpoint, working);
+        }
+    }
+
+    /// <summary>Chooses the peer of the next attempt, and returns the pause before it.</summary>
+    public TimeSpan Recover(UnavailableException error)
+    {
+        var (pause, reconnects) = Route.Recover(error);
+        if (reconnects)
+        {
+            Dispose();
+        }
+        return pause;
+    }
+
+    /// <summary>Returns whether this peer is alone and a linked one is ready for <see cref="MoveToLinkedPeer"/>.</summary>
+    public async ValueTask<bool> FindLinkedPeerAsync(CancellationToken cancellation)
+    {
+        if (link?.IsAlone != true)
+        {
+            DiscardSearch();
+            return false;
+        }
+        // The linked peer may have sent this connection back, or have refused its work.
+        var hasJustLeft = leftLonePeer is { } left && Stopwatch.GetElapsedTime(left) < Route.FailoverWait;
+        if (!hasJustLeft && search is null or { IsCompletedSuccessfully: true, Result: null })
+        {
+            search = endpoint.Finder.TryStart(Route.Address, token);
+            await endpoint.Finder.WaitBrieflyAsync(search, cancellation).ConfigureAwait(false);
+        }
+        return search is { IsCompletedSuccessfully: true, Result: not null };
+    }
+
+    public void MoveToLinkedPeer()
+    {
+        if (search is { IsCompletedSuccessfully: true, Result: { } found })
+        {
+            link?.Dispose();
+            (link, search, leftLonePeer) = (found, null, Stopwatch.GetTimestamp());
+            Route.MoveTo(found.Address);
+        }
+    }
+
+    public async ValueTask PreferLinkedPeerAsync(CancellationToken cancellation)
+    {
+        await FindLinkedPeerAsync(cancellation).ConfigureAwait(false);
+        MoveToLinkedPeer();
+    }
+
+    private void DiscardSearch()
+    {
+        LinkedPeerFinder.Discard(search);
+        search = null;
+    }
+}

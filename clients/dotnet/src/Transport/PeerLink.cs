@@ -1,0 +1,149 @@
+using System.Diagnostics;
+using System.Security.Authentication;
+using System.Security.Cryptography.X509Certificates;
+using System.Text.Json;
+
+namespace Sorcha.PeerNetwork;
+
+/// <summary>A request. <c>Wait</c> is how long the peer may take on purpose.</summary>
+internal sealed record Request(HttpMethod Method, string Path, TimeSpan Wait = default, Source? Body = null, string? Key = null);
+
+/// <summary>
+/// One TCP connection, which is opened again when it has ended. It has a handler of its own, because each connection to one address may
+/// lead to another peer.
+/// </summary>
+internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
+{
+    // clients/README.md explains these times, which are the same in all client libraries.
+    private static readonly TimeSpan ConnectTimeoutMin = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan ConnectTimeoutMax = TimeSpan.FromSeconds(10);
+
+    /// <summary>How long a peer counts as old, because it may be upgraded. Guess.</summary>
+    private static readonly TimeSpan OldPeriod = TimeSpan.FromMinutes(1);
+
+    private HttpMessageInvoker? http;
+    private TimeSpan connectTimeout;
+    private long began;
+    private long? foundOld;
+
+    public string Address => address;
+
+    /// <summary>The last answer said that the peer has lost all other serving peers.</summary>
+    public bool IsAlone { get; private set; }
+
+    /// <summary>The peer has recently refused a route or parameter of version 0.3.0.</summary>
+    public bool IsOld => foundOld is { } since && Stopwatch.GetElapsedTime(since) < OldPeriod;
+
+    public void MarkOld() => foundOld = Stopwatch.GetTimestamp();
+
+    /// <summary>The next request connects again.</summary>
+    public void Dispose()
+    {
+        http?.Dispose();
+        (http, IsAlone) = (null, false);
+    }
+
+    /// <summary>Makes one attempt, and returns the body of the answer if the peer accepts the request.</summary>
+    public async Task<Answer> SendAsync(Request request, string token, TimeSpan silence, CancellationToken cancellation)
+    {
+        began = Stopwatch.GetTimestamp();
+        using var watchdog = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
+        watchdog.CancelAfter(silence);
+        using var message = new HttpRequestMessage(request.Method, address + request.Path);
+        message.Content = request.Body?.ToContent(watchdog, silence);
+        if (token.Length > 0)
+        {
+            message.Headers.TryAddWithoutValidation("Authorization", $"Bearer {token}");
+        }
+        if (request.Key is not null)
+        {
+            message.Headers.TryAddWithoutValidation("Idempotency-Key", request.Key);
+        }
+        HttpResponseMessage response;
+        try
+        {
+            response = await (http ??= CreateHttp()).SendAsync(message, watchdog.Token).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is HttpRequestException or IOException or OperationCanceledException)
+        {
+            Dispose();
+            cancellation.ThrowIfCancellationRequested();
+            request.Body?.ThrowIfUnreadable();
+            throw Explain(error, watchdog.IsCancellationRequested);
+        }
+        var answer = new Answer(await response.Content.ReadAsStreamAsync(CancellationToken.None).ConfigureAwait(false), silence);
+        IsAlone = endpoint.IsSecure && response.Headers.TryGetValues("Sorcha-Alone", out var values) && values.Contains("true");
+        var status = (int)response.StatusCode;
+        if (status < 400)
+        {
+            return answer;
+        }
+        var problem = await ReadProblemAsync(answer, cancellation).ConfigureAwait(false);
+        var reason = problem?.Detail ?? $"{status} {response.ReasonPhrase}";
+        throw status == 421 && endpoint.IsSecure
+            ? new UnavailableException(reason) { Status = status, ServedBy = problem?.Peer, IsInUse = problem?.InUse == true }
+            : PeerException.FromStatus(status, reason, problem?.Field, response.Headers.RetryAfter?.Delta ?? TimeSpan.Zero);
+    }
+
+    private static async Task<Problem?> ReadProblemAsync(Answer answer, CancellationToken cancellation)
+    {
+        try
+        {
+            return await JsonSerializer.DeserializeAsync(answer, Answers.Default.Problem, cancellation).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is IOException or JsonException)
+        {
+            return null;
+        }
+        finally
+        {
+            answer.Dispose();
+        }
+    }
+
+    private PeerException Explain(Exception error, bool isSilent)
+    {
+        if (error.InnerException is AuthenticationException { InnerException: null } untrusted)
+        {
+            return new CertificateException(address, untrusted);
+        }
+        var isUnsent = error is HttpRequestException
+        {
+            HttpRequestError: HttpRequestError.NameResolutionError or HttpRequestError.ConnectionError or HttpRequestError.SecureConnectionError,
+        };
+        if (!isSilent && error is OperationCanceledException)
+        {
+            (endpoint.ConnectTimeout, isUnsent) = (1.5 * connectTimeout, true);
+        }
+        var problem = isSilent ? "it is silent for too long" : error.GetBaseException().Message;
+        return new UnavailableException($"the peer does not answer: {address}: {problem}", error) { IsSilent = isSilent, IsAnswerLost = !isUnsent };
+    }
+
+    private HttpMessageInvoker CreateHttp()
+    {
+        var handler = new SocketsHttpHandler { AllowAutoRedirect = false, UseCookies = false, UseProxy = false };
+        if (endpoint.IsSecure)
+        {
+            // Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network.
+            connectTimeout = TimeSpan.FromTicks(Math.Clamp(endpoint.ConnectTimeout.Ticks, ConnectTimeoutMin.Ticks, ConnectTimeoutMax.Ticks));
+            handler.ConnectTimeout = connectTimeout;
+            handler.PlaintextStreamFilter = (connected, _) =>
+            {
+                endpoint.ConnectTimeout = 4 * Stopwatch.GetElapsedTime(began);
+                return ValueTask.FromResult(connected.PlaintextStream);
+            };
+        }
+        if (endpoint.Roots is { } roots)
+        {
+            var policy = new X509ChainPolicy
+            {
+                TrustMode = X509ChainTrustMode.CustomRootTrust,
+                RevocationMode = X509RevocationMode.NoCheck,
+                DisableCertificateDownloads = true,
+            };
+            policy.CustomTrustStore.AddRange(roots);
+            handler.SslOptions.CertificateChainPolicy = policy;
+        }
+        return new HttpMessageInvoker(handler);
+    }
+}
