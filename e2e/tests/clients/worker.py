@@ -15,10 +15,18 @@ The ADDRESS `env` stands for the library's variables.
     worker.py bodies ADDRESS - FILE            # submits the text of FILE in good and bad forms, and prints each result
     worker.py again ADDRESS HOW LAST           # leaves its loop at two events, and enters it again; `single` or in `batches` of one
     worker.py bill ADDRESS WAYS DATABASE       # writes two batches with `once` for each way to fail; see `bill`
+    worker.py handle ADDRESS CURSOR OPTIONS    # calls `consume`, and prints `begun|done|failed BODY ATTEMPT` for each event
+    worker.py fetch ADDRESS CURSOR OPTIONS     # prints and settles one batch for each of the `rounds`
+    worker.py many ADDRESS OPTIONS FILE        # submits the JSON list in FILE with one call, and prints the results as JSON
+    worker.py cursor ADDRESS CURSOR TO         # moves the cursor unless TO is `-`, and prints its state; a time is in Unix milliseconds
+    worker.py prune ADDRESS CURSOR OPTIONS     # prints the number of deleted records
+    worker.py closing ADDRESS - FILE           # waits in four calls, and closes the client once FILE exists
+    worker.py keys ADDRESS - -                 # submits with keys that are not text, and prints each result
+
+With ASYNC=1, the jobs in worker_handlers.py use `AsyncPeer`.
 """
 
 import contextlib
-import dataclasses
 import io
 import itertools
 import json
@@ -31,25 +39,8 @@ import sys
 import time
 from typing import Any
 
-from sorcha import Erasure, Gap, Peer, Pending, Refused, Transaction, Unavailable
-
-
-def publish(peer: Peer, state: pathlib.Path, count: int) -> None:
-    text = state.read_text() if state.exists() else ""
-    for number in range(int(text or 0), count):
-        event = f"{state.name}-{number}"
-        peer.submit(event.encode(), register="events", key=event)
-        # A kill must not leave an empty file.
-        fresh = state.with_suffix(".new")
-        fresh.write_text(str(number + 1))
-        fresh.replace(state)
-
-
-def stream(peer: Peer, name: str, stop: str) -> None:
-    for number in itertools.takewhile(lambda _: not os.path.exists(stop), itertools.count()):
-        peer.submit(f"{name}-{number}", register="events", ack=1)
-        print(f"{name}-{number}")
-        time.sleep(0.03)
+import worker_handlers
+from sorcha import Erasure, Gap, Peer, Refused, Transaction
 
 
 def work(peer: Peer, cursor: str, options: dict[str, Any]) -> None:
@@ -114,21 +105,6 @@ def read(peer: Peer, cursor: str, count: int) -> None:
         if count == 0:
             break
     print(time.monotonic() - began)
-
-
-def submit(peer: Peer, options: dict[str, Any], path: str) -> dict[str, Any]:
-    with_receipt = options.pop("receipt", False)
-    try:
-        with open(path, "rb") as body:
-            if with_receipt:
-                return dataclasses.asdict(peer.submit_with_receipt(body, **options))
-            return {"id": peer.submit(body, **options)}
-    except Pending as error:
-        return {"error": "Pending", "message": str(error), "key": error.key, **dataclasses.asdict(error.receipt)}
-    except Refused as error:
-        return {"error": "Refused", "message": str(error), "status": error.status}
-    except Unavailable as error:
-        return {"error": "Unavailable", "message": str(error)}
 
 
 def copy(peer: Peer, how: str, path: str) -> None:
@@ -256,13 +232,11 @@ class UncountedDriver:
 if __name__ == "__main__":
     job, address, first, second = sys.argv[1:]
     sys.stdout.reconfigure(line_buffering=True)
+    if job in worker_handlers.JOBS:
+        sys.exit(worker_handlers.run(job, address, first, second))
     peer = Peer.from_env() if address == "env" else Peer(address, os.environ.get("TOKEN"))
-    if job == "publish":
-        publish(peer, pathlib.Path(first), int(second))
-    elif job == "consume":
+    if job == "consume":
         (consume_into_postgres if second.startswith("postgres:") else consume)(peer, first, second)
-    elif job == "stream":
-        stream(peer, first, second)
     elif job == "work":
         work(peer, first, json.loads(second))
     elif job == "read":
@@ -270,8 +244,6 @@ if __name__ == "__main__":
     elif job == "list":
         for event in itertools.islice(peer.subscribe(first), int(second)):
             print(event.register, str(event.private).lower())
-    elif job == "submit":
-        print(json.dumps(submit(peer, json.loads(first), second)))
     elif job == "copy":
         copy(peer, first, second)
     elif job == "gaps":

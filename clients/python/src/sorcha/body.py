@@ -4,9 +4,18 @@ from __future__ import annotations
 
 import http.client
 import io
-from typing import Any
+import types
+from collections.abc import AsyncGenerator
+from typing import Any, NamedTuple
 
-from sorcha.connection import Unavailable
+from sorcha.channel import Channel
+from sorcha.errors import Refused, Unavailable
+from sorcha.pool import Pool
+from sorcha.route import FAILOVER_PERIOD
+from sorcha.runtime import run_blocking
+
+# Seconds that the peer may take to read a part of a body from its disk. Guess.
+BODY_WAIT = 5
 
 
 class Incomplete(Unavailable, http.client.IncompleteRead):
@@ -26,8 +35,72 @@ class Incomplete(Unavailable, http.client.IncompleteRead):
         return f"Incomplete{self.args}"
 
 
+class BodySource(NamedTuple):
+    """The peer that has delivered a batch, which leaves large bodies out."""
+
+    pool: Pool
+    host: str
+
+    async def open(self, transaction: str) -> Channel:
+        """The caller reads the body from the channel, and closes it."""
+        connection = self.pool.connect(self.host)
+
+        async def attempt() -> Channel:
+            try:
+                target = f"GET /v1/transactions/{transaction}/body"
+                return await connection.send(target, "Connection: close\r\n", wait=BODY_WAIT)
+            except Refused as refused:
+                if refused.status == 404:
+                    # Another peer than the one that delivered the transaction may not have it yet.
+                    raise Unavailable(str(refused)) from refused
+                raise
+
+        try:
+            return await connection.retry(FAILOVER_PERIOD if self.pool.endpoint.tls else 0, attempt)
+        except BaseException as error:
+            connection.close()
+            if isinstance(error, Unavailable) and isinstance(error.__cause__, Refused):
+                raise error.__cause__ from None
+            raise
+
+
+async def read_parts(channel: Channel, size: int) -> AsyncGenerator[bytes, None]:
+    """Yields a body of `size` bytes, and closes the channel."""
+    received = 0
+    try:
+        while part := await channel.read_part():
+            received += len(part)
+            yield part
+    except OSError as error:
+        raise Incomplete(received, size) from error
+    finally:
+        channel.close()
+    if received != size:
+        raise Incomplete(received, size)
+
+
+class BlockingAnswer(http.client.HTTPResponse):
+    """Reads from a channel. Programs use the status and the headers of a `Body` as `http.client` has them."""
+
+    def __init__(self, channel: Channel) -> None:
+        self._channel, self._rest = channel, memoryview(b"")
+        head: Any = types.SimpleNamespace(makefile=lambda _: io.BytesIO(channel.head + b"\r\n\r\n"))
+        super().__init__(head)
+        self.begin()
+
+    def readinto(self, buffer: Any) -> int:  # noqa: ANN401 (`Buffer` needs Python 3.12)
+        part = self._rest or memoryview(run_blocking(self._channel.read_part()))
+        count = min(len(part), len(buffer))
+        buffer[:count], self._rest = part[:count], part[count:]
+        return count
+
+    def close(self) -> None:
+        self._channel.close()
+        super().close()
+
+
 class _CountingReader(io.RawIOBase):
-    """Compares the length with the transaction's, because `http.client` reports an early end as a normal one."""
+    """Compares the length with the transaction's, because an early end may look like a normal one."""
 
     def __init__(self, answer: http.client.HTTPResponse, size: int) -> None:
         self._answer = answer

@@ -1,19 +1,22 @@
-"""HTTP to one peer at a time: a connection that is kept, and where to go on when it fails."""
+"""Requests to one peer at a time: a socket that is kept, the errors of an attempt, and retries."""
 
 from __future__ import annotations
 
 import contextlib
-import http.client
 import json
-import random
+import math
 import re
-import select
 import ssl
 import time
-from collections.abc import Callable, Iterable, Mapping
-from typing import Any, BinaryIO, TypeVar
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
 
+from sorcha.channel import Channel
 from sorcha.endpoint import Endpoint
+from sorcha.errors import CertificateError, Closed, Refused, Unavailable, WrongPort
+from sorcha.probe import SEARCH_INTERVAL, Prober
+from sorcha.route import Rejection, Route, is_unfit
+from sorcha.runtime import Result, Runtime, Stop, pause
 
 # Seconds. clients/README.md explains these times, which are the same in all client libraries.
 CONNECT_TIMEOUT_MIN, CONNECT_TIMEOUT_MAX = 0.5, 10.0
@@ -21,236 +24,185 @@ CONNECT_TIMEOUT_MIN, CONNECT_TIMEOUT_MAX = 0.5, 10.0
 SILENCE_MIN, SILENCE_MAX = 3.0, 30.0
 # The longest time for which a peer is asked to wait if another one could take its place.
 FAILOVER_WAIT = 2.0
-# The beginning of an outage, in which attempts follow each other quickly.
-FAILOVER_PERIOD = 15.0
-# The peers need 3 s to notice that one is gone, and then name its successor.
-TAKE_OVER_AFTER = 4.0
-WARN_AFTER = 5.0
 
 # The peer is busy, stops, or has no room at the moment: a later try may succeed.
 TEMPORARY = frozenset({408, 429, 502, 503, 504, 507})
-# Bytes that are sent at a time, because a socket's timeout applies to a whole write.
-PART_BYTES = 64 * 1024
-
-Result = TypeVar("Result")
-
-
-class Refused(Exception):
-    """The peer refuses the request, and would again. `status` is that of HTTP."""
-
-    def __init__(self, status: int, reason: str) -> None:
-        super().__init__(reason)
-        self.status = status
-
-
-class Unavailable(Exception):
-    """The peer cannot answer now. `retry_after` is its advice in seconds, or 0."""
-
-    def __init__(self, reason: str, retry_after: float = 0) -> None:
-        super().__init__(reason)
-        self.retry_after = retry_after
-
-
-class CertificateError(Exception):
-    """The server at an address has not proved to be the peer. It has got neither token nor request."""
+# How the admin port ends its answer to an unknown path.
+_ADMIN_PORT_HINT = "/ lists the pages"
 
 
 class Connection:
     """Sends one request at a time. It stays with its socket, because each one to an address may reach another peer."""
 
-    def __init__(self, endpoint: Endpoint, host: str | None = None) -> None:
-        self.endpoint = endpoint
-        self._index = endpoint.preferred
-        #: The peer that serves the cursor, if another one has named it.
-        self._redirect = host if host != endpoint.hosts[self._index] else None
-        self._http: http.client.HTTPConnection | None = None
-        # Of the last request: the token, the status or 0, and the peer that a 421 has named.
-        self._token, self._status, self._served_by = "", 0, ""
-        self._failing_since = self._misdirected_since = self._pause = self._silence = 0.0
-        self._followed: set[str | None] = set()
-        #: The next take asks to move the cursor to this peer.
-        self.takes_over = False
-        self._end_outage()
-
-    @property
-    def host(self) -> str:
-        """Where the next request goes."""
-        return self._redirect or self.endpoint.hosts[self._index]
+    def __init__(self, endpoint: Endpoint, runtime: Runtime, prober: Prober, stop: Stop, host: str | None) -> None:
+        self.endpoint, self.runtime, self._prober = endpoint, runtime, prober
+        #: Ends the waits of the next requests.
+        self.stop = stop
+        self.route = Route(endpoint, host)
+        #: The peer has said in its last answer that it reaches no other serving peer.
+        self.is_alone = False
+        self._channel: Channel | None = None
+        # Of the last request.
+        self._token = ""
+        self._rejection: Rejection | None = None
+        self._timeouts = 0
+        self._left_lone_peer_at = -math.inf
 
     def close(self) -> None:
         """The next request connects again."""
-        if self._http is not None:
-            self._http.close()
-        self._http = None
+        channel, self._channel = self._channel, None
+        if channel is not None:
+            channel.close()
 
-    def send(
+    async def send(
         self,
-        method: str,
-        path: str,
-        body: bytes | BinaryIO | None = None,
-        headers: Mapping[str, str] | None = None,
+        target: str,
+        headers: str = "",
+        body: bytes | Iterator[bytes] = b"",
         wait: float = 0,
-    ) -> http.client.HTTPResponse:
-        """Makes one attempt. Returns the answer, which must be read to its end before the next request."""
-        self._token, self._status, self._served_by = self.endpoint.read_token(), 0, ""
-        headers = {**(headers or {}), **({"Authorization": f"Bearer {self._token}"} if self._token else {})}
-        parts: bytes | BinaryIO | Iterable[bytes] | None = body
-        if isinstance(body, bytes) and len(body) > PART_BYTES:
-            headers["Content-Length"] = str(len(body))
-            parts = (body[begin : begin + PART_BYTES] for begin in range(0, len(body), PART_BYTES))
+        is_long_poll: bool = False,
+    ) -> Channel:
+        """Makes one attempt at `METHOD /path`. Returns the channel from which to read the body of the answer."""
+        self._token, self._rejection, tls = self.endpoint.read_token(), None, self.endpoint.tls
+        silence = min(SILENCE_MIN * 2**self._timeouts, SILENCE_MAX) if tls else SILENCE_MAX
         try:
-            connected = self._connect()
-            connected.sock.settimeout(self._silence + wait)
-            # The peer may refuse before it has read the whole body.
-            with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
-                connected.request(method, path, parts, headers)
-            answer = connected.getresponse()
-            self._status = answer.status
-            if answer.status < 400:
-                return answer
-            problem = _parse_problem(answer.read())
-        except (OSError, http.client.HTTPException) as error:
+            if (channel := self._channel) is None or not channel.is_reusable():
+                channel = await self._connect()
+            channel.set_limits(silence + wait, self.stop, is_long_poll)
+            await channel.request(target, self._token, headers, body)
+            self.is_alone = tls is not None and channel.is_alone
+            if channel.status < 400:
+                return channel
+            problem = _parse_problem(await channel.read())
+        except OSError as error:
             self.close()
             raise self._explain(error) from error
         except BaseException:
             self.close()
             raise
-        if body is not None:
+        if body:
             self.close()
-        reason = str(problem.get("detail") or answer.reason)
-        if answer.status == 421 and self.endpoint.tls:
-            if re.fullmatch(r"[\w.:\[\]-]+", peer := str(problem.get("peer") or "")):
-                self._served_by = peer
-        elif answer.status not in TEMPORARY:
-            raise Refused(answer.status, reason)
-        seconds = answer.getheader("Retry-After", "")
-        raise Unavailable(reason, float(seconds) if seconds.isdecimal() else 0)
+        seconds = channel.fields.get(b"retry-after", b"")
+        raise self.convert_problem(channel.status, problem, float(seconds) if seconds.isdigit() else 0)
 
-    def json(
+    async def json(
         self,
-        method: str,
-        path: str,
+        target: str,
         field: str,
-        body: bytes | BinaryIO | None = None,
-        headers: Mapping[str, str] | None = None,
+        headers: str = "",
+        body: bytes | Iterator[bytes] = b"",
         wait: float = 0,
+        is_long_poll: bool = False,
     ) -> dict[str, Any]:
         """Like `send`, and parses the answer. One that ends early or lacks `field` counts as no answer."""
-        answer = self.send(method, path, body, headers, wait)
+        channel = await self.send(target, headers, body, wait, is_long_poll)
         try:
-            parsed = json.loads(answer.read())
-        except (OSError, http.client.HTTPException, ValueError) as error:
+            parsed = json.loads((await channel.read()).decode())
+        except (OSError, ValueError) as error:
             self.close()
             raise Unavailable(f"the peer's answer cannot be read: {error}") from error
         if not isinstance(parsed, dict) or field not in parsed:
             raise Unavailable(f"the answer has no {field}: check that the address is that of a peer")
         return parsed
 
-    def retry(self, patience: float, attempt: Callable[[], Result]) -> Result:
-        """Repeats an attempt while its error is temporary, for at most `patience` seconds."""
-        until = time.monotonic() + patience
+    def convert_problem(self, status: int, problem: dict[str, Any], retry_after: float = 0) -> Refused | Unavailable:
+        """The error for a problem in the last answer. `retry` acts on the last temporary one."""
+        reason = str(problem.get("detail") or f"the answer has the status {status}")
+        if status == 421 and self.endpoint.tls:
+            peer = str(problem.get("peer") or "")
+            is_address = re.fullmatch(r"[\w.:\[\]-]+", peer) is not None
+            self._rejection = Rejection(status, peer if is_address else "", problem.get("inUse") is True)
+        elif status in TEMPORARY:
+            self._rejection = Rejection(status)
+        # The routes of the dashboard refuse a POST without a reason, which the API never does.
+        elif _ADMIN_PORT_HINT in reason or (status == 405 and not problem.get("detail")):
+            advice = "use the port of listen.api (7451 by default), or https:// and the port for applications"
+            return WrongPort(status, f"{self.route.host} answers as the admin port of a peer does: {advice}")
+        elif reason.startswith("this port speaks TLS"):
+            return WrongPort(status, f"{self.route.host} expects TLS: write https://{self.route.host}")
+        else:
+            return Refused(status, reason, problem.get("field"))
+        return Unavailable(reason, retry_after)
+
+    async def retry(self, patience: float, attempt: Callable[[], Awaitable[Result]], stays: bool = False) -> Result:
+        """Repeats an attempt while its error is temporary, for at most `patience` seconds.
+
+        It leaves a peer that is unfit or alone, unless the request `stays` because it concerns a batch of that peer.
+        """
+        until, route = time.monotonic() + patience, self.route
         while True:
+            if self.is_alone and not stays:
+                await self._leave_lone_peer()
             try:
-                result = attempt()
-            except (Refused, Unavailable) as error:
-                pause, left = self._prepare_retry(error), until - time.monotonic()
-                if pause is None or left <= 0:
+                result = await attempt()
+            except Closed:
+                raise
+            except (Refused, CertificateError, Unavailable) as error:
+                seconds, left = self._plan_retry(error, stays), until - time.monotonic()
+                if left <= 0 and isinstance(error, Unavailable):
                     raise
-                time.sleep(min(pause, left))
+                await pause(self.runtime, min(seconds, left), self.stop)
             else:
-                self._end_outage()
+                self._timeouts = 0
+                route.note_success()
                 return result
 
-    def _connect(self) -> http.client.HTTPConnection:
-        if self._http is not None and _is_open(self._http):
-            return self._http
-        self.close()
-        endpoint = self.endpoint
-        if endpoint.tls is None:
-            self._http = http.client.HTTPConnection(self.host, timeout=SILENCE_MAX, blocksize=PART_BYTES)
-            self._http.connect()
-            return self._http
-        # Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network.
-        timeout = min(max(endpoint.connect_timeout, CONNECT_TIMEOUT_MIN), CONNECT_TIMEOUT_MAX)
-        self._http = http.client.HTTPSConnection(self.host, timeout=timeout, context=endpoint.tls, blocksize=PART_BYTES)
-        began = time.monotonic()
+    def _plan_retry(self, error: Refused | CertificateError | Unavailable, stays: bool) -> float:
+        """Returns the pause before the next attempt, or raises the final error."""
+        route, moves = self.route, self.route.moves
         try:
-            self._http.connect()
+            if isinstance(error, Unavailable):
+                return route.plan_retry(error, self._rejection)
+            if isinstance(error, Refused) and error.status == 401 and self.endpoint.read_token() != self._token:
+                return 0
+            if stays or self.endpoint.tls is None or not is_unfit(error):
+                route.end_outage()
+                raise error
+            route.leave_unfit_peer(error)
+            return 0
+        finally:
+            if route.moves != moves:
+                self.is_alone = False
+                self.close()
+
+    async def _leave_lone_peer(self) -> None:
+        # The linked peer may have sent the client back, or be unfit.
+        if time.monotonic() - self._left_lone_peer_at < SEARCH_INTERVAL:
+            return
+        if channel := await self._prober.find_linked(self.route.host, self.stop):
+            self.close()
+            self.route.move_to(channel.host)
+            self._channel, self.is_alone, self._left_lone_peer_at = channel, False, time.monotonic()
+
+    async def _connect(self) -> Channel:
+        self.close()
+        endpoint, began = self.endpoint, time.monotonic()
+        # Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network. After a refusal
+        # each address has only one attempt, which gets more time.
+        shortest = CONNECT_TIMEOUT_MIN if self.route.refusal is None or self.route.failing_since else SILENCE_MIN
+        timeout = min(max(endpoint.connect_timeout, shortest), CONNECT_TIMEOUT_MAX) if endpoint.tls else SILENCE_MAX
+        try:
+            self._channel = await Channel.open(self.runtime, self.route.host, endpoint.tls, timeout, self.stop)
         except TimeoutError:
             endpoint.connect_timeout = 1.5 * timeout
             raise ConnectionError(f"no connection within {timeout:.1f} s") from None
         endpoint.connect_timeout = 4 * (time.monotonic() - began)
-        return self._http
+        return self._channel
 
-    def _explain(self, error: Exception) -> Exception:
-        if isinstance(error, TimeoutError):
-            self._silence = min(2 * self._silence, SILENCE_MAX)
-        lacks_tls = isinstance(error, ssl.SSLError) and error.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
+    def _explain(self, error: OSError) -> Exception:
+        host = self.route.host
+        if isinstance(error, TimeoutError) and SILENCE_MIN * 2**self._timeouts < SILENCE_MAX:
+            self._timeouts += 1
+        lacks_tls = getattr(error, "reason", None) in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
         # The name of a peer that is gone may lead to another server for a while.
-        if (lacks_tls or isinstance(error, ssl.SSLCertVerificationError)) and not self._redirect:
+        if (lacks_tls or isinstance(error, ssl.SSLCertVerificationError)) and not self.route.redirect:
             advice = "check the address and the root certificates"
-            return CertificateError(f"the certificate of https://{self.host} is not trusted: {advice} ({error})")
-        return Unavailable(f"the peer does not answer: {self.host}: {str(error) or type(error).__name__}")
-
-    def _prepare_retry(self, error: Refused | Unavailable) -> float | None:
-        """Chooses where and after what pause the next attempt is made, if any."""
-        if isinstance(error, Refused):
-            self._end_outage()
-            return 0 if error.status == 401 and self.endpoint.read_token() != self._token else None
-        self._failing_since = self._failing_since or time.monotonic()
-        outage = time.monotonic() - self._failing_since
-        if outage > WARN_AFTER:
-            self.endpoint.warn_rarely("the peer is unavailable, and is tried again", f": {error}")
-        if self.endpoint.tls is None or self._status == 429:
-            return max(self._back_off(0.1, 30), error.retry_after)
-        if self._served_by:
-            self._follow()
-        else:
-            self._fail_over()
-        return self._back_off(0.04, 0.25) if outage < FAILOVER_PERIOD else self._back_off(0.25, 5)
-
-    def _follow(self) -> None:
-        """Goes to the peer that serves the cursor, or stays and takes it over if that has not helped for long."""
-        if not self._misdirected_since:
-            self._misdirected_since, self._followed = time.monotonic(), set()
-        # A peer that is named for the first time may just have taken over.
-        if self._served_by in self._followed and time.monotonic() - self._misdirected_since > TAKE_OVER_AFTER:
-            self.takes_over, self._misdirected_since = True, 0.0
-        else:
-            self.close()
-            self._redirect = self._served_by
-            self._followed.add(self._served_by)
-
-    def _fail_over(self) -> None:
-        self.close()
-        self._index = (self._index + 1) % len(self.endpoint.hosts)
-        if not self._redirect:
-            self.endpoint.preferred, self.endpoint.failed_at = self._index, time.monotonic()
-        elif self._status:
-            # The peer that serves the cursor can be reached, and hands it over by itself.
-            self._misdirected_since = 0.0
-        self._redirect, self.takes_over = None, False
-
-    def _back_off(self, shortest: float, longest: float) -> float:
-        """A pause that is longer after each failure, and different for each client."""
-        self._pause = min(max(2 * self._pause, shortest), longest)
-        return self._pause * random.uniform(0.5, 1)
-
-    def _end_outage(self) -> None:
-        self._failing_since = self._misdirected_since = self._pause = 0.0
-        self._silence = SILENCE_MIN if self.endpoint.tls else SILENCE_MAX
-        self.takes_over = False
-
-
-def _is_open(connected: http.client.HTTPConnection) -> bool:
-    """A socket that has something to read between two requests was closed by the peer."""
-    if connected.sock is None:
-        return False
-    if not hasattr(select, "poll"):
-        return not select.select([connected.sock], [], [], 0)[0]
-    poll = select.poll()
-    poll.register(connected.sock, select.POLLIN)
-    return not poll.poll(0)
+            if lacks_tls:
+                advice = "this port has no TLS, so use the port for applications, or http:// and the port of listen.api"
+            return CertificateError(f"the certificate of https://{host} is not trusted: {advice} ({error})")
+        if self.stop.is_set():
+            return Closed()
+        return Unavailable(f"the peer does not answer: {host}: {str(error) or type(error).__name__}")
 
 
 def _parse_problem(text: bytes) -> dict[str, Any]:

@@ -1,22 +1,22 @@
-"""Takes the batches of a cursor, and acknowledges each with the next take."""
+"""The requests of one consumer of a cursor: it takes batches, extends their leases, and reports their results."""
 
 from __future__ import annotations
 
-import functools
-import http.client
-import itertools
 import logging
 import math
 import time
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
-from sorcha.connection import FAILOVER_PERIOD, FAILOVER_WAIT, Connection, Refused, Unavailable
-from sorcha.endpoint import Endpoint
-from sorcha.lease import Lease, cursor_path
-from sorcha.transaction import Batch, Delivery, Erasure, Gap, Missed, Transaction
+from sorcha.connection import FAILOVER_WAIT, Connection
+from sorcha.cursor import cursor_path
+from sorcha.errors import REQUEST_ERRORS, CertificateError, Closed, Refused, Unavailable, is_unknown_parameter
+from sorcha.lease import Lease
+from sorcha.notices import Erasure, Gap
+from sorcha.route import STANDBY_PAUSE, is_filter_conflict
+from sorcha.runtime import Stop, pause
 
 _log = logging.getLogger("sorcha")
 
@@ -24,14 +24,15 @@ _log = logging.getLogger("sorcha")
 TAKE_WAIT = 20
 # Seconds for which a consumer that ends tries to return its batch.
 LEAVE_PATIENCE = 1
-# Seconds that the peer may take to read a part of a body from its disk. Guess.
-BODY_WAIT = 5
-_TOO_OLD = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
+# The peer counts consumers with another filter for 5 s after they have gone.
+CONFLICT_PATIENCE = 10
+_NO_ERASURES = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
+_NO_RESULTS = "this peer is older than 0.3.0, and repeats what follows an unacknowledged transaction: upgrade the peer"
 
 
 @dataclass(frozen=True)
 class Options:
-    """The arguments of `Peer.batches`."""
+    """The arguments that all ways to read a cursor have."""
 
     cursor: str
     registers: list[str]
@@ -45,11 +46,33 @@ class Options:
     on_erasure: Callable[[Erasure], object] | None
 
 
-class Consumer:
-    """One of the consumers of a cursor."""
+def list_registers(register: str | Iterable[str]) -> list[str]:
+    if register is None:
+        raise TypeError("the register is None: name one, or leave the argument out")
+    # A set has another order in each process, which peers before 0.3.0 take for another filter.
+    if isinstance(register, set | frozenset):
+        return sorted(register)
+    return [register] if isinstance(register, str) else list(register)
 
-    def __init__(self, endpoint: Endpoint, options: Options) -> None:
-        self._connection, self._options = Connection(endpoint), options
+
+class Consumer:
+    """Uses one connection for everything, because only the peer that has leased a batch knows it."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        options: Options,
+        stop: Stop,
+        is_ordered: bool = False,
+        conflict_patience: float = CONFLICT_PATIENCE,
+    ) -> None:
+        self.connection, self.options, self.stop = connection, options, stop
+        self._is_ordered, self._conflict_patience = is_ordered, conflict_patience
+        self._conflict_since = 0.0
+        #: Batches on which the work has ended, and whose results the peer has not confirmed.
+        self.finished: list[Lease] = []
+        #: Gets the ids of processed transactions that an older peer will deliver again.
+        self.on_repeats: Callable[[list[str]], None] = lambda _: connection.endpoint.warn_rarely(_NO_RESULTS)
         query: dict[str, Any] = {
             "register": options.registers,
             "from": options.start,
@@ -59,139 +82,150 @@ class Consumer:
             query |= {"parkAfter": options.park_after, "backoff": round(options.backoff * 1000)}
         if options.on_erasure is not None:
             query["erasures"] = "true"
-        self._take_path = f"{cursor_path(options.cursor)}/take?{urlencode(query, doseq=True)}"
-        #: That of the last batch; `None` if it was empty.
-        self._lease: Lease | None = None
+        self._take_target = f"POST {cursor_path(options.cursor)}/take?{urlencode(query, doseq=True)}"
 
-    def run(self, run_max: int) -> Generator[Batch, None, None]:
-        """Yields runs of at most `run_max` transactions, for ever."""
-        options = self._options
+    async def take(self, size: int, patience: float, wait: float = math.inf) -> Lease | None:
+        """Reports the finished batches, and leases the next one. `None`: nothing has come, so ask again."""
+        connection = self.connection
+        # The take may leave a peer that is alone, so that peer gets its results first.
+        await self.report(patience, keeps=0 if connection.is_alone else 1)
+        connection.stop, wait = self.stop, min(wait, FAILOVER_WAIT if connection.endpoint.tls else TAKE_WAIT)
         try:
-            while True:
-                answer = self._take(options.size, math.inf)
-                if answer["events"]:
-                    self._lease = Lease(self._connection, options.cursor, answer, options.lease, options.work_max)
-                    yield from self._process(answer, self._lease, run_max)
-                    self._lease.stop()
-        finally:
-            self._leave()
-
-    def _take(self, size: int, patience: float) -> dict[str, Any]:
-        connection, lease = self._connection, self._lease
-        wait = 0 if size == 0 else FAILOVER_WAIT if connection.endpoint.tls else TAKE_WAIT
-        path = f"{self._take_path}&wait={round(wait * 1000)}&max={size}{lease.done() if lease else ''}"
-
-        def attempt() -> dict[str, Any]:
-            take_over = "&takeOver=true" if connection.takes_over and size else ""
-            return connection.json("POST", path + take_over, "events", wait=wait)
-
-        try:
-            answer = connection.retry(patience, attempt)
+            answer = await self._request(size, patience, wait)
         except Refused as refused:
-            if refused.status == 400 and "parameter 'erasures'" in str(refused):
-                raise Refused(refused.status, _TOO_OLD) from None
+            self._conflict_since = self._conflict_since or time.monotonic()
+            if not is_filter_conflict(refused) or time.monotonic() - self._conflict_since > self._conflict_patience:
+                raise
+            connection.endpoint.warn_rarely(f"the consumer waits for cursor {self.options.cursor}", f": {refused}")
+            await pause(connection.runtime, min(STANDBY_PAUSE, patience), self.stop)
+            return None
+        self._conflict_since, connection.route.awaited_host = 0.0, connection.route.host
+        return Lease(self.options.cursor, answer, self.options.lease) if answer["events"] else None
+
+    @property
+    def has_conflict(self) -> bool:
+        """Whether the last take has found consumers with another filter."""
+        return bool(self._conflict_since)
+
+    async def report(self, patience: float, keeps: int = 0) -> None:
+        """Reports the finished batches, except for the last `keeps`."""
+        while len(self.finished) > keeps:
+            self.connection.stop = self.stop.for_cleanup()
+            try:
+                await self._request(0, patience, 0)
+            except (Refused, CertificateError):
+                # The next take finds a fit peer, or raises this error.
+                self.finished.pop(0).note_loss()
+
+    async def leave(self) -> None:
+        """Returns what is not processed, which then goes to another consumer at once instead of after the lease."""
+        try:
+            await self.report(LEAVE_PATIENCE)
+        except Exception:
+            while self.finished:
+                self.finished.pop().note_loss()
+
+    async def extend(self, lease: Lease) -> None:
+        """Also saves the progress, and sets the time of the next extension."""
+        lease.schedule_extension()
+        if time.monotonic() - lease.progressed_at > self.options.work_max:
+            text = "the lease is no longer extended, because the work makes no progress: cursor %s"
+            _log.warning(text, self.options.cursor)
+            lease.extend_at = math.inf
+            return
+        # An ordered consumer returns a failed transaction together with the later ones.
+        reasons = [] if self._is_ordered else list(lease.reasons.values())
+        self.connection.stop = self.stop.for_cleanup()
+        try:
+            is_extended = await self._send_progress(lease, reasons[0] if reasons else None)
+        except (Unavailable, ValueError):
+            return
+        except (Refused, CertificateError) as error:
+            # The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
+            status = getattr(error, "status", 0)
+            is_extended = status in (401, 404)
+            if status == 404:
+                lease.extend_at = math.inf
+        if not is_extended:
+            lease.note_loss()
+
+    async def _send_progress(self, lease: Lease, reason: str | None) -> bool:
+        """Returns whether the peer has extended the lease."""
+
+        async def attempt() -> bool:
+            began = time.monotonic()
+            progress, failures = lease.encode_progress(self.supports("results"), reason)
+            query = {"batch": lease.batch, "lease": round(self.options.lease * 1000), **progress}
+            target = f"POST {cursor_path(self.options.cursor)}/extend?{urlencode(query, errors='replace')}"
+            try:
+                answer = await self.connection.json(target, "extended")
+            except Refused as refused:
+                if self._note_unsupported(refused, target):
+                    return await attempt()
+                raise
+            for index in failures:
+                del lease.reasons[index]
+            if answer["extended"]:
+                lease.note_extension(began)
+            return bool(answer["extended"])
+
+        return await self.connection.retry(0, attempt, stays=True)
+
+    async def _send_reasons(self, lease: Lease) -> None:
+        """Sends all reasons but one ahead, so that a transaction is never parked with the reason of another."""
+        try:
+            for reason in list(dict.fromkeys(lease.reasons.values()))[1:]:
+                if not self.supports("results") or not await self._send_progress(lease, reason):
+                    return
+        except REQUEST_ERRORS:
+            return
+
+    async def _request(self, size: int, patience: float, wait: float) -> dict[str, Any]:
+        connection, lease = self.connection, self.finished[0] if self.finished else None
+        if lease is not None and self.options.park_after:
+            await self._send_reasons(lease)
+        try:
+            answer = await connection.retry(patience, lambda: self._attempt(lease, size, wait), stays=size == 0)
+        except (KeyboardInterrupt, SystemExit, Closed):
+            if lease is not None and size and not connection.route.failing_since:
+                # The peer has probably got the results, and will refuse them the second time.
+                lease.is_loss_reported = True
             raise
-        except (KeyboardInterrupt, SystemExit):
-            if lease:
-                # The peer has probably got the acknowledgement, and will refuse a second one.
-                lease.is_reported = True
-            raise
-        if lease and not answer.get("acknowledged"):
-            lease.report_loss()
+        if lease is not None:
+            self.finished.remove(lease)
+            if not answer.get("acknowledged"):
+                lease.note_loss()
+            elif not self.supports("results") and (repeats := lease.list_acknowledged_after_hole()):
+                self.on_repeats(repeats)
         if answer.get("warning"):
             connection.endpoint.warn_rarely(answer["warning"])
-        self._lease = None
         return answer
 
-    def _process(self, answer: dict[str, Any], lease: Lease, run_max: int) -> Generator[Batch, None, None]:
-        options, events, begin = self._options, answer["events"], 0
-        open_body = functools.partial(_open_body, self._connection.endpoint, self._connection.host)
-        while begin < len(events):
-            run = list(
-                itertools.takewhile(lambda each: each["event"] == "transaction", events[begin : begin + run_max])
-            )
-            if run:
-                delivery = Delivery(open_body, answer.get("cursor", options.cursor), answer.get("duplicateWindowMs", 0))
-                lease.failed, has_left = len(run), True
-                try:
-                    yield Batch([Transaction(event, delivery) for event in run])
-                    has_left = False
-                finally:
-                    delivery.finish(has_left)
-                    lease.reason = "the consumer has left its loop" if delivery.failure is None else delivery.failure
-                    # An erased transaction is processed whatever the caller reports: no attempt can succeed.
-                    if is_skipped := delivery.is_erased and len(run) == 1:
-                        lease.advance(1)
-                if is_skipped:
-                    return
-                if delivery.failure is not None:
-                    text = "transactions have failed, and come again: cursor %s, count %d, reason: %s"
-                    # The reason may quote a private body, and an erasure does not reach the log.
-                    is_private = any(event.get("private") for event in run)
-                    _log.warning(text, options.cursor, len(run), "(private)" if is_private else delivery.failure)
-                    time.sleep(0 if options.park_after else options.backoff)
-                    return
-            elif events[begin]["event"] == "erasure":
-                _report_erasure(events[begin], options.on_erasure)
-            else:
-                _report(_parse_gap(events[begin]), options.on_missed)
-            lease.advance(len(run) or 1)
-            begin += len(run) or 1
-            if lease.is_at_risk():
-                # The rest is asked for again, so that two consumers do not work on it.
-                return
-
-    def _leave(self) -> None:
-        """Returns what is not processed, which then goes to another consumer at once instead of after the lease."""
-        if lease := self._lease:
-            lease.stop()
-            try:
-                self._take(0, LEAVE_PATIENCE)
-            except Exception:
-                lease.report_loss()
-        self._connection.close()
-
-
-def _open_body(endpoint: Endpoint, host: str, transaction: str) -> http.client.HTTPResponse:
-    # The answer owns the connection, and closes it.
-    connection, path = Connection(endpoint, host), f"/v1/transactions/{transaction}/body"
-
-    def attempt() -> http.client.HTTPResponse:
+    async def _attempt(self, lease: Lease | None, size: int, wait: float) -> dict[str, Any]:
+        target = self._take_target
+        if size and self._is_ordered and self.supports("ordered"):
+            target += "&ordered=true"
+        target += f"&wait={round(wait * 1000)}&max={size}"
+        if lease is not None:
+            target += "&" + urlencode(lease.encode_end(self.supports("results")), errors="replace")
+        if size and self.connection.route.takes_over:
+            target += "&takeOver=true"
         try:
-            return connection.send("GET", path, headers={"Connection": "close"}, wait=BODY_WAIT)
+            return await self.connection.json(target, "events", wait=wait, is_long_poll=size > 0)
         except Refused as refused:
-            if refused.status == 404:
-                # Another peer than the one that delivered the transaction may not have it yet.
-                raise Unavailable(str(refused)) from refused
+            if self._note_unsupported(refused, target):
+                return await self._attempt(lease, size, wait)
+            if is_unknown_parameter(refused, "erasures"):
+                raise Refused(refused.status, _NO_ERASURES) from None
             raise
 
-    try:
-        return connection.retry(FAILOVER_PERIOD if endpoint.tls else 0, attempt)
-    except Unavailable as error:
-        if isinstance(error.__cause__, Refused):
-            raise error.__cause__ from None
-        raise
+    def supports(self, parameter: str) -> bool:
+        return self.connection.endpoint.supports(self.connection.route.host, parameter)
 
-
-def _report_erasure(event: dict[str, Any], on_erasure: Callable[[Erasure], object] | None) -> None:
-    if on_erasure is None:
-        _log.warning("erasure %s is skipped: pass on_erasure in all consumers of the cursor", event["id"])
-        return
-    issued, transactions = event["issuedUnixMs"] / 1000, tuple(event["transactions"])
-    on_erasure(Erasure(event["id"], event["register"], event["signer"], issued, event["reason"], transactions))
-
-
-def _parse_gap(event: dict[str, Any]) -> Gap:
-    if event["event"] == "gap":
-        return Gap(event["from"], event["to"], None, True)
-    numbers = event["fromSequence"], event["toSequence"]
-    return Gap(*numbers, event["origin"], event["removed"], event.get("register") or None)
-
-
-def _report(gap: Gap, on_missed: Callable[[Gap], object] | None) -> None:
-    if on_missed is not None:
-        on_missed(gap)
-    elif gap.final:
-        raise Missed(gap)
-    else:
-        _log.warning("delayed, and perhaps lost: %s", gap)
+    def _note_unsupported(self, refused: Refused, target: str) -> bool:
+        """Returns whether the peer lacks a parameter without which the request can be made again."""
+        for parameter in ("ordered", "results"):
+            if is_unknown_parameter(refused, parameter) and f"&{parameter}=" in target:
+                self.connection.endpoint.note_unsupported(self.connection.route.host, parameter)
+                return True
+        return False

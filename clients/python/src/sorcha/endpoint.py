@@ -6,15 +6,16 @@ import logging
 import os
 import re
 import ssl
-import threading
 import time
 from dataclasses import dataclass
-from pathlib import Path
 
 _log = logging.getLogger("sorcha")
 
 # Seconds before a warning is logged again.
 WARNING_PAUSE = 60
+# Seconds after which a peer that lacked a feature is asked again, because it may have been upgraded.
+FEATURE_RETRY = 60
+DEFAULT_ADDRESS = "127.0.0.1:7451"
 _ADDRESS = re.compile(r"(?:(https?)://)?([\w.:%\[\]-]+)/*")
 
 
@@ -33,10 +34,10 @@ class Endpoint:
     """What all connections of a `Peer` share."""
 
     def __init__(self, settings: Settings) -> None:
-        self._settings = settings
+        self.settings = settings
         self._file_token = ""
         self._warned: dict[str, float] = {}
-        self._warning_lock = threading.Lock()
+        self._unsupported: dict[tuple[str, str], float] = {}
         #: Each is `HOST:PORT`.
         self.hosts, is_secure = _parse_addresses(settings.address)
         if not is_secure and (settings.ca or settings.ca_file):
@@ -55,10 +56,10 @@ class Endpoint:
 
     def read_token(self) -> str:
         """Returns the last token while its file is being replaced."""
-        token = self._settings.token or ""
-        if path := self._settings.token_file:
+        token = self.settings.token or ""
+        if path := self.settings.token_file:
             try:
-                token = Path(path).read_text("utf-8-sig", "replace").strip() or self._file_token
+                token = _read_text(path).strip() or self._file_token
             except OSError as error:
                 if not (token := self._file_token):
                     raise ValueError(f"the token file {path} cannot be read: {error.strerror}") from error
@@ -72,16 +73,29 @@ class Endpoint:
     def warn_rarely(self, text: str, detail: str = "") -> None:
         """Logs a text unless it was logged within `WARNING_PAUSE`."""
         now = time.monotonic()
-        with self._warning_lock:
-            self._warned = {known: at for known, at in self._warned.items() if now - at < WARNING_PAUSE}
-            if text in self._warned:
-                return
-            self._warned[text] = now
+        # A lock could deadlock in a finalizer, and a race between threads only repeats a warning.
+        if text in (warned := self._warned) and now - warned[text] < WARNING_PAUSE:
+            return
+        self._warned = {known: at for known, at in warned.items() if now - at < WARNING_PAUSE} | {text: now}
         _log.warning("%s%s", text, detail)
+
+    def supports(self, host: str, feature: str) -> bool:
+        """False if the peer has recently refused this route or parameter as unknown."""
+        refused_at = self._unsupported.get((host, feature))
+        return refused_at is None or time.monotonic() - refused_at > FEATURE_RETRY
+
+    def note_unsupported(self, host: str, feature: str) -> None:
+        self._unsupported[host, feature] = time.monotonic()
 
 
 def is_header_value(text: str) -> bool:
-    return re.fullmatch(r"[\t -~]*", text) is not None
+    return text.isascii() and text.replace("\t", " ").isprintable()
+
+
+def _read_text(path: str | os.PathLike[str]) -> str:
+    # Without a buffer and a text layer, because this runs for each request.
+    with open(path, "rb", buffering=0) as file:
+        return file.read().decode(errors="replace").removeprefix("\ufeff")
 
 
 def _parse_addresses(text: str) -> tuple[list[str], bool]:

@@ -1,15 +1,12 @@
-"""A batch that a consumer works on, and the thread that extends its lease."""
+"""A batch that a consumer holds: the result of each event, and how the peer is told."""
 
 from __future__ import annotations
 
 import logging
-import sys
-import threading
+import math
+import re
 import time
 from typing import Any
-from urllib.parse import quote, urlencode
-
-from sorcha.connection import CertificateError, Connection, Refused, Unavailable
 
 _log = logging.getLogger("sorcha")
 
@@ -18,85 +15,85 @@ EXTEND_PAUSE_MAX = 2.0
 # What the peer keeps of a reason.
 REASON_CHARS_MAX = 200
 
-
-def cursor_path(cursor: str) -> str:
-    return f"/v1/cursors/{quote(cursor, safe='')}"
+# The characters of the peer's parameter `results`.
+ACKNOWLEDGED, FAILED, UNSETTLED = b"af-"
+# The results that the older parameters `processed` and `failed` can express, and the rest.
+_COUNTABLE = re.compile(r"(a*)(f*)(.*)")
 
 
 class Lease:
-    """Is extended in the background, which has the connection until `stop` returns."""
+    """Any thread may record a result while another one reports."""
 
-    def __init__(
-        self, connection: Connection, cursor: str, answer: dict[str, Any], seconds: float, work_max: float
-    ) -> None:
-        self._connection, self._cursor, self._seconds, self._work_max = connection, cursor, seconds, work_max
-        self._batch: str = answer["batch"]
-        # Peers before 0.2.0 refuse `failed` and `reason`.
-        self._counts_attempts = any("attempt" in event for event in answer["events"])
-        self._processed = 0
-        self._extended = self._progressed = time.monotonic()
-        #: How many events after the processed ones have failed if the work ends now, and why.
-        self.failed, self.reason = 0, ""
-        self.is_reported = False
-        self._stopping = threading.Event()
-        # Reentrant, because the garbage collector may end the consumer in any thread.
-        self._extending = threading.RLock()
-        threading.Thread(target=self._keep, name="sorcha-lease", daemon=True).start()
+    def __init__(self, cursor: str, answer: dict[str, Any], seconds: float) -> None:
+        self._cursor, self._seconds = cursor, seconds
+        self.batch: str = answer["batch"]
+        self.events: list[dict[str, Any]] = answer["events"]
+        self.stored_cursor: str = answer.get("cursor", cursor)
+        self.duplicate_window_ms: int = answer.get("duplicateWindowMs", 0)
+        self.results = bytearray([UNSETTLED]) * len(self.events)
+        #: By index, for the failures that the peer does not know yet.
+        self.reasons: dict[int, str] = {}
+        #: The failed events have failed together, so that any one of them may be the cause.
+        self.has_failed_together = False
+        #: Once the peer has got `results`, counts would refer to other events.
+        self.uses_results = False
+        self.is_loss_reported = False
+        self.progressed_at = time.monotonic()
+        self.note_extension(self.progressed_at)
+        self.schedule_extension()
 
-    def advance(self, events: int) -> None:
-        self._processed += events
-        self._progressed, self.failed = time.monotonic(), 0
+    def acknowledge(self, index: int) -> None:
+        self.results[index], self.progressed_at = ACKNOWLEDGED, time.monotonic()
 
-    def is_at_risk(self) -> bool:
-        """Whether it is lost, or was not extended in time."""
-        return time.monotonic() - self._extended > self._seconds / 2
+    def acknowledge_all(self, indexes: range) -> None:
+        self.results[indexes.start : indexes.stop], self.progressed_at = b"a" * len(indexes), time.monotonic()
 
-    def stop(self) -> None:
-        self._stopping.set()
-        # At the exit of Python the thread does not run any more.
-        if self._extending.acquire(blocking=not sys.is_finalizing()):
-            self._extending.release()
+    def fail(self, index: int, reason: str) -> None:
+        self.reasons[index] = reason[:REASON_CHARS_MAX]
+        self.results[index], self.progressed_at = FAILED, time.monotonic()
 
-    def done(self) -> str:
-        """The parameters of a take that acknowledge the batch."""
-        query: dict[str, object] = {"done": self._batch, "processed": self._processed}
-        if self._counts_attempts:
-            query["failed"] = self.failed
-            if self.failed:
-                query["reason"] = self.reason[:REASON_CHARS_MAX]
-        return "&" + urlencode(query, errors="replace")
+    def note_extension(self, began: float) -> None:
+        #: After this time another consumer may soon get the batch, so no further event of it is begun.
+        self.safe_until = began + self._seconds / 2
 
-    def report_loss(self) -> None:
-        if not self.is_reported:
+    def schedule_extension(self) -> None:
+        self.extend_at = time.monotonic() + min(self._seconds / 3, EXTEND_PAUSE_MAX)
+
+    def note_loss(self) -> None:
+        self.safe_until, self.extend_at = -math.inf, math.inf
+        if not self.is_loss_reported:
             _log.warning("the lease of a batch is lost, so its transactions may come again: cursor %s", self._cursor)
-        self.is_reported = True
+        self.is_loss_reported = True
 
-    def _keep(self) -> None:
-        while not self._stopping.wait(min(self._seconds / 3, EXTEND_PAUSE_MAX)):
-            with self._extending:
-                if self._stopping.is_set() or not self._extend():
-                    return
+    def encode_progress(self, has_results: bool, reason: str | None) -> tuple[dict[str, object], list[int]]:
+        """The parameters of an extension, and the failures in them. A request has room for one `reason`."""
+        results = self.results.replace(b"f", b"-")
+        failures = [index for index, each in self.reasons.copy().items() if has_results and each == reason]
+        for index in failures:
+            results[index] = FAILED
+        text = results.decode().rstrip("-")
+        if not has_results or not (self.uses_results or text.strip("a")):
+            return {"processed": len(text) - len(text.lstrip("a"))}, []
+        self.uses_results = True
+        return {"results": text, "reason": reason} if failures else {"results": text or "-"}, failures
 
-    def _extend(self) -> bool:
-        """Returns whether to extend again."""
-        began = time.monotonic()
-        if began - self._progressed > self._work_max:
-            _log.warning("the lease is no longer extended, because the work makes no progress: cursor %s", self._cursor)
-            return False
-        query = urlencode({"batch": self._batch, "lease": round(self._seconds * 1000), "processed": self._processed})
-        path, connection = f"{cursor_path(self._cursor)}/extend?{query}", self._connection
-        try:
-            is_extended = bool(connection.retry(0, lambda: connection.json("POST", path, "extended"))["extended"])
-        except Unavailable:
-            return True
-        except Refused as refused:
-            if refused.status in (401, 404):
-                # The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
-                return refused.status == 401
-            is_extended = False
-        except CertificateError:
-            is_extended = False
-        self._extended = began if is_extended else float("-inf")
-        if not is_extended:
-            self.report_loss()
-        return is_extended
+    def encode_end(self, has_results: bool) -> dict[str, object]:
+        """The parameters of a take that end the batch. Without `has_results`, events after the first hole return."""
+        text = self.results.decode().rstrip("-")
+        processed, failed, rest = map(len, _COUNTABLE.findall(text)[0])
+        if failed > 1 and not self.has_failed_together:
+            failed, rest = 1, rest + failed - 1
+        reasons = self.reasons.copy()
+        reason = {"reason": reasons[min(reasons)]} if reasons else {}
+        if has_results and (rest or self.uses_results):
+            return {"done": self.batch, "results": text or "-", **reason}
+        # Peers before 0.2.0 refuse `failed` and `reason`.
+        if not any("attempt" in event for event in self.events):
+            return {"done": self.batch, "processed": processed}
+        return {"done": self.batch, "processed": processed, "failed": failed, **(reason if failed else {})}
+
+    def list_acknowledged_after_hole(self) -> list[str]:
+        """The ids of processed transactions that a peer without `results` delivers again."""
+        hole = len(self.results) - len(self.results.lstrip(b"a"))
+        rest = zip(self.events[hole:], self.results[hole:], strict=True)
+        return [event["id"] for event, result in rest if result == ACKNOWLEDGED and event["event"] == "transaction"]

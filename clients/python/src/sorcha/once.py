@@ -7,6 +7,8 @@ import logging
 from collections.abc import Iterator, Sequence
 
 from sorcha.processed import Identity, Tables
+from sorcha.runtime import run_blocking
+from sorcha.statements import Database, Statements
 
 _log = logging.getLogger("sorcha")
 
@@ -14,8 +16,11 @@ _log = logging.getLogger("sorcha")
 class Once:
     """clients/README.md says what counts as processed after a failure. The sets have ids of transactions."""
 
-    def __init__(self, tables: Tables) -> None:
-        self._tables = tables
+    def __init__(self, database: Database, placeholder: str) -> None:
+        cursor = database.cursor()
+        # The driver's own connection, also if the program has passed a wrapper.
+        self._statements = Statements(getattr(cursor, "connection", database), cursor, placeholder)
+        self._tables = Tables(self._statements)
         #: Those that the program has got, in order.
         self._given: dict[str, Identity] = {}
         self._read: set[str] = set()
@@ -30,9 +35,14 @@ class Once:
     def select(self, identities: Sequence[Identity]) -> Iterator[Identity]:
         """Yields those that their cursor has not processed."""
         tables = self._tables
-        tables.create(identities)
-        self._is_autocommit = not tables.join_transaction()
-        for identity in tables.find_new(identities) if self._is_autocommit else tables.record_new(identities):
+        run_blocking(tables.create(identities))
+        self._is_autocommit = not run_blocking(tables.join_transaction())
+        if self._is_autocommit:
+            new = iter(run_blocking(tables.find_new(identities)))
+        else:
+            run_blocking(tables.lock_ids(identities))
+            new = (each for each in identities if run_blocking(tables.record_if_new(each)))
+        for identity in new:
             self._given[identity.id], self._current = identity, identity.id
             if not self._is_autocommit:
                 self._recorded.add(identity.id)
@@ -41,6 +51,7 @@ class Once:
             # No rollback would take such a record back, so it is written after the work.
             if self._is_autocommit and identity.id in self._read:
                 self._record(identity.id)
+        tables.warn_of_skipped()
 
     def is_interrupted(self) -> bool:
         """Whether the program has left its loop before the end, or a transaction has failed."""
@@ -54,7 +65,7 @@ class Once:
             return
         if self._is_autocommit:
             self._withdrawn.discard(transaction)
-        elif self._tables.is_in_transaction():
+        elif self._statements.is_in_transaction():
             # Without its record, the transaction is only repeated.
             with contextlib.suppress(Exception):
                 self._record(transaction)
@@ -68,10 +79,10 @@ class Once:
         self._withdraw({transaction} | (set(given[given.index(transaction) :]) - self._read))
 
     def fail_all(self) -> None:
-        if not self._is_autocommit and self._tables.is_in_transaction() is False:
+        if not self._is_autocommit and self._statements.is_in_transaction() is False:
             # The records were committed or rolled back together with the work.
             return
-        if self._tables.roll_back():
+        if run_blocking(self._tables.roll_back()):
             self._failed |= self._read | {self._current or ""}
             self._recorded.clear()
         elif self._current is not None:
@@ -88,13 +99,13 @@ class Once:
                     self._record(transaction)
         try:
             # Again, because the program may have rolled back to a savepoint of its own.
-            self._tables.forget([self._given[each] for each in self._withdrawn])
+            self._forget(self._withdrawn)
         except Exception as error:
             _log.warning("once cannot check that failed transactions have no record: %r", error)
 
     def _record(self, transaction: str) -> None:
         if transaction not in self._recorded and transaction not in self._failed:
-            self._tables.record(self._given[transaction])
+            run_blocking(self._tables.record(self._given[transaction]))
             self._recorded.add(transaction)
             self._withdrawn.discard(transaction)
 
@@ -102,5 +113,16 @@ class Once:
         self._withdrawn |= transactions
         # PostgreSQL refuses every statement after an error. `finish` tries again.
         with contextlib.suppress(Exception):
-            self._tables.forget([self._given[each] for each in transactions & self._recorded])
+            self._forget(transactions & self._recorded)
         self._recorded -= transactions
+
+    def _forget(self, transactions: set[str]) -> None:
+        """Deletes records within the program's transaction, or in one of its own if that has ended."""
+        if not transactions:
+            return
+        is_own = self._statements.is_in_transaction() is False
+        try:
+            run_blocking(self._tables.forget([self._given[each] for each in transactions]))
+        finally:
+            if is_own:
+                self._statements.connection.commit()

@@ -1,54 +1,40 @@
-"""The peer as an application uses it: submit and subscribe."""
+"""The blocking client."""
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
-import os
-import uuid
+import datetime
+import threading
 import weakref
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from typing import Any
 
-from sorcha.consumer import Consumer, Options
-from sorcha.endpoint import Endpoint, Settings
+from sorcha.client import Client
+from sorcha.consume import WorkerGroup
+from sorcha.consumer import Options, list_registers
+from sorcha.cursor import CursorInfo, move_cursor, read_cursor
+from sorcha.endpoint import Settings
+from sorcha.fetch import FetchedBatch, fetch
+from sorcha.loops import read_runs
+from sorcha.notices import Erasure, Gap
 from sorcha.pool import Pool
+from sorcha.prune import prune
+from sorcha.publisher import SubmitOptions, send_uploads, submit_many
 from sorcha.receipt import Receipt
-from sorcha.submission import Content, Submission
+from sorcha.runtime import Stop, run_blocking
+from sorcha.runtime_blocking import BlockingRuntime
+from sorcha.submission import Content, Key, Submission, Upload
 from sorcha.subscription import Subscription
-from sorcha.transaction import Batch, Erasure, Gap, Transaction
-
-DEFAULT_ADDRESS = "127.0.0.1:7451"
+from sorcha.transaction import Batch, Transaction
 
 
-class Peer:
+class Peer(Client):
     """The peer at `HOST:PORT`, or the peers at one or more `https://HOST:PORT` with commas between them.
 
     `token_file` is read for each request, so the token may change. With `ca` (PEM text) or `ca_file`, only these roots
     are trusted. Any number of threads may use one `Peer`.
     """
-
-    def __init__(
-        self,
-        address: str = DEFAULT_ADDRESS,
-        token: str | None = None,
-        *,
-        token_file: str | os.PathLike[str] | None = None,
-        ca: str | None = None,
-        ca_file: str | os.PathLike[str] | None = None,
-    ) -> None:
-        self._configure(Settings(address, token, token_file, ca, ca_file))
-
-    @classmethod
-    def from_env(cls) -> Peer:
-        """The peer that SORCHA_API, SORCHA_TOKEN, SORCHA_TOKEN_FILE, SORCHA_CA and SORCHA_CA_FILE describe."""
-        return cls(
-            os.environ.get("SORCHA_API") or DEFAULT_ADDRESS,
-            os.environ.get("SORCHA_TOKEN"),
-            token_file=os.environ.get("SORCHA_TOKEN_FILE"),
-            ca=os.environ.get("SORCHA_CA"),
-            ca_file=os.environ.get("SORCHA_CA_FILE"),
-        )
 
     @property
     def address(self) -> str:
@@ -57,31 +43,45 @@ class Peer:
 
     @address.setter
     def address(self, address: str) -> None:
+        previous = self._pool
         self._configure(dataclasses.replace(self._settings, address=address))
+        # `close` also ends the calls that use the previous address.
+        self._pool.stop = previous.stop
 
     def _configure(self, settings: Settings) -> None:
-        self._settings, self._endpoint = settings, Endpoint(settings)
-        self._pool = Pool(self._endpoint)
-        weakref.finalize(self, self._pool.close)
+        self._settings, self._pool = settings, Pool(settings, BlockingRuntime())
+        weakref.finalize(self, self._pool.close_idle)
 
     def __getstate__(self) -> dict[str, Any]:
         """A copy for another process has connections of its own."""
-        return {name: value for name, value in vars(self).items() if name not in ("_endpoint", "_pool")}
+        return {name: value for name, value in vars(self).items() if name not in ("_is_closed", "_pool")}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update(state)
         self._configure(self._settings)
 
+    def __enter__(self) -> Peer:
+        self._is_closed = False
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
     def close(self) -> None:
-        """Closes the connections that are kept for later submissions. The `Peer` stays usable."""
-        self._pool.close()
+        """Ends all waits, and closes the connections. It returns at once; any thread or signal handler may call it.
+
+        `consume` returns after its running handlers, subscriptions end, and other calls raise `Closed` unless their
+        answer is about to come. Later calls work, except for `consume` and `fetch`.
+        """
+        self._close_pool()
 
     def submit(
         self,
         body: Content,
         register: str = "",
         *,
-        key: str | None = None,
+        key: Key | None = None,
+        headers: Mapping[str, str] | None = None,
         ack: int | str | None = None,
         patience: float = 60,
         wait: float = 30,
@@ -94,9 +94,11 @@ class Peer:
         the peer's. `ack="site"` and `ack="zone"` wait for one peer in another site or zone. With `private` the peer
         refuses it unless `register` is a private register. While the peer is busy or away, it is tried again for
         `patience` seconds.
+
+        `headers` are text pairs of at most 1 KiB in all. An erasure cannot remove them, so keep personal data out.
         """
         receipt = self.submit_with_receipt(
-            body, register, key=key, ack=ack, patience=patience, wait=wait, private=private
+            body, register, key=key, headers=headers, ack=ack, patience=patience, wait=wait, private=private
         )
         return receipt.id
 
@@ -105,16 +107,111 @@ class Peer:
         body: Content,
         register: str = "",
         *,
-        key: str | None = None,
+        key: Key | None = None,
+        headers: Mapping[str, str] | None = None,
         ack: int | str | None = None,
         patience: float = 60,
         wait: float = 30,
         private: bool = False,
     ) -> Receipt:
         """Like `submit`, and also says whether the transaction is private, a duplicate, and held by other peers."""
-        submission = Submission(body, register, key or uuid.uuid4().hex, ack, private)
-        with self._pool.acquire() as connection, submission.rewinding():
-            return submission.send(connection, patience, wait)
+        upload = Upload(body, register, key, headers, private)
+        run_blocking(send_uploads(self._pool, [upload], SubmitOptions(ack, patience, wait)))
+        return upload.get_receipt()
+
+    def submit_many(
+        self,
+        submissions: Iterable[Submission | Content],
+        register: str = "",
+        *,
+        ack: int | str | None = None,
+        patience: float = 60,
+        wait: float = 30,
+    ) -> list[Receipt | Exception]:
+        """Publishes any number of transactions in order, with few requests.
+
+        Each is a `Submission` or only a body; `register` applies to those that name none. Check the results: each is a
+        `Receipt`, or the error that `submit` would have raised.
+        """
+        return run_blocking(submit_many(self._pool, submissions, register, SubmitOptions(ack, patience, wait)))
+
+    def consume(
+        self,
+        cursor: str,
+        register: str | Iterable[str] = (),
+        *,
+        handler: Callable[[Transaction], object] | Callable[[Transaction, Any], object],
+        concurrency: int = 1,
+        database: object = None,
+        size: int = 1000,
+        park_after: int = 0,
+        backoff: float = 1,
+        start: str = "earliest",
+        on_missed: Callable[[Gap], object] | None = None,
+        on_erasure: Callable[[Erasure], object] | None = None,
+        lease: float = 30,
+        work_max: float = 3600,
+        stop: threading.Event | None = None,
+    ) -> None:
+        """Calls `handler` with each transaction, until `stop` is set or the client is closed.
+
+        Returning acknowledges a transaction. Raising fails it, and it comes again after `backoff` seconds. Without
+        `concurrency` and `park_after`, nothing later runs meanwhile. With `concurrency`, handlers run in threads.
+
+        With `database`, the handler also gets a connection with an open transaction. The library skips what is recorded
+        there, and commits the handler's work together with its record. `database` is a connection, a function that
+        opens one, or a pool. For the other parameters see `batches`.
+        """
+        registers = list_registers(register)
+        options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
+        group = WorkerGroup(
+            self._pool, options, Stop(self._pool.stop, stop), handler, concurrency, database, preloads=False
+        )
+        if self._may_consume():
+            run_blocking(group.run())
+
+    def fetch(
+        self,
+        cursor: str,
+        register: str | Iterable[str] = (),
+        *,
+        size: int = 100,
+        timeout: float = 5,
+        park_after: int = 0,
+        backoff: float = 1,
+        start: str = "earliest",
+        on_missed: Callable[[Gap], object] | None = None,
+        on_erasure: Callable[[Erasure], object] | None = None,
+        lease: float = 30,
+        work_max: float = 3600,
+    ) -> FetchedBatch:
+        """One batch of at most `size` transactions, which is empty if none comes within `timeout` seconds.
+
+        Use it in a `with` block, and call `ack` or `fail` of each transaction. What has neither comes again. For the
+        other parameters see `batches`; `backoff` applies only with `park_after`.
+        """
+        registers = list_registers(register)
+        options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
+        self._check_open()
+        return FetchedBatch(*run_blocking(fetch(self._pool, options, timeout, preloads=False)))
+
+    def cursor(self, name: str, *, patience: float = 60) -> CursorInfo:
+        """The state of a cursor, such as its lag in `behind`."""
+        return run_blocking(read_cursor(self._pool, name, patience))
+
+    def move_cursor(self, name: str, to: str | datetime.datetime, *, patience: float = 60) -> CursorInfo:
+        """Moves a cursor to `earliest`, `latest` or a time. A database still skips what it has recorded."""
+        return run_blocking(move_cursor(self._pool, name, to, patience))
+
+    def prune(
+        self, database: object, cursor: str, older_than: float | datetime.timedelta, *, patience: float = 60
+    ) -> int:
+        """Deletes old records of `consume` and `once`, and returns the number of their transactions.
+
+        Call it daily: the age of a record counts from the first call that sees it. Choose `older_than` (seconds) above
+        the peers' `retention.age`, because a transaction that comes again without its record is processed again.
+        """
+        return run_blocking(prune(self._pool, database, cursor, older_than, patience))
 
     def subscribe(
         self,
@@ -129,21 +226,22 @@ class Peer:
         backoff: float = 1,
         on_erasure: Callable[[Erasure], object] | None = None,
     ) -> Iterator[Transaction]:
-        """Every transaction, one at a time, for ever.
+        """Every transaction, one at a time, until the client is closed.
 
         The peer keeps the place under the name `cursor`. A transaction counts as processed when the next one is
         asked for, unless its `fail` was called. If a loop over the result is left, its last transaction comes again,
         also in a later loop over the same result. For the other parameters see `batches`.
         """
-        registers = [register] if isinstance(register, str) else list(register)
+        registers = list_registers(register)
         options = Options(cursor, registers, start, on_missed, lease, 100, work_max, park_after, backoff, on_erasure)
+        stop = Stop(self._pool.stop)
 
-        def consume() -> Generator[Transaction, None, None]:
-            with contextlib.closing(Consumer(self._endpoint, options).run(1)) as runs:
+        def read() -> Generator[Transaction, None, None]:
+            with contextlib.closing(read_runs(self._pool, options, 1, stop)) as runs:
                 for run in runs:
                     yield run[0]
 
-        return Subscription(consume)
+        return Subscription(read, stop)
 
     def batches(
         self,
@@ -159,7 +257,7 @@ class Peer:
         backoff: float = 1,
         on_erasure: Callable[[Erasure], object] | None = None,
     ) -> Iterator[Batch]:
-        """Every transaction, in batches of at most `size`, for ever.
+        """Every transaction, in batches of at most `size`, until the client is closed.
 
         Several programs may use the same `cursor`: each batch goes to one of them, and to another one `lease` seconds
         after that one has died, or has made no progress for `work_max` seconds. `start` applies to a new cursor:
@@ -170,11 +268,7 @@ class Peer:
 
         `on_erasure` gets each `Erasure`. If it raises, the iteration ends with that error, and the erasure comes again.
         """
-        registers = [register] if isinstance(register, str) else list(register)
+        registers = list_registers(register)
         options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
-        endpoint = self._endpoint
-
-        def consume() -> Generator[Batch, None, None]:
-            yield from Consumer(endpoint, options).run(size)
-
-        return Subscription(consume)
+        pool, stop = self._pool, Stop(self._pool.stop)
+        return Subscription(lambda: read_runs(pool, options, size, stop), stop)

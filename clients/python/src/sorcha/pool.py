@@ -1,15 +1,15 @@
-"""Connections that are kept between submissions, because a TLS handshake takes longer than a submission."""
+"""The connections of a client. They are kept between calls, because a TLS handshake takes longer than a submission."""
 
 from __future__ import annotations
 
 import collections
-import contextlib
 import os
 import time
-from collections.abc import Iterator
 
 from sorcha.connection import Connection
-from sorcha.endpoint import Endpoint
+from sorcha.endpoint import Endpoint, Settings
+from sorcha.probe import Prober
+from sorcha.runtime import Runtime, Stop
 
 # Guess: the threads of a busy publisher.
 IDLE_MAX = 256
@@ -18,36 +18,73 @@ IDLE_TIMEOUT = 60
 
 
 class Pool:
-    """Gives each thread a connection of its own. The operations of a `deque` are atomic, so it needs no lock."""
+    """Gives each call a connection of its own. The operations of a `deque` are atomic, so it needs no lock."""
 
-    def __init__(self, endpoint: Endpoint) -> None:
-        self._endpoint = endpoint
-        #: With the process that used each, and when.
-        self._idle: collections.deque[tuple[Connection, int, float]] = collections.deque()
+    def __init__(self, settings: Settings, runtime: Runtime) -> None:
+        self.endpoint, self.runtime = Endpoint(settings), runtime
+        #: Ends the calls that have begun since the last `close`.
+        self.stop = Stop()
+        self._forget_connections()
 
-    @contextlib.contextmanager
-    def acquire(self) -> Iterator[Connection]:
-        connection = self._take_idle() or Connection(self._endpoint)
-        try:
-            yield connection
-        except BaseException:
+    def __reduce__(self) -> tuple[object, ...]:
+        """A copy for another process has connections of its own."""
+        return Pool, (self.endpoint.settings, type(self.runtime)())
+
+    def connect(self, host: str | None = None) -> Connection:
+        """A connection that the caller closes."""
+        self._check_process()
+        return Connection(self.endpoint, self.runtime, self._prober, self.stop, host)
+
+    def acquire(self, cursor: str = "") -> Connection:
+        """A connection that the caller releases. Each cursor has its own, which stay at the peer that serves it."""
+        self._check_process()
+        idle = self._idle.get(cursor)
+        while idle:
+            try:
+                connection, since = idle.pop()
+            except IndexError:
+                break
+            if since > max(self.endpoint.failed_at, time.monotonic() - IDLE_TIMEOUT):
+                connection.stop = self.stop
+                return connection
             connection.close()
-            raise
-        if len(self._idle) < IDLE_MAX:
-            self._idle.append((connection, os.getpid(), time.monotonic()))
-        else:
+        return self.connect()
+
+    def release(self, connection: Connection, cursor: str = "") -> None:
+        if connection.stop is not self.stop or len(self._idle.get(cursor, ())) >= IDLE_MAX:
             connection.close()
+            return
+        if len(self._idle) > IDLE_MAX:
+            self.close_idle()
+        if not cursor and (connection.route.failing_since or connection.route.refusal):
+            connection.route.end_outage()
+        self._idle[cursor].append((connection, time.monotonic()))
 
     def close(self) -> None:
-        while connection := self._take_idle():
-            connection.close()
+        """Ends the calls that are running. Later calls work."""
+        stop, self.stop = self.stop, Stop()
+        stop.set()
+        self.close_idle()
 
-    def _take_idle(self) -> Connection | None:
-        with contextlib.suppress(IndexError):
-            while True:
-                connection, process, since = self._idle.pop()
-                # After a fork the socket is the parent's.
-                if process == os.getpid() and since > max(self._endpoint.failed_at, time.monotonic() - IDLE_TIMEOUT):
-                    return connection
-                connection.close()
-        return None
+    def close_idle(self) -> None:
+        self._prober.close()
+        for cursor in list(self._idle):
+            idle = self._idle.pop(cursor, None)
+            while idle:
+                try:
+                    idle.pop()[0].close()
+                except IndexError:
+                    break
+
+    def _check_process(self) -> None:
+        # After a fork the sockets are the parent's.
+        if self._process != os.getpid():
+            if not self.runtime.is_async:
+                self.close_idle()
+            self._forget_connections()
+
+    def _forget_connections(self) -> None:
+        self._process: int = os.getpid()
+        self._prober: Prober = Prober(self.endpoint, self.runtime)
+        #: By cursor, each with the time of its release.
+        self._idle: dict[str, collections.deque[tuple[Connection, float]]] = collections.defaultdict(collections.deque)

@@ -5,21 +5,17 @@ The tables are the same in all client libraries; clients/README.md describes the
 
 from __future__ import annotations
 
-import contextlib
 import logging
-from collections.abc import Iterator, Sequence
-from typing import Any, NamedTuple, Protocol
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from sorcha.statements import Statements, is_sqlite
 
 _log = logging.getLogger("sorcha")
 
-_TABLES = (
-    "CREATE TABLE IF NOT EXISTS sorcha_processed (id CHAR(64) PRIMARY KEY)",
-    "CREATE TABLE IF NOT EXISTS sorcha_processed_by (id CHAR(64), cursor_name TEXT, PRIMARY KEY (id, cursor_name))",
-)
-_KEYS_TABLE = (
-    "CREATE TABLE IF NOT EXISTS sorcha_processed_keys"
-    " (key_hash TEXT, cursor_name TEXT, published_ms BIGINT NOT NULL, PRIMARY KEY (key_hash, cursor_name))"
-)
+_ID_COLUMNS = "id CHAR(64) PRIMARY KEY"
+_CURSOR_COLUMNS = "id CHAR(64), cursor_name TEXT, PRIMARY KEY (id, cursor_name)"
+_KEY_COLUMNS = "key_hash TEXT, cursor_name TEXT, published_ms BIGINT NOT NULL, PRIMARY KEY (key_hash, cursor_name)"
 _ADD_ID = "INSERT INTO sorcha_processed (id) VALUES ({}) ON CONFLICT DO NOTHING"
 _ADD_FIRST_CURSOR = "INSERT INTO sorcha_processed_by (id, cursor_name) VALUES ({}, {}) ON CONFLICT DO NOTHING"
 # An update, because `DatabaseCursor` can count rows but not fetch them.
@@ -40,21 +36,17 @@ _FORGET_ID = (
     " (SELECT 1 FROM sorcha_processed_by WHERE id = sorcha_processed.id AND cursor_name <> {})"
 )
 _FORGET_CURSOR = "DELETE FROM sorcha_processed_by WHERE id = {} AND cursor_name = {}"
-
-
-class DatabaseCursor(Protocol):
-    """A cursor of a Python database driver (PEP 249)."""
-
-    @property
-    def rowcount(self) -> int: ...
-
-    def execute(self, operation: str, parameters: Sequence[Any] = ..., /) -> object: ...
-
-
-class Database(Protocol):
-    """A connection of a Python database driver (PEP 249)."""
-
-    def cursor(self) -> DatabaseCursor: ...
+# The number is "sorcha" in ASCII.
+ADVISORY_LOCK = "pg_advisory_xact_lock(126922497681505)"
+# PostgreSQL makes a second insert of an id wait for the first transaction, even if that has deleted its row again. So
+# this locks the ids in sorted order without recording them. Workers that may not delete take turns instead.
+_LOCK_IDS = (
+    "DO $$ DECLARE locked CHAR(64)[]; BEGIN"
+    " WITH added AS (INSERT INTO sorcha_processed (id) SELECT unnest(ARRAY[{}]) ON CONFLICT DO NOTHING RETURNING id)"
+    " SELECT array_agg(id) INTO locked FROM added;"
+    " DELETE FROM sorcha_processed WHERE id = ANY (locked);"
+    f" EXCEPTION WHEN insufficient_privilege THEN PERFORM {ADVISORY_LOCK}; END $$"
+)
 
 
 class Identity(NamedTuple):
@@ -71,136 +63,98 @@ class Identity(NamedTuple):
 class Tables:
     """The tables, through one connection."""
 
-    def __init__(self, database: Database, placeholder: str) -> None:
-        self._statements = database.cursor()
-        # The driver's own, also if the program has passed a wrapper.
-        self._connection: Any = getattr(self._statements, "connection", database)
-        is_numbered = placeholder not in ("?", "%s")
-        self._placeholders = [
-            f"{placeholder.rstrip('1')}{each}" if is_numbered else placeholder for each in range(1, 5)
-        ]
+    def __init__(self, statements: Statements) -> None:
+        self.statements = statements
         self._has_savepoint = False
+        self._without_cursor = 0
 
-    def create(self, identities: Sequence[Identity]) -> None:
-        for table in _TABLES:
-            _create_table(self._statements, table)
+    async def create(self, identities: Sequence[Identity]) -> None:
+        await self.statements.create_table("sorcha_processed", _ID_COLUMNS)
+        await self.statements.create_table("sorcha_processed_by", _CURSOR_COLUMNS)
         if any(identity.key_hash for identity in identities):
-            _create_table(self._statements, _KEYS_TABLE)
+            await self.statements.create_table("sorcha_processed_keys", _KEY_COLUMNS)
 
-    def is_in_transaction(self) -> bool | None:
-        """As sqlite3 and psycopg report it; `None` with other drivers."""
-        state = None
-        with contextlib.suppress(Exception):
-            state = getattr(getattr(self._connection, "info", None), "transaction_status", None)
-            state = getattr(self._connection, "in_transaction", state)
-        return None if state is None else bool(state)
-
-    def join_transaction(self) -> bool:
+    async def join_transaction(self) -> bool:
         """Sets the savepoint for `roll_back`. Returns false if the connection commits each statement by itself."""
+        statements = self.statements
         # This changes nothing, but sqlite3 begins its transaction only before a write.
-        self._changes_rows(_FIND_CURSOR, "", "", "")
-        is_open = self.is_in_transaction()
-        if is_open or (is_open is None and getattr(self._connection, "autocommit", None) is False):
-            self._statements.execute("SAVEPOINT sorcha_once")
+        await statements.change(_FIND_CURSOR, "", "", "")
+        is_open = statements.is_in_transaction()
+        if is_open or (is_open is None and getattr(statements.connection, "autocommit", None) is False):
+            await statements.execute("SAVEPOINT sorcha_once")
             self._has_savepoint = True
         return is_open is not False
 
-    def roll_back(self) -> bool:
+    async def roll_back(self) -> bool:
         """Takes back all that was written since `join_transaction`. Returns false if that transaction has ended."""
-
-        def succeeds(statement: str) -> bool:
-            with contextlib.suppress(Exception):
-                self._statements.execute(statement)
-                return True
-            return False
-
         if not self._has_savepoint:
             return False
         # In PostgreSQL an unknown savepoint would abort a later transaction of the program.
-        is_guarded = succeeds("SAVEPOINT sorcha")
-        is_done = succeeds("ROLLBACK TO SAVEPOINT sorcha_once")
+        is_guarded = await self.statements.succeeds("SAVEPOINT sorcha")
+        is_done = await self.statements.succeeds("ROLLBACK TO SAVEPOINT sorcha_once")
         if is_guarded and not is_done:
-            succeeds("ROLLBACK TO SAVEPOINT sorcha")
+            await self.statements.succeeds("ROLLBACK TO SAVEPOINT sorcha")
         return is_done
 
-    def record_new(self, identities: Sequence[Identity]) -> Iterator[Identity]:
-        """Records and yields those that their cursor has not processed."""
-        without_cursor = 0
-        for identity in identities:
-            transaction, cursor = identity.id, identity.cursor
-            if self._changes_rows(_ADD_ID, transaction):
-                self._changes_rows(_ADD_FIRST_CURSOR, transaction, cursor)
-            # The second name is the cursor's without an application, from before the peer named one.
-            elif self._changes_rows(_FIND_CURSOR, transaction, cursor, cursor.rpartition(":")[2]):
-                continue
-            elif not self._changes_rows(_ADD_FURTHER_CURSOR, cursor, transaction):
-                without_cursor += 1
-                continue
-            if self._add_key(identity):
-                yield identity
-        if without_cursor:
+    async def lock_ids(self, identities: Sequence[Identity]) -> None:
+        """Prevents a deadlock with another cursor that gets the same transactions in another order."""
+        if len(identities) > 1 and not is_sqlite(self.statements.connection):
+            # A block of code takes no parameters.
+            ids = sorted(f"'{each.id}'" for each in identities if each.id.isascii() and each.id.isalnum())
+            await self.statements.try_guarded(_LOCK_IDS.format(",".join(ids)))
+
+    async def record_if_new(self, identity: Identity) -> bool:
+        """Records a transaction, and returns whether its cursor has still to process it."""
+        change = self.statements.change
+        # Twice, because `prune` may delete the records of another cursor between these statements.
+        for _ in range(2):
+            if await change(_ADD_ID, identity.id):
+                await change(_ADD_FIRST_CURSOR, identity.id, identity.cursor)
+                return await self._add_key(identity)
+            if await self.is_recorded(identity):
+                return False
+            if await change(_ADD_FURTHER_CURSOR, identity.cursor, identity.id):
+                return await self._add_key(identity)
+        self._without_cursor += 1
+        return False
+
+    async def is_recorded(self, identity: Identity) -> bool:
+        # The second name is the cursor's without an application, from before the peer named one.
+        names = identity.cursor, identity.cursor.rpartition(":")[2]
+        return await self.statements.change(_FIND_CURSOR, identity.id, *names) > 0
+
+    def warn_of_skipped(self) -> None:
+        if self._without_cursor:
             _log.warning(
                 "once skips %d transactions that sorcha_processed lists without a cursor:"
                 " if another application processed them, assign them to its cursor as clients/README.md shows",
-                without_cursor,
+                self._without_cursor,
             )
 
-    def find_new(self, identities: Sequence[Identity]) -> list[Identity]:
-        """Like `record_new` outside a transaction, and records nothing."""
-        self._statements.execute("BEGIN")
+    async def find_new(self, identities: Sequence[Identity]) -> list[Identity]:
+        """Like `record_if_new` outside a transaction, and records nothing."""
+        await self.statements.execute("BEGIN")
         try:
-            return list(self.record_new(identities))
+            await self.lock_ids(identities)
+            return [each for each in identities if await self.record_if_new(each)]
         finally:
-            self._statements.execute("ROLLBACK")
+            await self.statements.execute("ROLLBACK")
 
-    def record(self, identity: Identity) -> None:
+    async def record(self, identity: Identity) -> None:
         """Records a transaction that was found to be new."""
-        self._changes_rows(_ADD_FIRST_CURSOR, identity.id, identity.cursor)
-        self._changes_rows(_ADD_ID, identity.id)
-        self._add_key(identity)
+        await self.statements.change(_ADD_FIRST_CURSOR, identity.id, identity.cursor)
+        await self.statements.change(_ADD_ID, identity.id)
+        await self._add_key(identity)
 
-    def forget(self, identities: Sequence[Identity]) -> None:
-        """Deletes records within the program's transaction, or in one of its own if that has ended."""
-        if not identities:
-            return
-        is_own = self.is_in_transaction() is False
-        try:
-            # A rollback may have taken the tables away, and in PostgreSQL an error would abort a later transaction.
-            self.create(identities)
-            for transaction, cursor, key_hash, published_ms, _ in identities:
-                if key_hash:
-                    self._changes_rows(_FORGET_KEY, key_hash, cursor, published_ms)
-                self._changes_rows(_FORGET_ID, transaction, cursor)
-                self._changes_rows(_FORGET_CURSOR, transaction, cursor)
-        finally:
-            if is_own:
-                self._connection.commit()
+    async def forget(self, identities: Sequence[Identity]) -> None:
+        # A rollback may have taken the tables away, and in PostgreSQL an error would abort a later transaction.
+        await self.create(identities)
+        for transaction, cursor, key_hash, published_ms, _ in identities:
+            if key_hash:
+                await self.statements.change(_FORGET_KEY, key_hash, cursor, published_ms)
+            await self.statements.change(_FORGET_ID, transaction, cursor)
+            await self.statements.change(_FORGET_CURSOR, transaction, cursor)
 
-    def _add_key(self, identity: Identity) -> bool:
+    async def _add_key(self, identity: Identity) -> bool:
         _, cursor, key_hash, published_ms, window_ms = identity
-        return not key_hash or self._changes_rows(_ADD_KEY, key_hash, cursor, published_ms, window_ms)
-
-    def _changes_rows(self, statement: str, *parameters: str | int) -> bool:
-        self._statements.execute(statement.format(*self._placeholders), parameters)
-        if self._statements.rowcount < 0:
-            raise TypeError("once needs a database driver that counts changed rows in rowcount")
-        return self._statements.rowcount > 0
-
-
-def _create_table(statements: DatabaseCursor, create: str) -> None:
-    """Tries twice, because in PostgreSQL the statement fails if another worker creates the table at the same time."""
-    try:
-        statements.execute("SAVEPOINT sorcha")
-    except Exception:
-        # A connection in autocommit mode.
-        statements.execute(create)
-        return
-    try:
-        statements.execute(create)
-    except Exception:
-        statements.execute("ROLLBACK TO SAVEPOINT sorcha")
-        statements.execute(create)
-    finally:
-        # In SQLite the savepoint may have begun a transaction, which must not stay open.
-        with contextlib.suppress(Exception):
-            statements.execute("RELEASE SAVEPOINT sorcha")
+        return not key_hash or await self.statements.change(_ADD_KEY, key_hash, cursor, published_ms, window_ms) > 0

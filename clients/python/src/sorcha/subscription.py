@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
 from collections.abc import Callable, Generator, Iterator
 from typing import Any, TypeVar
+
+from sorcha.runtime import Stop
 
 Item = TypeVar("Item")
 
@@ -14,7 +17,8 @@ class Subscription(Generator[Item, None, None]):
     item at which the first loop has failed. Here a loop that is left ends its consumer, and the next one starts anew.
     """
 
-    def __init__(self, start: Callable[[], Generator[Item, None, None]]) -> None:
+    def __init__(self, start: Callable[[], Generator[Item, None, None]], stop: Stop) -> None:
+        self._stop = stop
         self._start, self._items, self._is_closed = start, start(), False
         #: Stands for the loop that got the last item; `None` if `next` got it.
         self._loop: object = None
@@ -29,6 +33,13 @@ class Subscription(Generator[Item, None, None]):
     def throw(self, *error: Any) -> Item:  # noqa: ANN401
         self._is_closed = True
         return self._items.throw(*error)
+
+    def close(self) -> None:
+        """Ends the subscription, also while another thread waits in it."""
+        self._is_closed = True
+        self._stop.set()
+        if not inspect.isgenerator(self._items) or not self._items.gi_running:
+            self._items.close()
 
     def _advance(self, loop: object) -> Item:
         self._loop = loop

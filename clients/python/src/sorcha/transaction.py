@@ -2,59 +2,35 @@
 
 from __future__ import annotations
 
-import base64
+import binascii
+import contextlib
 import http.client
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from typing import Any, overload
 
-from sorcha.body import Body
-from sorcha.connection import Refused
+from sorcha.body import BlockingAnswer, Body, BodySource, read_parts
+from sorcha.delivery import Delivery, format_reason
+from sorcha.errors import REQUEST_ERRORS, Refused, UsageError
+from sorcha.notices import Erasure, Gap, Missed
 from sorcha.once import Once
-from sorcha.processed import Database, Identity, Tables
+from sorcha.processed import Identity
+from sorcha.runtime import run_blocking
+from sorcha.statements import Database
 
-
-@dataclass
-class Delivery:
-    """What the transactions share that the caller gets together."""
-
-    #: Asks the peer for a body.
-    open_body: Callable[[str], http.client.HTTPResponse]
-    cursor: str = ""
-    duplicate_window_ms: int = 0
-    #: The reason, once the caller has reported a failure.
-    failure: str | None = None
-    #: The peer has answered that one of the bodies is erased.
-    is_erased: bool = False
-    #: The calls of `once` with these transactions.
-    onces: list[Once] = field(default_factory=list)
-
-    def __getstate__(self) -> dict[str, Any]:
-        """A copy for another process has no connection to the database."""
-        return {**vars(self), "onces": []}
-
-    def set_failure(self, reason: object) -> None:
-        self.failure = repr(reason) if isinstance(reason, BaseException) else str(reason)
-
-    def finish(self, has_left: bool) -> None:
-        """Is called when the caller asks for more, or has left its loop."""
-        while self.onces:
-            once = self.onces.pop()
-            if once.is_interrupted() and self.failure is None:
-                self.failure = "the consumer has left its loop over once"
-            once.finish(has_left)
+__all__ = ["Batch", "Erasure", "Gap", "Missed", "Transaction", "TransactionList"]
 
 
 class Transaction:
     """One transaction."""
 
-    __slots__ = ("_delivery", "_fields")
+    __slots__ = ("_delivery", "_fields", "_index", "_preloaded")
 
     def __init__(
-        self, fields: Mapping[str, Any], open_body: Delivery | Callable[[str], http.client.HTTPResponse]
+        self, fields: Mapping[str, Any], open_body: Delivery | Callable[[str], http.client.HTTPResponse], index: int = 0
     ) -> None:
-        self._fields = fields
+        self._fields, self._index = fields, index
         self._delivery = open_body if isinstance(open_body, Delivery) else Delivery(open_body)
+        self._preloaded: bytes | Exception | None = None
 
     @property
     def id(self) -> str:
@@ -107,33 +83,83 @@ class Transaction:
         return int(self._fields.get("attempt", 0))
 
     @property
+    def headers(self) -> Mapping[str, str]:
+        """The text pairs that its publisher gave it, with names in lower case. An erasure cannot remove them."""
+        return self._fields.get("headers") or {}
+
+    @property
     def body(self) -> bytes:
-        """The whole body. Large ones are fetched each time: use `open` for them."""
+        """The whole body. `Peer` fetches a large one each time: use `open` for them."""
         text = self._fields.get("body")
         if text is not None:
-            self._note_read()
-            return base64.b64decode(text)
+            if self._delivery.onces:
+                self._note_read()
+            return binascii.a2b_base64(text)
+        if isinstance(self._preloaded, Exception):
+            raise self._preloaded
+        if self._preloaded is not None:
+            return self._preloaded
         with self.open() as stream:
             return stream.read()
 
     def open(self) -> Body:
-        """The body as a stream of bytes, which raises `Incomplete` if it ends early. Close it after use.
+        """With `Peer`: the body as a stream of bytes, which raises `Incomplete` if it ends early. Close it after use.
 
         A body that was erased after its delivery raises `Refused` with the status 410.
         """
         self._note_read()
-        try:
-            return Body(self._delivery.open_body(self.id), self.size)
-        except Refused as refused:
-            if refused.status == 410:
-                self._delivery.is_erased = True
-            raise
+        with self._noting_erasure():
+            if not isinstance(source := self._delivery.source, BodySource):
+                return Body(source(self.id), self.size)
+            if source.pool.runtime.is_async:
+                raise UsageError("reading this body would block the event loop: use `await read()` or `stream()`")
+            return Body(BlockingAnswer(run_blocking(source.open(self.id))), self.size)
+
+    async def read(self) -> bytes:
+        """With `AsyncPeer` and `stream_bodies`: the whole body."""
+        return b"".join([part async for part in self.stream()])
+
+    async def stream(self) -> AsyncGenerator[bytes, None]:
+        """With `AsyncPeer`: the body in parts. It has the errors of `open`."""
+        source = self._delivery.source
+        if "body" in self._fields or isinstance(self._preloaded, bytes) or not isinstance(source, BodySource):
+            yield self.body
+            return
+        self._note_read()
+        with self._noting_erasure():
+            channel = await source.open(self.id)
+        async with contextlib.aclosing(read_parts(channel, self.size)) as parts:
+            async for part in parts:
+                yield part
+
+    def ack(self) -> None:
+        """Says that it is processed, whatever happens to the rest of its batch. The first `ack` or `fail` counts.
+
+        It has no effect in `consume`, where the handler acknowledges by returning, or in a batch that uses `once`.
+        """
+        self._delivery.acknowledge(self._index)
 
     def fail(self, reason: object) -> None:
-        """Keeps it from counting as processed, so that it comes again. In a `Batch`, all of the batch does."""
-        self._delivery.set_failure(reason)
+        """Makes it come again. In a loop over `batches`, so does all of its batch that is not acknowledged."""
+        self._delivery.fail(self._index, format_reason(reason))
         for once in self._delivery.onces:
             once.fail(self.id)
+
+    async def _preload(self) -> None:
+        """Keeps an error for `body` to raise, as it does with the blocking client."""
+        try:
+            self._preloaded = await self.read()
+        except REQUEST_ERRORS as error:
+            self._preloaded = error
+
+    @contextlib.contextmanager
+    def _noting_erasure(self) -> Iterator[None]:
+        try:
+            yield
+        except Refused as refused:
+            if refused.status == 410:
+                self._delivery.erased.add(self._index)
+            raise
 
     def _note_read(self) -> None:
         for once in self._delivery.onces:
@@ -147,51 +173,8 @@ class Transaction:
         return f"Transaction({self.id[:8]}, register={self.register!r}, size={self.size})"
 
 
-@dataclass(frozen=True)
-class Gap:
-    """Transactions that are not delivered at their place.
-
-    Without `origin`, `first` and `last` are positions at this peer, which has removed what was there. With it they are
-    numbers of that origin.
-    """
-
-    first: int
-    last: int
-    origin: str | None
-    #: They will not come any more.
-    final: bool
-    #: The register within which the origin's numbers count; `None`: all open registers share them.
-    register: str | None = None
-
-
-@dataclass(frozen=True)
-class Erasure:
-    """The order of a private register's owner to erase the bodies of transactions. It may come more than once."""
-
-    #: 16 hexadecimal digits, the same at every peer.
-    id: str
-    register: str
-    #: The SPIFFE URI of the owner or the operator.
-    signer: str
-    #: Seconds since 1970, by the clock of its signer.
-    issued: float
-    reason: str
-    #: The ids of the transactions, also of those that this cursor has never delivered.
-    transactions: tuple[str, ...]
-
-
-class Missed(Exception):
-    """Transactions were removed before this subscriber read them."""
-
-    def __init__(self, gap: Gap) -> None:
-        which = f"numbers of {gap.origin}" if gap.origin else "positions"
-        which = f"{which} {gap.first} to {gap.last}"
-        super().__init__(f"{which} were removed before they were read: pass on_missed to continue without them")
-        self.gap = gap
-
-
-class Batch(Sequence[Transaction]):
-    """Transactions that were delivered together. It counts as processed when the next batch is asked for."""
+class TransactionList(Sequence[Transaction]):
+    """What all kinds of batches have in common."""
 
     def __init__(self, transactions: list[Transaction]) -> None:
         self._transactions = transactions
@@ -211,13 +194,17 @@ class Batch(Sequence[Transaction]):
     def __iter__(self) -> Iterator[Transaction]:
         return iter(self._transactions)
 
+
+class Batch(TransactionList):
+    """Transactions that were delivered together. It counts as processed when the next batch is asked for."""
+
     def fail(self, reason: object) -> None:
         """Keeps the batch from counting as processed, so that its transactions come again.
 
         If the database transaction of `once` is still open, what was written since `once` is rolled back.
         """
         for delivery in self._deliveries():
-            delivery.set_failure(reason)
+            delivery.failure = format_reason(reason)
             for once in reversed(delivery.onces):
                 once.fail_all()
 
@@ -226,7 +213,7 @@ class Batch(Sequence[Transaction]):
 
         They are recorded in the database transaction that is open: commit it together with your own results.
         """
-        once, by_id = Once(Tables(database, placeholder)), {each.id: each for each in self._transactions}
+        once, by_id = Once(database, placeholder), {each.id: each for each in self._transactions}
         for delivery in self._deliveries():
             # This call replaces one that was interrupted: the program retries, as after a deadlock.
             delivery.onces = [each for each in delivery.onces if not each.is_interrupted()] + [once]

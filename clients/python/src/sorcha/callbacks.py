@@ -1,0 +1,49 @@
+"""Makes sure that a function of the program has really run before its event is acknowledged."""
+
+from __future__ import annotations
+
+import inspect
+from typing import Any
+
+from sorcha.errors import UsageError
+
+_NEEDS_LOOP = "is asynchronous, and Peer cannot await it: use AsyncPeer"
+_YIELDS = "is a generator, so calling it runs nothing: remove its yield"
+
+
+def check_callback(name: str, function: object, parameters: tuple[str, ...], is_async: bool) -> None:
+    """Raises `UsageError` for what can be seen without a call."""
+    if not callable(function):
+        raise UsageError(f"{name} is of the type {type(function).__name__}: give a function")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise UsageError(f"{name} {_YIELDS}")
+    if inspect.iscoroutinefunction(function) and not is_async:
+        raise UsageError(f"{name} {_NEEDS_LOOP}")
+    try:
+        signature = inspect.signature(function, follow_wrapped=False)
+    except (TypeError, ValueError):
+        # Some built-in functions have no signature.
+        return
+    try:
+        signature.bind(*parameters)
+    except TypeError as error:
+        raise UsageError(f"{name} must accept ({', '.join(parameters)}): {error}") from None
+
+
+async def complete(name: str, result: object, is_async: bool) -> None:
+    """Awaits what a function has returned, if that is still to run."""
+    while is_async and result is not None and inspect.isawaitable(result):
+        result = await result
+    if result is None:
+        return
+    if inspect.isawaitable(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise UsageError(f"{name} {_NEEDS_LOOP}")
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise UsageError(f"{name} {_YIELDS}")
+
+
+async def resolve(result: Any) -> Any:  # noqa: ANN401
+    """The result of a call to a database driver, which may be asynchronous or not."""
+    return await result if hasattr(type(result), "__await__") else result

@@ -1,0 +1,80 @@
+"""Reads and moves a cursor."""
+
+from __future__ import annotations
+
+import datetime
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import quote
+
+from sorcha.errors import Refused, is_unknown_route
+from sorcha.pool import Pool
+
+_NO_MOVE = "this peer is older than 0.3.0 and cannot move a cursor: upgrade the peer"
+
+
+@dataclass(frozen=True)
+class CursorInfo:
+    """The state of a cursor. Only the peer that serves it knows `subscribed`, `retrying` and `stuck`."""
+
+    name: str
+    #: The lag: transactions that are not acknowledged yet.
+    behind: int
+    parked: int
+    #: Transactions that have failed and wait for their next attempt.
+    retrying: int
+    #: Retention has removed transactions that the cursor has not acknowledged.
+    gap: bool
+    #: Why failing transactions keep the cursor from advancing; `None` if they do not.
+    stuck: str | None
+    #: Everything up to this position of the peer is acknowledged.
+    position: int
+    subscribed: bool
+    #: The name of the peer that serves it; `None` if the cursor does not fail over.
+    served_by: str | None
+
+
+def cursor_path(cursor: str) -> str:
+    return f"/v1/cursors/{quote(cursor, safe='')}"
+
+
+async def request_json(pool: Pool, target: str, field: str, patience: float) -> dict[str, Any]:
+    connection = pool.connect()
+    try:
+        return await connection.retry(patience, lambda: connection.json(target, field))
+    finally:
+        connection.close()
+
+
+async def read_cursor(pool: Pool, name: str, patience: float) -> CursorInfo:
+    return _parse(await request_json(pool, f"GET {cursor_path(name)}", "name", patience))
+
+
+async def move_cursor(pool: Pool, name: str, to: str | datetime.datetime, patience: float) -> CursorInfo:
+    if isinstance(to, datetime.datetime):
+        if to.utcoffset() is None:
+            raise ValueError(f"the time {to} has no time zone: give it one, such as tzinfo=datetime.timezone.utc")
+        to = to.astimezone(datetime.timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    if not isinstance(to, str):
+        raise TypeError(f"a cursor cannot move to {to!r}: give 'earliest', 'latest' or a datetime")
+    try:
+        return _parse(await request_json(pool, f"POST {cursor_path(name)}/move?to={quote(to)}", "name", patience))
+    except Refused as refused:
+        # The 404 for an unknown cursor quotes its name.
+        if is_unknown_route(refused) and "cursor '" not in str(refused):
+            raise Refused(refused.status, _NO_MOVE) from None
+        raise
+
+
+def _parse(answer: dict[str, Any]) -> CursorInfo:
+    return CursorInfo(
+        name=answer["name"],
+        behind=answer.get("behind", 0),
+        parked=answer.get("parked", 0),
+        retrying=answer.get("retrying", 0),
+        gap=answer.get("gap", False),
+        stuck=answer.get("stuck") or None,
+        position=answer.get("position", 0),
+        subscribed=answer.get("subscribed", False),
+        served_by=answer.get("servedBy") or None,
+    )

@@ -1,0 +1,270 @@
+"""Sends submissions until a peer has them, alone or in shared requests, and waits for their holders."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+from urllib.parse import quote_plus
+
+from sorcha.connection import FAILOVER_WAIT, Connection
+from sorcha.errors import REQUEST_ERRORS, Closed, Refused, Unavailable, is_unknown_parameter, is_unknown_route
+from sorcha.pool import Pool
+from sorcha.receipt import Pending, Receipt
+from sorcha.route import is_unfit
+from sorcha.submission import Content, Submission, Upload
+
+_log = logging.getLogger("sorcha")
+
+# A route of its own, because older peers would ignore a parameter and publish the transaction.
+PRIVATE_ROUTE = "/v1/private-transactions"
+SHARED_ROUTE = "/v1/submissions"
+# The peer accepts 1,000 submissions and 4 MiB in one request.
+GROUP_MAX, GROUP_BYTES_MAX = 1000, 3 * 1024 * 1024
+_NO_PRIVACY = "this peer is older than 0.2.0 and cannot promise that a submission stays private: upgrade it"
+_NO_HEADERS = "this peer is older than 0.3.0 and cannot publish headers: upgrade the peer"
+
+
+class SubmitOptions(NamedTuple):
+    """What the submissions of one request have in common."""
+
+    ack: int | str | None
+    patience: float
+    wait: float
+
+
+def take_group(uploads: Iterable[Upload]) -> list[Upload]:
+    """The first uploads, as many as can share a request."""
+    group: list[Upload] = []
+    room = GROUP_BYTES_MAX
+    for upload in uploads:
+        size = upload.measure_item()
+        if size is None or (room := room - size) < 0 or len(group) == GROUP_MAX:
+            return group or [upload]
+        group.append(upload)
+    return group
+
+
+def fail_upload(upload: Upload, error: Exception) -> None:
+    """Gives an upload the error of its request. `Unavailable` is copied, because it carries the key."""
+    if isinstance(error, Unavailable):
+        copy = type(error)(str(error), error.retry_after)
+        copy.key, copy.__cause__ = upload.key, error.__cause__
+        error = copy
+    upload.fail(error)
+
+
+class Publisher:
+    """Gives each upload of one group its result."""
+
+    def __init__(self, connection: Connection, uploads: list[Upload], options: SubmitOptions) -> None:
+        self.connection, self._options = connection, options
+        #: The uploads without a result.
+        self.unfinished = uploads
+        #: The error with which the patience has ended.
+        self.outage: Unavailable | None = None
+        self._wait_left, self._wait = options.wait, 0.0
+        #: Those that lack an answer in this round, and the refusals among them that another peer might not make.
+        self._unanswered: list[Upload] = []
+        self._refusals: dict[Upload, Refused] = {}
+        self._may_share = True
+
+    async def finish(self) -> None:
+        # A long wait would hide a peer that is silent or alone.
+        longest = FAILOVER_WAIT if self.connection.endpoint.tls else self._options.wait
+        while self.unfinished:
+            await self.send_round(longest)
+
+    async def send_round(self, longest_wait: float) -> None:
+        """Submits the unfinished uploads. Those that are still unfinished afterwards are stored, and lack holders."""
+        # Each round sends the body again, so a MiB adds a second.
+        self._wait = min(self._wait_left, longest_wait + (self.unfinished[0].size >> 20))
+        self._wait_left -= self._wait
+        self._unanswered = self.unfinished
+        while count := len(self._unanswered):
+            try:
+                await self.connection.retry(self._options.patience, self._attempt)
+            except ValueError as error:
+                # A closed file must not cost the caller the results of the other uploads.
+                self._give_up(error)
+            except REQUEST_ERRORS as error:
+                # The patience begins anew while the peer accepts some, as it does under a rate limit.
+                if type(error) is not Unavailable or len(self._unanswered) == count:
+                    self._give_up(error)
+        self.unfinished = [each for each in self.unfinished if each.result is None]
+
+    def _give_up(self, error: Exception) -> None:
+        if isinstance(error, Unavailable):
+            self.outage = error
+        is_own = isinstance(error, Refused) and not self._shares_request()
+        count = 1 if is_own else len(self._unanswered)
+        for upload in self._unanswered[:count]:
+            self._fail(upload, error if self.outage else self._refusals.get(upload, error))
+        self._unanswered = self._unanswered[count:]
+
+    def _fail(self, upload: Upload, error: Exception) -> None:
+        if upload.pending is not None and not isinstance(error, Unavailable):
+            # A refusal would say that the transaction is not stored.
+            error = Pending(upload.pending, self._options.ack or 1, upload.key)
+        if upload.result is None:
+            fail_upload(upload, error)
+
+    def _shares_request(self) -> bool:
+        endpoint, route = self.connection.endpoint, self.connection.route
+        return len(self.unfinished) > 1 and self._may_share and endpoint.supports(route.host, SHARED_ROUTE)
+
+    async def _attempt(self) -> None:
+        # The caller may have cancelled some meanwhile.
+        self._unanswered = [each for each in self._unanswered if each.result is None]
+        if not self._unanswered:
+            return
+        connection, ack = self.connection, self._options.ack
+        if self._unanswered[0].pending is not None and connection.stop.is_set():
+            raise Closed
+        query = f"wait={max(round(self._wait * 1000), 1)}" + ("" if ack is None else f"&ack={quote_plus(str(ack))}")
+        wait = 0 if ack == "local" else self._wait
+        if self._shares_request() and await self._send_together(query, wait):
+            return
+        if len(self._unanswered) < len(self.unfinished) and connection.stop.is_set():
+            raise Closed
+        upload = self._unanswered[0]
+        self._accept(upload, await self._send_alone(upload, query, wait))
+        self._unanswered = self._unanswered[1:]
+
+    async def _send_together(self, query: str, wait: float) -> bool:
+        """Returns false if the uploads must be sent one by one."""
+        connection, uploads = self.connection, self._unanswered
+        body = b'{"submissions":[%b]}' % b",".join([each.encode_item() for each in uploads])
+        try:
+            target, headers = f"POST {SHARED_ROUTE}?{query}", "Content-Type: application/json\r\n"
+            results = (await connection.json(target, "results", headers, body, wait))["results"]
+        except Refused as refused:
+            if is_unknown_route(refused):
+                connection.endpoint.note_unsupported(connection.route.host, SHARED_ROUTE)
+            # A proxy may limit the size of a request, and one bad submission must not fail the others.
+            elif refused.status not in (400, 413):
+                raise
+            self._may_share = False
+            return False
+        if not isinstance(results, list) or len(results) != len(uploads) or not all(map(_is_result, results)):
+            raise Unavailable("the answer lacks a result for a submission: check that the address is that of a peer")
+        self._accept_all(uploads, results)
+        return True
+
+    def _accept_all(self, uploads: list[Upload], results: list[dict[str, Any]]) -> None:
+        """Raises an error if some must be sent again, later or to another peer."""
+        connection, self._unanswered = self.connection, []
+        failure: Exception | None = None
+        for upload, result in zip(uploads, results, strict=True):
+            if result["status"] < 400:
+                self._accept(upload, result)
+                continue
+            error = connection.convert_problem(result["status"], result)
+            if isinstance(error, Unavailable):
+                failure = error
+            elif is_unfit(error) and connection.endpoint.tls:
+                self._refusals[upload], failure = error, failure or error
+            else:
+                self._fail(upload, error)
+                continue
+            self._unanswered.append(upload)
+        if failure is not None:
+            if len(self._unanswered) < len(uploads):
+                connection.route.end_outage()
+            raise failure
+
+    async def _send_alone(self, upload: Upload, query: str, wait: float) -> dict[str, Any]:
+        target = f"POST {PRIVATE_ROUTE if upload.private else '/v1/transactions'}?{upload.encode_query()}&{query}"
+        headers = f"Idempotency-Key: {upload.key}\r\nContent-Type: application/octet-stream\r\n"
+        try:
+            return await self.connection.json(target, "id", headers, upload.open_body(), wait)
+        except Refused as refused:
+            if upload.private and is_unknown_route(refused):
+                raise Refused(refused.status, _NO_PRIVACY) from None
+            if is_unknown_parameter(refused, "header"):
+                raise Refused(refused.status, _NO_HEADERS, "header") from None
+            raise
+        except Unavailable as error:
+            # Every peer with TLS has the route.
+            if upload.private and not self.connection.endpoint.tls and not isinstance(error, Closed):
+                await self._check_private_route()
+            raise
+
+    async def _check_private_route(self) -> None:
+        """Raises the refusal that is lost when an old peer closes the connection during a large body."""
+        with contextlib.closing(self.connection), contextlib.suppress(Unavailable):
+            try:
+                await self.connection.send(f"GET {PRIVATE_ROUTE}")
+            except Refused as refused:
+                if refused.status == 404 and is_unknown_route(refused):
+                    raise Refused(404, _NO_PRIVACY) from None
+
+    def _accept(self, upload: Upload, answer: dict[str, Any]) -> None:
+        if upload.result is not None:
+            return
+        if (other := answer.get("otherRegister")) is not None:
+            owner = f"the key '{upload.key}' belongs to transaction {answer['id']} in the register '{other}'"
+            upload.fail(Refused(409, f"{owner}: use another key for '{upload.register}'", "key"))
+            return
+        is_duplicate = answer.get("duplicate", False)
+        if upload.pending is not None and upload.pending.id == answer["id"]:
+            is_duplicate = upload.pending.duplicate
+        elif answer.get("warning"):
+            _log.warning("%s", answer["warning"])
+        receipt = Receipt(answer["id"], answer.get("private"), is_duplicate, answer.get("holders", 0))
+        if not answer.get("pending"):
+            upload.result = receipt
+        elif self._wait_left > 0:
+            # Uploads that follow one by one have their wait in the next round, so that the waits do not add up.
+            upload.pending, self._wait = receipt, 0
+        else:
+            if upload.pending is not None:
+                self._wait = 0
+            upload.fail(Pending(receipt, self._options.ack or 1, upload.key))
+
+
+def _is_result(result: object) -> bool:
+    if not isinstance(result, dict) or not isinstance(status := result.get("status"), int):
+        return False
+    return status >= 400 or "id" in result
+
+
+async def send_uploads(pool: Pool, uploads: list[Upload], options: SubmitOptions) -> None:
+    """Gives each upload its result. After an outage the later ones are not sent, so that a retry keeps the order."""
+    connection, begin = pool.acquire(), 0
+    outage: Unavailable | None = None
+    try:
+        while begin < len(uploads) and outage is None:
+            group = take_group(uploads[begin : begin + GROUP_MAX]) if len(uploads) > 1 else uploads
+            publisher = Publisher(connection, group, options)
+            await publisher.finish()
+            begin += len(group)
+            outage = Closed() if connection.stop.is_set() else publisher.outage
+    except BaseException:
+        connection.close()
+        raise
+    finally:
+        pool.release(connection)
+        for upload in uploads[begin:]:
+            fail_upload(upload, outage or Closed())
+
+
+async def submit_many(
+    pool: Pool, submissions: Iterable[Submission | Content], register: str, options: SubmitOptions
+) -> list[Receipt | Exception]:
+    """Checks all submissions before it sends the first, so that a `TypeError` publishes nothing."""
+    if isinstance(submissions, str | bytes | Mapping) or hasattr(submissions, "read"):
+        raise TypeError(f"the submissions are of the type {type(submissions).__name__}: give a list of them")
+    prepared: list[Upload | Refused] = []
+    for each in submissions:
+        try:
+            if isinstance(each, Submission):
+                own = register if each.register == "" else each.register
+                prepared.append(Upload(each.body, own, each.key, each.headers, each.private))
+            else:
+                prepared.append(Upload(each, register, None, None, False))
+        except Refused as refused:
+            prepared.append(refused)
+    await send_uploads(pool, [each for each in prepared if isinstance(each, Upload)], options)
+    return [(each.result or Closed()) if isinstance(each, Upload) else each for each in prepared]

@@ -1,0 +1,96 @@
+"""Runs SQL through a database driver, which may be blocking (PEP 249) or asynchronous."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from typing import Any, Protocol
+
+from sorcha.callbacks import resolve
+from sorcha.errors import UsageError
+
+
+class DatabaseCursor(Protocol):
+    """A cursor of a Python database driver (PEP 249)."""
+
+    @property
+    def rowcount(self) -> int: ...
+
+    def execute(self, operation: str, parameters: Sequence[Any] = ..., /) -> object: ...
+
+
+class Database(Protocol):
+    """A connection of a Python database driver (PEP 249)."""
+
+    def cursor(self) -> DatabaseCursor: ...
+
+
+def is_sqlite(connection: object) -> bool:
+    return hasattr(type(connection), "total_changes")
+
+
+class Statements:
+    """One cursor of a connection. A statement has `{}` for each parameter."""
+
+    def __init__(self, connection: object, cursor: object, placeholder: str) -> None:
+        self.connection: Any = connection
+        self._cursor: Any = cursor
+        self.placeholder = placeholder
+
+    def is_in_transaction(self) -> bool | None:
+        """As sqlite3 and psycopg report it; `None` with other drivers."""
+        state = None
+        with contextlib.suppress(Exception):
+            state = getattr(getattr(self.connection, "info", None), "transaction_status", None)
+            state = getattr(self.connection, "in_transaction", state)
+        return None if state is None else bool(state)
+
+    async def execute(self, statement: str, *parameters: str | int) -> None:
+        if not parameters:
+            await resolve(self._cursor.execute(statement))
+            return
+        if self.placeholder in ("?", "%s"):
+            statement = statement.replace("{}", self.placeholder)
+        else:
+            prefix = self.placeholder.rstrip("1")
+            statement = statement.format(*(f"{prefix}{number + 1}" for number in range(len(parameters))))
+        await resolve(self._cursor.execute(statement, parameters))
+
+    async def change(self, statement: str, *parameters: str | int) -> int:
+        """Returns the number of changed rows."""
+        await self.execute(statement, *parameters)
+        if self._cursor.rowcount < 0:
+            raise UsageError("once needs a database driver that counts changed rows in rowcount")
+        return int(self._cursor.rowcount)
+
+    async def select_column(self, name: str, statement: str, *parameters: str | int) -> list[str]:
+        await self.execute(statement, *parameters)
+        return [row[name] if isinstance(row, Mapping) else row[0] for row in await resolve(self._cursor.fetchall())]
+
+    async def succeeds(self, statement: str) -> bool:
+        with contextlib.suppress(Exception):
+            await self.execute(statement)
+            return True
+        return False
+
+    async def try_guarded(self, statement: str) -> bool:
+        """Like `succeeds`, and a failure does not abort the open transaction of PostgreSQL."""
+        # This fails on a connection to PostgreSQL that has no transaction open.
+        is_guarded = await self.succeeds("SAVEPOINT sorcha")
+        is_done = await self.succeeds(statement)
+        if is_guarded:
+            if not is_done:
+                await self.succeeds("ROLLBACK TO SAVEPOINT sorcha")
+            # In SQLite the savepoint may have begun a transaction, which must not stay open.
+            await self.succeeds("RELEASE SAVEPOINT sorcha")
+        return is_done
+
+    async def create_table(self, name: str, columns: str) -> None:
+        """Looks first, because PostgreSQL demands the right CREATE even for a table that exists."""
+        create = f"CREATE TABLE IF NOT EXISTS {name} ({columns})"
+        # In SQLite a read before the first write would make that write fail at once while another program writes.
+        if not is_sqlite(self.connection) and await self.try_guarded(f"SELECT 1 FROM {name} WHERE 1 = 0"):
+            return
+        # In PostgreSQL the first attempt fails if another worker creates the table at the same time.
+        if not await self.try_guarded(create):
+            await self.execute(create)

@@ -1,0 +1,210 @@
+"""What only the Python library has. The cases of all libraries are in e2e/tests/extended/consumers/.
+
+With `sorcha-peer` on the PATH, in this folder:
+
+    PYTHONPATH=../src python3 -m unittest
+"""
+
+import asyncio
+import contextlib
+import io
+import json
+import logging
+import pickle
+import signal
+import sqlite3
+import subprocess
+import tempfile
+import unittest
+import uuid
+
+from sorcha import AsyncPeer, Peer, Pending, Refused, Unavailable, UsageError
+
+FILM = bytes(range(256)) * 8192
+
+
+def setUpModule():
+    global address
+    logging.getLogger("sorcha").addHandler(logging.NullHandler())
+    process = subprocess.Popen(["sorcha-peer", "dev"], stdout=subprocess.PIPE, text=True)
+    unittest.addModuleCleanup(process.communicate)
+    unittest.addModuleCleanup(process.terminate)
+    address = process.stdout.readline().strip()
+
+
+class AsyncioTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        asyncio.get_running_loop().set_debug(False)
+        self.peer, self.name = AsyncPeer(address), uuid.uuid4().hex
+        self.addAsyncCleanup(self.peer.close)
+
+    async def read(self, count):
+        transactions = []
+        while len(transactions) < count:
+            async with self.peer.fetch(self.name, self.name) as batch:
+                transactions += batch
+                for each in batch:
+                    each.ack()
+        return transactions
+
+    async def connect_to_mock(self, answer):
+        async def serve(reader, writer):
+            with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
+                head = await reader.readuntil(b"\r\n\r\n")
+                writer.write(answer(await reader.readexactly(int(head.split(b"Content-Length:")[1].split()[0]))))
+
+        server = await asyncio.start_server(serve, "127.0.0.1", 0)
+        self.addCleanup(server.close)
+        peer = AsyncPeer(f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
+        self.addAsyncCleanup(peer.close)
+        return peer
+
+    async def test_concurrent_submissions_keep_their_order_and_their_own_results(self):
+        bodies = [b"%d" % number for number in range(60)]
+        bodies[20] = FILM
+        options = {5: {"private": True}, 30: {"ack": 1, "wait": 0.7}, 40: {"ack": "local"}}
+        calls = [self.peer.submit(body, self.name, **options.get(index, {})) for index, body in enumerate(bodies)]
+        results = await asyncio.gather(*calls, return_exceptions=True)
+        self.assertIsInstance(results[30], Pending)
+        self.assertIsInstance(results[5], Refused)
+        results[30] = results[30].id
+        del results[5], bodies[5]
+        stored = await self.read(59)
+        self.assertEqual([each.id for each in stored], results)
+        self.assertTrue([each.body for each in stored] == bodies)
+
+    async def test_concurrent_submissions_share_a_request_without_the_cancelled_one(self):
+        requests = []
+
+        def answer(body):
+            requests.append(keys := [each["key"] for each in json.loads(body)["submissions"]])
+            results = [{"status": 201, "id": key} for key in keys]
+            return b"HTTP/1.1 200 OK\r\n\r\n" + json.dumps({"results": results}).encode()
+
+        peer = await self.connect_to_mock(answer)
+        first, second, third = (asyncio.create_task(peer.submit("x", key=key)) for key in "abc")
+        await asyncio.sleep(0)
+        second.cancel()
+        self.assertEqual([await first, await third], ["a", "c"])
+        self.assertEqual(requests, [["a", "c"]])
+
+    async def test_a_wait_for_holders_holds_up_no_later_submission(self):
+        waiting = asyncio.create_task(self.peer.submit("x", self.name, ack=1, wait=3000))
+        await asyncio.sleep(0)
+        await self.peer.submit("y", self.name)
+        self.assertTrue(waiting.cancel())
+
+    async def test_a_queued_submission_has_its_own_patience(self):
+        peer = await self.connect_to_mock(lambda _: b"HTTP/1.1 503 Stopping\r\n\r\n")
+        patient = asyncio.create_task(peer.submit("x", patience=3000))
+        await asyncio.sleep(0)
+        with self.assertRaises(Unavailable) as raised:
+            await peer.submit("y", key="hurried", patience=0.1)
+        self.assertEqual(raised.exception.key, "hurried")
+        self.assertTrue(patient.cancel())
+
+    async def test_a_wrong_port_is_named(self):
+        admin = b'HTTP/1.1 404 Not Found\r\n\r\n{"detail":"there is no such page here: / lists the pages"}'
+        for answer, text in [
+            (admin, "admin port"),
+            (b"HTTP/1.1 405 Method Not Allowed\r\n\r\n", "admin port"),
+            (b"HTTP/1.1 400 Bad Request\r\n\r\nthis port speaks TLS: use https://\n", "expects TLS"),
+            (b"\x15\x03\x03\x00\x02\x02\x32", "expects TLS"),
+        ]:
+            peer = await self.connect_to_mock(lambda _, answer=answer: answer)
+            with self.assertRaisesRegex(Refused, text):
+                await peer.submit("x", private=True)
+
+    async def test_a_second_cancellation_ends_a_handler_and_returns_its_transaction(self):
+        begun = asyncio.Event()
+
+        async def hang(_):
+            begun.set()
+            await asyncio.Event().wait()
+
+        await self.peer.submit("x", self.name)
+        task = asyncio.create_task(self.peer.consume(self.name, self.name, handler=hang, lease=3000))
+        await begun.wait()
+        task.cancel()
+        await asyncio.sleep(0.2)
+        self.assertTrue(task.cancel())
+        await asyncio.wait([task])
+        self.assertEqual((await self.read(1))[0].attempt, 1)
+
+    async def test_a_cancellation_from_within_a_handler_is_a_failure(self):
+        attempts = []
+
+        async def handle(film):
+            attempts.append((film.attempt, await film.read() == FILM))
+            if film.attempt == 1:
+                raise asyncio.CancelledError
+            await self.peer.close()
+
+        await self.peer.submit(io.BytesIO(FILM), self.name)
+        await self.peer.consume(self.name, self.name, handler=handle, backoff=0.01, stream_bodies=True)
+        self.assertEqual(attempts, [(1, True), (2, True)])
+
+    async def test_concurrent_handlers_take_turns_at_sqlite(self):
+        handled = []
+
+        async def handle(order, _):
+            await asyncio.sleep(0.01)
+            handled.append(order.attempt)
+            if len(handled) == 6:
+                await self.peer.close()
+
+        await self.peer.submit_many(["x"] * 6, self.name)
+        with tempfile.TemporaryDirectory() as directory:
+            options = {"concurrency": 3, "database": lambda: sqlite3.connect(f"{directory}/db", timeout=0)}
+            await self.peer.consume(self.name, self.name, handler=handle, **options)
+        self.assertEqual(handled, [1] * 6)
+
+
+class BlockingTest(unittest.TestCase):
+    def setUp(self):
+        self.peer, self.name = Peer(address), uuid.uuid4().hex
+        self.addCleanup(self.peer.close)
+        self.peer.submit_many(["first", FILM], self.name)
+
+    def test_a_signal_handler_stops_consume_after_the_running_handler(self):
+        self.addCleanup(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, lambda *_: self.peer.close()))
+        self.peer.consume(self.name, self.name, handler=lambda _: signal.raise_signal(signal.SIGTERM))
+        self.assertEqual(self.peer.cursor(self.name).behind, 1)
+
+    def test_a_handler_that_has_not_run_acknowledges_nothing(self):
+        for handler in (lambda _: asyncio.sleep(0), lambda _: (yield), lambda: None, None):
+            with self.assertRaises(UsageError):
+                self.peer.consume(self.name, self.name, handler=handler)
+        self.assertEqual(self.peer.cursor(self.name).behind, 2)
+
+    def test_a_handler_that_ends_its_database_transaction_loses_nothing(self):
+        attempts = []
+
+        def handle(order, database):
+            attempts.append(order.attempt)
+            if order.attempt == 1:
+                database.commit()
+                raise TimeoutError
+            if order.attempt == 2:
+                database.rollback()
+            elif order.attempt == 3:
+                order.fail("declined")
+            else:
+                self.peer.close()
+
+        with contextlib.closing(sqlite3.connect(":memory:")) as database:
+            self.peer.consume(self.name, self.name, handler=handle, database=database, backoff=0.01)
+        self.assertEqual(attempts, [1, 2, 3, 4])
+
+    def test_a_forgotten_batch_is_returned_with_a_warning(self):
+        with self.assertLogs("sorcha"):
+            self.peer.fetch(self.name, self.name, timeout=60, lease=3000)
+        self.peer.fetch(self.name, self.name, timeout=60, size=1)[0].ack()
+        self.assertEqual(self.peer.cursor(self.name).behind, 1)
+
+    def test_a_copy_for_another_process_reads_its_body_with_the_headers_of_http(self):
+        with contextlib.closing(pickle.loads(pickle.dumps(self.peer)).subscribe(self.name, self.name)) as films:
+            next(films)
+            with pickle.loads(pickle.dumps(next(films))).open() as body:
+                self.assertEqual((body.status, body.getheader("Content-Type")), (200, "application/octet-stream"))
+                self.assertTrue(body.read() == FILM)
