@@ -38,6 +38,11 @@ impl Worker {
         Ok(Self { child, out, err })
     }
 
+    /// The program's process id.
+    pub fn pid(&self) -> i32 {
+        self.child.id().cast_signed()
+    }
+
     /// What it has written to standard output so far.
     pub fn output(&self) -> String {
         read_text(&self.out)

@@ -26,7 +26,7 @@ pub async fn embed(config: &str) -> Result<Embedded, RunError> {
     let (node_sender, node) = oneshot::channel();
     let signals = StopSignals { stop, stop_now: CancellationToken::new() };
     // Boxed because the future of a peer is large.
-    let mut peer = Box::pin(serve(loaded.config, ConfigFile::default(), signals, |node| {
+    let mut peer = Box::pin(serve(loaded.config, ConfigFile::default(), signals, |node, _| {
         drop(node_sender.send(node.clone()));
         Ok(())
     }));

@@ -11,6 +11,7 @@ mod cert;
 mod config;
 mod config_file;
 mod dashboard;
+mod dev;
 mod enrol;
 mod local_network;
 mod membership;
@@ -87,6 +88,9 @@ enum Command {
     Connect(membership::ConnectArgs),
     /// Run a peer until SIGTERM or SIGINT
     Run(RunArgs),
+    /// Run a temporary peer for development and tests, and print its address. It needs no configuration, and deletes its data when it
+    /// stops
+    Dev(dev::DevArgs),
     /// Submit a transaction and print its id
     #[command(override_usage = "sorcha-peer submit [OPTIONS] <FILE | - | --text TEXT>")]
     Submit(SubmitArgs),
@@ -271,6 +275,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Connect(args) => block_on(membership::connect(&args, console)),
         Command::Promote(args) => membership::promote(&args, console),
         Command::Run(args) => run_peer(&args.config, args.name.as_deref()),
+        Command::Dev(args) => dev::run_dev_peer(&args, console),
         Command::Submit(args) => block_on(submit::submit(&options, &args, console)),
         Command::Tail(args) => block_on(tail::tail(&options, &args, console)),
         Command::Get(args) => block_on(get::get(&options, &args, console)),

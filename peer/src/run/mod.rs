@@ -60,7 +60,7 @@ fn run_on_new_runtime(config: Config, file: ConfigFile) -> Result<(), RunError> 
     if runtime.block_on(wait_for_first_certificate(&config, &mut handler, &mut signals))?.is_break() {
         return Ok(());
     }
-    let started = |_: &NodeHandle| {
+    let started = |_: &NodeHandle, _: &str| {
         handler.install()?;
         systemd::notify_ready();
         Ok(())
@@ -90,7 +90,7 @@ async fn wait_for_first_certificate(
 
 /// With up to two processors, driver, links and APIs share one thread and wake each other without system calls; the store and the
 /// verification of signatures use the other processor. With more, links and APIs get threads of their own.
-fn build_runtime() -> std::io::Result<Runtime> {
+pub(crate) fn build_runtime() -> std::io::Result<Runtime> {
     let mut builder = match count_processors() {
         ..=2 => Builder::new_current_thread(),
         _ => Builder::new_multi_thread(),

@@ -30,12 +30,12 @@ const STORE_CLOSE_TIME: Duration = Duration::from_millis(500);
 const BLOCKING_THREADS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs a peer on the current runtime until a stop is requested. Returns until when the remaining tasks may run. A process may run several
-/// peers. `started` is called once all ports listen, and may still refuse.
+/// peers. `started` is called with the address of the local API once all ports listen, and may still refuse.
 pub(crate) async fn serve(
     config: Config,
     file: ConfigFile,
     signals: StopSignals,
-    started: impl FnOnce(&NodeHandle) -> Result<(), RunError>,
+    started: impl FnOnce(&NodeHandle, &str) -> Result<(), RunError>,
 ) -> Result<Instant, RunError> {
     let (peer, main_loop) = RunningPeer::start(&config, &file, started).await?;
     let stop_now = signals.stop_now.clone();
@@ -73,7 +73,7 @@ impl RunningPeer {
     async fn start(
         config: &Config,
         file: &ConfigFile,
-        started: impl FnOnce(&NodeHandle) -> Result<(), RunError>,
+        started: impl FnOnce(&NodeHandle, &str) -> Result<(), RunError>,
     ) -> Result<(Self, MainLoop), RunError> {
         crate::sha256::use_fastest();
         let own = spiffe_id(config)?;
@@ -109,8 +109,9 @@ impl RunningPeer {
         );
         let reports = Arc::new(reports.with_roots(Arc::clone(&parts.tls)));
         let tasks = BackgroundTasks::spawn(config, file, &parts, sources, &reports, &stopping);
-        let apis =
-            listeners.serve(config, &file.settings, &parts, reports, &stopping, || started(&parts.node))?;
+        let api_address = listeners.local_address.clone();
+        let started = || started(&parts.node, &api_address);
+        let apis = listeners.serve(config, &file.settings, &parts, reports, &stopping, started)?;
         Ok((Self { parts, tasks, apis, stopping }, main_loop))
     }
 
