@@ -24,7 +24,8 @@ pub struct Application {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_account: Option<ServiceAccountRef>,
     /// The name of a Secret that contains the application's token under the key `token`. The Secret must be in the network's namespace. Use
-    /// this field instead of `serviceAccount` for an application outside the cluster. Default: none.
+    /// this field instead of `serviceAccount` for an application outside the cluster. While you replace the token, peers also accept a
+    /// token under the key `next-token`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub token_secret: Option<String>,

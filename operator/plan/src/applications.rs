@@ -32,6 +32,8 @@ pub const FILE_NEXT_KEY: &str = "next.key";
 pub const FILE_ROOTS: &str = "ca.crt";
 /// Key of the token in a `tokenSecret`.
 pub const FILE_TOKEN: &str = "token";
+/// Key of a second token in a `tokenSecret`, which peers accept too while it replaces the first.
+pub const FILE_NEXT_TOKEN: &str = "next-token";
 
 /// The name of the pool that serves an application.
 pub fn pool_of(application: &Application) -> &str {

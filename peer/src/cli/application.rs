@@ -1,9 +1,10 @@
-//! `application init`: makes and renews the directory of the port for applications, for peers without an operator.
+//! `application`: makes the directory of the port for applications, and replaces its certificate and tokens, for peers without an operator.
 //!
 //! All serving peers get the same directory. The root's key and the first token go to a second one, which stays off the peers.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+mod list;
+
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -17,17 +18,15 @@ use sorcha_peer_system::random;
 use sorcha_pki::applications::{ApplicationRoot, is_issued_by};
 use sorcha_pki::files::{self, AUTHORITY_KEY_FILE, CERTIFICATE_FILE, KEY_FILE, TRUST_FILE};
 use sorcha_pki::{certificates_from_pem, describe};
-use sorcha_text::{YamlKey, YamlNode, YamlValue, excerpt, parse_host_port, read_text_file, read_yaml};
+use sorcha_text::{clean_token, parse_host_port, read_text_file};
+
+use self::list::{FAILOVER_KEY_FILE, Peers, add_peers, read_token_hashes, set_token_hashes};
 
 /// The port of a serving peer that is named without one.
 const PORT_DEFAULT: u16 = 7453;
 const APPLICATION_DEFAULT: &str = "app";
-const FAILOVER_KEY_FILE: &str = "failover.key";
 const SECRET_MODE: u32 = 0o600;
 const PUBLIC_MODE: u32 = 0o644;
-
-/// The address of each serving peer, by its name.
-type Peers = BTreeMap<String, String>;
 
 /// What `application` does.
 #[derive(Debug, Subcommand)]
@@ -38,6 +37,11 @@ pub(super) enum ApplicationCommand {
         after_help = "Example: sorcha-peer application init applications --serving-peer office=office.example.org --serving-peer berlin=10.0.0.2"
     )]
     Init(InitArgs),
+    /// Give an application a second token, so that you can replace the first without an outage. Both tokens work until you run
+    /// `retire-token`
+    AddToken(TokenArgs),
+    /// Remove an application's old token, once the application uses the token from `add-token`
+    RetireToken(TokenArgs),
 }
 
 /// `application init`.
@@ -60,6 +64,20 @@ pub(super) struct InitArgs {
     application: Option<String>,
 }
 
+/// `application add-token` and `application retire-token`.
+#[derive(Debug, Args)]
+pub(super) struct TokenArgs {
+    /// Directory that `application init` has created
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Name of the application
+    #[arg(long, value_name = "NAME", value_parser = parse_application, default_value = APPLICATION_DEFAULT)]
+    application: String,
+    /// Directory for the application's tokens [default: DIR-secrets]
+    #[arg(long, value_name = "DIR")]
+    secrets: Option<PathBuf>,
+}
+
 fn parse_serving_peer(text: &str) -> Result<(String, String), String> {
     let (name, address) =
         text.split_once('=').ok_or("write NAME=HOST:PORT, such as office=office.example.org:7453")?;
@@ -75,6 +93,8 @@ fn parse_application(name: &str) -> Result<String, String> {
 pub(super) fn application(command: &ApplicationCommand, console: &mut Console<'_>) -> Result<(), Failure> {
     match command {
         ApplicationCommand::Init(args) => init(args, console),
+        ApplicationCommand::AddToken(args) => add_token(args, console),
+        ApplicationCommand::RetireToken(args) => retire_token(args, console),
     }
 }
 
@@ -167,6 +187,73 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     )?)
 }
 
+fn add_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+    let (name, token) = (&args.application, random_text());
+    let secrets = args.secrets.clone().map_or_else(|| default_secrets(&args.directory), Ok)?;
+    let list_path = args.directory.join(APPLICATIONS_FILE);
+    let invalid = |error: String| Failure::Usage(format!("{}: {error}", list_path.display()));
+    let list = read_text_file(&list_path).map_err(Failure::usage)?;
+    let (_, mut hashes) = read_token_hashes(&list, name).map_err(invalid)?;
+    if hashes.len() > 1 {
+        return Err(invalid(format!(
+            "application '{name}' already has a second token: run `application retire-token` first"
+        )));
+    }
+    hashes.push(hash_token(&token));
+    let list = set_token_hashes(&list, name, &hashes).map_err(invalid)?;
+
+    let next_file = secrets.join(format!("{name}.token.next"));
+    files::make_directory(&secrets).map_err(Failure::failed)?;
+    files::write(&next_file, format!("{token}\n").as_bytes(), SECRET_MODE).map_err(Failure::failed)?;
+    files::write(&list_path, list.as_bytes(), SECRET_MODE).map_err(Failure::failed)?;
+    Ok(writeln!(
+        console.out,
+        "application '{name}' now has two tokens. To finish the replacement:\n\n\
+         1. Copy {} to each serving peer. Upgrade peers of version 0.2.0 first, because they would refuse all applications.\n\
+         2. Give the application the new token, which is in {}.\n\
+         3. Run this command with `retire-token` in place of `add-token`.",
+        list_path.display(),
+        next_file.display()
+    )?)
+}
+
+/// Keeps the token of `add-token`. If its file is gone, keeps the last token of the list, which is where that command puts it.
+fn retire_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+    let name = &args.application;
+    let secrets = args.secrets.clone().map_or_else(|| default_secrets(&args.directory), Ok)?;
+    let list_path = args.directory.join(APPLICATIONS_FILE);
+    let invalid = |error: String| Failure::Usage(format!("{}: {error}", list_path.display()));
+    let list = read_text_file(&list_path).map_err(Failure::usage)?;
+    let (_, hashes) = read_token_hashes(&list, name).map_err(invalid)?;
+    let [_, .., last] = hashes.as_slice() else {
+        return Err(invalid(format!(
+            "application '{name}' has no second token: run `application add-token` first"
+        )));
+    };
+    let [token_file, next_file] = ["token", "token.next"].map(|end| secrets.join(format!("{name}.{end}")));
+    let next =
+        read_text_file(&next_file).ok().map(|token| hash_token(&token)).filter(|hash| hashes.contains(hash));
+    let kept = next.as_ref().unwrap_or(last);
+    let list = set_token_hashes(&list, name, std::slice::from_ref(kept)).map_err(invalid)?;
+
+    files::write(&list_path, list.as_bytes(), SECRET_MODE).map_err(Failure::failed)?;
+    if next.is_some() {
+        let (from, to) = (next_file.display(), token_file.display());
+        std::fs::rename(&next_file, &token_file)
+            .map_err(|error| Failure::Failed(format!("cannot rename {from} to {to}: {error}")))?;
+        writeln!(console.out, "renamed {from} to {to}")?;
+    }
+    Ok(writeln!(
+        console.out,
+        "removed the old token of application '{name}': it stops working once you copy {} to each serving peer",
+        list_path.display()
+    )?)
+}
+
+fn hash_token(token: &str) -> String {
+    hex::encode(Sha256::digest(clean_token(token)))
+}
+
 /// Beside the directory, so that a copy of that has no key of the root.
 fn default_secrets(directory: &Path) -> Result<PathBuf, Failure> {
     let named =
@@ -182,56 +269,12 @@ fn random_text() -> String {
 }
 
 fn first_list(application: &str, token: &str) -> String {
-    let digest = hex::encode(Sha256::digest(token));
+    let digest = hash_token(token);
     format!(
         "# The same at all serving peers; changes count within a second. For a further application, make a token and its hash:\n\
          #   head -c 32 /dev/urandom | base64 | tr -d '\\n' | tee NAME.token | sha256sum\n\
          applications:\n- name: \"{application}\"\n  tokenSha256: \"{digest}\"\n  write: [\"*\"]\n  read: [\"*\"]\n"
     )
-}
-
-/// The list with these serving peers in its section `failover`, and all its serving peers. The rest of the text stays as it is.
-fn add_peers(list: &str, added: &[(String, String)]) -> Result<(String, Peers), String> {
-    let documents =
-        read_yaml(list).map_err(|_| "it is not valid YAML: `sorcha-peer config check` names the line")?;
-    let sections = documents.first().map_or(&[][..], fields_of);
-    let position = sections.iter().position(|(key, _)| key.name == "failover");
-    let failover = position.map_or(&[][..], |position| fields_of(&sections[position].1));
-    let field = |name: &str| failover.iter().find(|(key, _)| key.name == name).map(|(_, node)| node);
-    let listed = field("peers").map_or(&[][..], fields_of).iter();
-    let listed: Peers =
-        listed.filter_map(|(key, node)| Some((key.name.clone(), text_of(node)?.to_owned()))).collect();
-    let peers: Peers = listed.clone().into_iter().chain(added.iter().cloned()).collect();
-    if peers == listed {
-        return Ok((list.to_owned(), peers));
-    }
-    let key_file = field("keyFile").and_then(text_of).unwrap_or(FAILOVER_KEY_FILE);
-    let mut section = format!("failover:\n  keyFile: {}\n  peers:", serde_json::Value::from(key_file));
-    for (name, address) in &peers {
-        let _ = write!(section, "\n    \"{name}\": \"{address}\"");
-    }
-    let mut lines: Vec<&str> = list.lines().collect();
-    let line_index =
-        |position: usize| sections.get(position).map(|(key, _)| key.line.saturating_sub(1) as usize);
-    let start = position.and_then(line_index).unwrap_or(lines.len());
-    let end = position.and_then(|position| line_index(position + 1)).unwrap_or(lines.len());
-    lines.splice(start..end.max(start), [section.as_str()]);
-    let changed = lines.join("\n") + "\n";
-    // A file in JSON or on one line cannot be changed by lines.
-    let count = read_yaml(&changed).ok().and_then(|documents| Some(fields_of(documents.first()?).len()));
-    if count != Some(sections.len() + usize::from(position.is_none())) {
-        let name = added.first().map_or("", |(name, _)| name);
-        return Err(format!("add '{}' to failover.peers with an editor, and run this again", excerpt(name)));
-    }
-    Ok((changed, peers))
-}
-
-fn fields_of(node: &YamlNode) -> &[(YamlKey, YamlNode)] {
-    if let YamlValue::Map(fields) = &node.value { fields } else { &[] }
-}
-
-fn text_of(node: &YamlNode) -> Option<&str> {
-    if let YamlValue::Text(text) = &node.value { Some(text) } else { None }
 }
 
 /// The hosts of the serving peers and of `--host`, and those of the last certificate, so that a renewal needs no arguments.
@@ -354,16 +397,26 @@ mod tests {
     }
 
     #[test]
-    fn peers_are_added_wherever_the_section_stands_but_not_to_one_line() {
-        let added = [("b".to_owned(), "b:1".to_owned())];
-        let (list, _) =
-            add_peers("failover:\n  keyFile: k\n  peers: {a: 'a:1'}\napplications: []\n", &added).unwrap();
-        assert_eq!(
-            list,
-            "failover:\n  keyFile: \"k\"\n  peers:\n    \"a\": \"a:1\"\n    \"b\": \"b:1\"\napplications: []\n"
-        );
-        let error =
-            add_peers("{applications: [], failover: {peers: {a: 'a:1'}}}", &added).expect_err("one line");
-        assert!(error.contains("with an editor"), "{error}");
+    fn a_second_token_is_added_and_then_replaces_the_first() {
+        let parent = tempfile::tempdir().expect("a temporary directory");
+        let (directory, secrets) = (parent.path().join("apps"), parent.path().join("apps-secrets"));
+        run(&directory, &["a=a.example.org"]).expect("created");
+        let read = |path: PathBuf| std::fs::read_to_string(path).expect("written");
+        let hash_of = |file: &str| hash_token(&read(secrets.join(file)));
+        let listed = || read_token_hashes(&read(directory.join(APPLICATIONS_FILE)), "app").expect("listed").1;
+        let args = TokenArgs { directory: directory.clone(), application: "app".to_owned(), secrets: None };
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut console = Console::plain("sorcha-peer", &mut out, &mut err);
+
+        retire_token(&args, &mut console).expect_err("the only token stays");
+        add_token(&args, &mut console).expect("added");
+        add_token(&args, &mut console).expect_err("the second token is not overwritten");
+        let next = hash_of("app.token.next");
+        assert_eq!(listed(), [hash_of("app.token"), next.clone()]);
+        check_applications(&directory, "spiffe://x/y/a").expect("a peer reads both");
+
+        retire_token(&args, &mut console).expect("retired");
+        assert_eq!(hash_of("app.token"), next);
+        assert_eq!(listed(), [next]);
     }
 }

@@ -101,13 +101,15 @@ impl Applications {
         let token_secrets = applications.iter().filter_map(|it| it.token_secret.as_deref()).collect();
         cache.tokens.watch(&token_secrets, &self.client, &self.queue, &key);
         let has_accounts = applications.iter().any(|it| it.service_account.is_some());
+        let (tokens, next_tokens) = cache.tokens.read(&self.secrets, &scope.namespace).await?;
         Ok(ObservedApplications {
             root: cache
                 .root
                 .as_ref()
                 .map_or(ApplicationRootSecret::Absent, |it| it.observed(Timestamp::now())),
             directories,
-            tokens: cache.tokens.read(&self.secrets, &scope.namespace).await?,
+            tokens,
+            next_tokens,
             cluster_keys: if has_accounts { Some(self.cluster_keys.json().await) } else { None },
         })
     }

@@ -13,7 +13,7 @@ use kube::runtime::watcher::{Config, Event, watcher};
 use kube::{Api, Client};
 use sha2::{Digest as _, Sha256};
 use sorcha_operator_kube::{ApiError, Kind};
-use sorcha_operator_plan::applications::FILE_TOKEN;
+use sorcha_operator_plan::applications::{FILE_NEXT_TOKEN, FILE_TOKEN};
 use sorcha_pki::enrolment::NetworkRef;
 use sorcha_text::clean_token;
 use tokio::task::JoinSet;
@@ -27,6 +27,8 @@ const TOKEN_BYTES: std::ops::RangeInclusive<usize> = 16..=4096;
 
 /// The digest of a token, or why the Secret has none.
 type TokenDigest = Result<String, String>;
+/// By the name of the Secret.
+type TokenDigests = BTreeMap<String, TokenDigest>;
 
 /// The token Secrets of one network, by name.
 #[derive(Debug, Default)]
@@ -37,8 +39,8 @@ struct WatchedToken {
     /// Dropping the set ends the watch.
     _watch: JoinSet<()>,
     may_have_changed: Arc<AtomicBool>,
-    /// `None` until the Secret has been read.
-    digest: Option<TokenDigest>,
+    /// Of the keys `token` and `next-token`; `None` until the Secret has been read.
+    digests: Option<(TokenDigest, Option<TokenDigest>)>,
 }
 
 impl Tokens {
@@ -68,33 +70,39 @@ impl Tokens {
                     }
                     std::future::ready(())
                 }));
-                WatchedToken { _watch: watch, may_have_changed, digest: None }
+                WatchedToken { _watch: watch, may_have_changed, digests: None }
             });
         }
     }
 
-    /// The digests by the name of their Secret. A failed request ends the reconcile, so that it withdraws no token.
+    /// The digests of the tokens, and those of the next tokens. A failed request ends the reconcile, so that it withdraws no token.
     pub(super) async fn read(
         &mut self,
         secrets: &Secrets,
         namespace: &str,
-    ) -> Result<BTreeMap<String, TokenDigest>, ApiError> {
-        let mut digests = BTreeMap::new();
+    ) -> Result<(TokenDigests, TokenDigests), ApiError> {
+        let (mut digests, mut next_digests) = (BTreeMap::new(), BTreeMap::new());
         for (name, token) in &mut self.0 {
             let may_have_changed = token.may_have_changed.swap(false, Ordering::SeqCst);
-            let digest = match token.digest.take().filter(|_| !may_have_changed) {
+            let (digest, next) = match token.digests.take().filter(|_| !may_have_changed) {
                 Some(known) => known,
-                None => digest_of(secrets.get(namespace, name).await?.as_ref()),
+                None => digest_secret(secrets.get(namespace, name).await?.as_ref()),
             };
-            token.digest = Some(digest.clone());
+            token.digests = Some((digest.clone(), next.clone()));
             digests.insert(name.clone(), digest);
+            next_digests.extend(next.map(|next| (name.clone(), next)));
         }
-        Ok(digests)
+        Ok((digests, next_digests))
     }
 }
 
-fn digest_of(secret: Option<&StoredSecret>) -> TokenDigest {
-    let value = secret.ok_or("does not exist")?.value(FILE_TOKEN).ok_or("has no token")?;
+fn digest_secret(secret: Option<&StoredSecret>) -> (TokenDigest, Option<TokenDigest>) {
+    let Some(secret) = secret else { return (Err("does not exist".to_owned()), None) };
+    let digest = secret.value(FILE_TOKEN).map_or_else(|| Err("has no token".to_owned()), digest_token);
+    (digest, secret.value(FILE_NEXT_TOKEN).map(digest_token))
+}
+
+fn digest_token(value: &[u8]) -> TokenDigest {
     let token = clean_token(str::from_utf8(value).unwrap_or_default());
     if !TOKEN_BYTES.contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         let (least, most) = TOKEN_BYTES.into_inner();

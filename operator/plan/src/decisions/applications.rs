@@ -11,7 +11,7 @@ use sorcha_crds::Application;
 
 use crate::applications::{
     self, ApplicationRootSecret, ApplicationsPlan, DirectoryWrite, FILE_CLUSTER_KEYS, FILE_FAILOVER_KEY,
-    FILE_TOKEN, ObservedServerCertificate,
+    FILE_NEXT_TOKEN, FILE_TOKEN, ObservedServerCertificate,
 };
 use crate::decisions::Decision;
 use crate::model::finding::FindingKind;
@@ -46,7 +46,7 @@ pub(crate) fn decide(
     }
     plan.root = Some(plan_root(network, observed, &mut decision));
     for pool in pools {
-        let write = plan_directory(network, observed, pool, &mut decision);
+        let write = plan_directory(network, observed, members, pool, &mut decision);
         if write.is_none() {
             decision.steps.extend(refresh_pods(observed, pool));
         }
@@ -102,10 +102,11 @@ fn plan_root(network: &Validated, observed: &ObservedNetwork, decision: &mut Dec
 fn plan_directory(
     network: &Validated,
     observed: &ObservedNetwork,
+    members: &Members<'_>,
     pool: &str,
     decision: &mut Decision,
 ) -> Option<DirectoryWrite> {
-    let list = render_list(network, observed, pool, decision);
+    let list = render_list(network, observed, members, pool, decision);
     let cluster_keys = choose_cluster_keys(network, observed, pool, decision);
     let current = observed.applications.directories.get(pool);
     let issue_for = match observed.applications.root {
@@ -161,6 +162,7 @@ fn choose_cluster_keys(
 fn render_list(
     network: &Validated,
     observed: &ObservedNetwork,
+    members: &Members<'_>,
     pool: &str,
     decision: &mut Decision,
 ) -> String {
@@ -195,8 +197,35 @@ fn render_list(
                 }
             }
         }
-        entries.push(entry);
+        entries.push((application, entry));
     }
+    // After all first tokens, so that a mistake in a next token never locks an application out.
+    for (application, entry) in &mut entries {
+        let Application { name, token_secret: Some(secret), .. } = *application else { continue };
+        let why = match observed.applications.next_tokens.get(secret) {
+            None => continue,
+            Some(Err(why)) => why.clone(),
+            Some(Ok(next)) => {
+                let owner = *token_owners.entry(next).or_insert(name);
+                if owner == name {
+                    if entry["tokenSha256"] != next.as_str()
+                        && may_list_next_token(observed, members, pool, next, decision)
+                    {
+                        let first = entry["tokenSha256"].take();
+                        entry["tokenSha256"] = json!([first, next]);
+                    }
+                    continue;
+                }
+                format!("has the token of application {owner}")
+            }
+        };
+        let message = format!(
+            "The next token of application {name} is refused, because the key `{FILE_NEXT_TOKEN}` of Secret {secret} {why}: put a new \
+             token there, such as the output of `openssl rand -hex 32`."
+        );
+        decision.report(FindingKind::Degraded, "ApplicationTokenMissing", message);
+    }
+    let entries: Vec<Value> = entries.into_iter().map(|(_, entry)| entry).collect();
     let peer = format!("{}-{{ordinal}}", names::pool(&network.name, pool));
     let address = format!("{}:{PORT_APPLICATIONS}", names::host(&peer, &network.name, pool, namespace));
     let file = json!({
@@ -206,6 +235,32 @@ fn render_list(
     });
     // JSON is YAML, and leaves no doubt about labels such as `no` or `1.0`.
     serde_json::to_string_pretty(&file).expect("the list is JSON") + "\n"
+}
+
+/// A peer of version 0.2 refuses all applications if one has two tokens. So a next token is listed only once the pool is known to be newer,
+/// and stays listed while peers do not answer.
+fn may_list_next_token(
+    observed: &ObservedNetwork,
+    members: &Members<'_>,
+    pool: &str,
+    digest: &str,
+    decision: &mut Decision,
+) -> bool {
+    let peers: Vec<_> = members.all.iter().filter(|it| it.pool == pool).collect();
+    if let Some(old) = peers.iter().find(|it| it.report().is_some_and(|report| !report.accepts_two_tokens()))
+    {
+        let message = format!(
+            "The key `{FILE_NEXT_TOKEN}` of a token Secret has no effect, because the version of peer {} accepts only one token for \
+             each application: set spec.image to a newer version.",
+            old.name
+        );
+        decision.report(FindingKind::Degraded, "ApplicationsUnsupported", message);
+        return false;
+    }
+    let is_listed = observed.applications.directories.get(pool).is_some_and(|it| it.list.contains(digest));
+    // A pod that does not answer has the version of the other pods, unless a rollout is under way.
+    let answering = peers.iter().filter(|it| it.report().is_some()).count();
+    is_listed || (answering > 0 && (answering == peers.len() || !peers.iter().any(|it| it.is_outdated)))
 }
 
 fn render_rights(application: &Application) -> Value {

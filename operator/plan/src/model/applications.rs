@@ -14,6 +14,8 @@ pub struct ObservedApplications {
     pub directories: BTreeMap<String, ObservedDirectory>,
     /// By the name of a `tokenSecret`: the SHA-256 of its token in hex, or why it has none, as the end of a sentence about the Secret.
     pub tokens: BTreeMap<String, Result<String, String>>,
+    /// As `tokens`, for the Secrets that have the key `next-token`.
+    pub next_tokens: BTreeMap<String, Result<String, String>>,
     /// The keys with which the API server signs tokens, as JSON, or why they could not be read. `None` if no application needs them.
     pub cluster_keys: Option<Result<String, String>>,
 }

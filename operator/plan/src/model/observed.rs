@@ -284,6 +284,11 @@ impl ObservedPeer {
     pub(crate) fn has_earlier_store(&self) -> bool {
         self.software.starts_with("sorcha-peer/0.1.")
     }
+
+    /// Whether it accepts two tokens for one application, as versions after 0.2 do.
+    pub(crate) fn accepts_two_tokens(&self) -> bool {
+        !self.has_earlier_store() && !self.software.starts_with("sorcha-peer/0.2.")
+    }
 }
 
 /// The space on a peer's volume, from its metrics.

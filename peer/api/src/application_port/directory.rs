@@ -16,6 +16,9 @@ use crate::auth::applications::ApplicationList;
 
 /// The applications and the serving peers.
 pub const APPLICATIONS_FILE: &str = "applications.yaml";
+/// The status warns this long before the certificate expires, as does the alert `SorchaApplicationCertificateEnds`.
+const EXPIRY_WARNING_MS: i64 = 30 * 24 * 3600 * 1000;
+const RENEWAL_ADVICE: &str = "renew it, outside Kubernetes with `sorcha-peer application init`";
 
 /// The content of the certificate's files.
 #[derive(Clone, PartialEq, Eq)]
@@ -62,13 +65,23 @@ impl CertificateFiles {
 
 impl PortCertificate {
     pub(super) fn check_time(&self) -> Result<(), String> {
-        if self.not_after.as_millisecond() > wall_now().as_unix_ms() as i64 {
+        if self.remaining_ms() > 0 {
             return Ok(());
         }
-        Err(format!(
-            "{CERTIFICATE_FILE} expired at {}: renew it, outside Kubernetes with `sorcha-peer application init`",
-            self.not_after
-        ))
+        Err(format!("{CERTIFICATE_FILE} expired at {}: {RENEWAL_ADVICE}", self.not_after))
+    }
+
+    /// `None` unless the certificate has expired or expires soon.
+    pub(super) fn expiry_warning(&self) -> Option<String> {
+        self.check_time().err().or_else(|| {
+            let expires_soon = self.remaining_ms() < EXPIRY_WARNING_MS;
+            expires_soon
+                .then(|| format!("{CERTIFICATE_FILE} expires at {}: {RENEWAL_ADVICE}", self.not_after))
+        })
+    }
+
+    fn remaining_ms(&self) -> i64 {
+        self.not_after.as_millisecond() - wall_now().as_unix_ms() as i64
     }
 }
 

@@ -16,6 +16,8 @@ use crate::auth::quota::ResourcePool;
 
 /// With this, a change counts within a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A certificate expires without a change of its files, so its time is checked this often (guess).
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, PartialEq, Eq)]
 struct DirectoryContent {
@@ -32,6 +34,8 @@ pub(super) struct Reloader {
     watcher: FileWatcher<DirectoryContent>,
     applied: Option<DirectoryContent>,
     certificate: watch::Sender<Option<PortCertificate>>,
+    /// Why the certificate in the directory is not the one in use.
+    load_error: Option<String>,
     tables: watch::Sender<Arc<ApplicationTable>>,
 }
 
@@ -48,7 +52,7 @@ impl Reloader {
             certificate: CertificateFiles::read(&watched),
             applications: ApplicationList::read(&watched.join(APPLICATIONS_FILE)),
         });
-        Self { directory, node, metrics, pool, watcher, applied: None, certificate, tables }
+        Self { directory, node, metrics, pool, watcher, applied: None, certificate, load_error: None, tables }
     }
 
     /// The last good certificate.
@@ -63,15 +67,17 @@ impl Reloader {
     /// Never returns.
     pub(super) async fn run(&mut self) {
         loop {
-            self.reload().await;
+            let _unchanged = tokio::time::timeout(EXPIRY_CHECK_INTERVAL, self.reload()).await;
+            self.report_certificate();
         }
     }
 
-    /// Applies the present content at the first call, and later waits for a change.
+    /// Applies the present content at the first call, and later waits for a change. A cancelled call misses no change.
     pub(super) async fn reload(&mut self) {
         let content = self.watcher.next_change().await;
         if self.applied.as_ref().is_none_or(|applied| applied.certificate != content.certificate) {
-            self.apply_certificate(content.certificate.clone());
+            self.load_error = self.apply_certificate(content.certificate.clone()).err();
+            self.report_certificate();
         }
         if self.applied.as_ref().is_none_or(|applied| applied.applications != content.applications) {
             let error = content.applications.clone().and_then(|list| self.apply_applications(&list)).err();
@@ -86,30 +92,46 @@ impl Reloader {
         self.applied = Some(content);
     }
 
-    fn apply_certificate(&self, files: Result<CertificateFiles, String>) {
+    /// Puts the faults of the certificate into the peer's status, and logs a new warning about its expiry.
+    fn report_certificate(&self) {
+        let expiry = self.certificate.borrow().as_ref().and_then(PortCertificate::expiry_warning);
+        let faults = match (&self.load_error, &expiry) {
+            (Some(error), Some(expiry)) => {
+                Some(format!("{error}; the port still uses the previous one, and that {expiry}"))
+            }
+            _ => self.load_error.clone().or_else(|| expiry.clone()),
+        };
+        let fault = faults.map(|faults| format!("the certificate of the port for applications: {faults}"));
+        let state = &self.node.serving().port;
+        if state.borrow().certificate_fault == fault {
+            return;
+        }
+        state.send_modify(|port| port.certificate_fault = fault);
+        if let Some(error) = expiry {
+            tracing::warn!(directory = %self.directory.display(), %error, "applications will refuse the certificate of their port");
+        }
+    }
+
+    fn apply_certificate(&self, files: Result<CertificateFiles, String>) -> Result<(), String> {
         let (directory, has_last) = (self.directory.display(), self.certificate.borrow().is_some());
         let parsed = files.and_then(|files| files.parse());
         let expired = parsed.as_ref().ok().and_then(|certificate| certificate.check_time().err());
-        let fault = parsed.as_ref().err().or(expired.as_ref());
-        let fault = fault.map(|error| format!("the certificate of the port for applications: {error}"));
-        self.node.serving().port.send_modify(|port| port.certificate_fault = fault);
         match (parsed, expired) {
             (Err(error), _) | (_, Some(error)) if has_last => {
                 tracing::warn!(%directory, %error, "the port for applications keeps its last certificate");
+                Err(error)
             }
             (Err(error), _) => {
                 tracing::warn!(%directory, %error, "the port for applications has no certificate yet, and closes all connections");
+                Err(error)
             }
             // An expired certificate is better than none: callers then see what is wrong.
-            (Ok(certificate), expired) => {
+            (Ok(certificate), _) => {
                 let not_after = certificate.not_after;
-                if let Some(error) = expired {
-                    tracing::warn!(%directory, %error, "applications will refuse the certificate of their port");
-                } else {
-                    tracing::info!(%not_after, "loaded the certificate of the port for applications");
-                }
+                tracing::info!(%not_after, "loaded the certificate of the port for applications");
                 self.metrics.set_applications_certificate(not_after.as_second());
                 self.certificate.send_replace(Some(certificate));
+                Ok(())
             }
         }
     }

@@ -58,7 +58,7 @@ impl Access {
         }
     }
 
-    /// Equal for all tokens of one service account.
+    /// Equal for all tokens of one application.
     pub(crate) fn application(&self) -> Option<&Application> {
         self.grant().map(|grant| grant.caller.application.as_ref())
     }

@@ -45,12 +45,12 @@ impl ApplicationTable {
     pub(crate) fn successor(&self, list: &ApplicationList, pool: Option<&Arc<ResourcePool>>) -> Self {
         let mut next = Self::default();
         for entry in &list.entries {
-            let Application { name, credential, .. } = entry.application.as_ref();
+            let name = &entry.application.name;
             let kept = self.by_name.get(name).map(|(_, quota)| Arc::clone(quota));
             let quota = kept.unwrap_or_else(|| Arc::new(Quota::new(name.clone(), pool.cloned())));
             quota.set_rate(entry.submissions_per_second);
             next.by_name.insert(name.clone(), (Arc::clone(&entry.application), quota));
-            next.names.insert(credential.clone(), name.clone());
+            next.names.extend(entry.credentials.iter().map(|credential| (credential.clone(), name.clone())));
         }
         next.accounts = list.accounts.as_ref().map(|settings| {
             let kept = self.accounts.clone().filter(|verifier| verifier.settings == *settings);

@@ -97,7 +97,9 @@ impl Grant {
             return false;
         }
         let Some(token) = &self.token else { return true };
-        table.authenticate(token, &Mutex::new(())).await.is_ok()
+        // The token may have been given to another application.
+        let caller = table.authenticate(token, &Mutex::new(())).await;
+        caller.is_ok_and(|caller| caller.application.name == application.name)
     }
 
     /// Waits until [`Self::check_unchanged`] fails.

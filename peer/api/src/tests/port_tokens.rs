@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use http::{Method, header};
+use http_body_util::BodyExt as _;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use sorcha_peer_core::failover::ServingPeers;
+use sorcha_pki::applications::{ApplicationRoot, SERVER_VALIDITY};
 use sorcha_proto::v1;
 use sorcha_service_accounts::testing::TokenSigner;
 use tonic::Code;
@@ -17,7 +19,7 @@ use crate::auth::ApiAuth;
 use crate::auth::access::Permission;
 use crate::rest::openapi::document;
 use crate::rest::routes;
-use crate::testing::{get, http};
+use crate::testing::{TEST_TIMEOUT, get, http};
 
 const ORDERS: &str = "/v1/transactions?register=orders";
 
@@ -146,6 +148,64 @@ async fn a_stream_ends_with_its_token_but_a_shared_cursor_outlives_it() {
     let done = format!("/v1/cursors/work/take?done={}", batch["batch"].as_str().expect("a batch"));
     let next = port.call(&port.shop_token(), Method::POST, &done).await.json();
     assert_eq!(next["acknowledged"], true, "{next}");
+}
+
+#[tokio::test]
+async fn a_token_is_replaced_without_ending_leases_or_the_streams_of_the_other_token() {
+    let port = PeerWithPort::start().await;
+    let subscribe =
+        async |token: &str| port.rest().await.send(token, Method::GET, "/v1/subscribe", &[], "").await;
+    let status_with = async |token: &str| port.call(token, Method::GET, "/v1/status").await.code;
+    port.peer.submit("salaries", "first").await;
+    let batch = port.call("payroll", Method::POST, "/v1/cursors/work/take?wait=20s&lease=10m").await.json();
+    let mut old_stream = subscribe("payroll").await;
+
+    port.swap_files(&APPLICATIONS.replace("token: payroll", "token: [payroll, next]"));
+    until("the new token is accepted", async || status_with("next").await == 200).await;
+    assert_eq!(status_with("payroll").await, 200);
+    assert_delivers(&port, old_stream.body_mut()).await;
+    let mut new_stream = subscribe("next").await;
+
+    port.swap_files(&APPLICATIONS.replace("token: payroll", "token: next"));
+    read_response(old_stream).await;
+    assert_eq!(status_with("payroll").await, 401);
+    assert_delivers(&port, new_stream.body_mut()).await;
+    let done = format!("/v1/cursors/work/take?max=0&done={}", batch["batch"].as_str().expect("a batch"));
+    assert_eq!(port.call("next", Method::POST, &done).await.json()["acknowledged"], true);
+
+    // A token that now belongs to another application does not keep its stream.
+    port.swap_files(&APPLICATIONS.replace("token: slow", "token: next"));
+    read_response(new_stream).await;
+}
+
+/// Submits a salary, and reads the stream until it arrives.
+async fn assert_delivers(port: &PeerWithPort, stream: &mut hyper::body::Incoming) {
+    let receipt = http(Method::POST, &port.local, "/v1/transactions?register=salaries", &[], "").await.json();
+    let mut events = String::new();
+    while !events.contains(receipt["id"].as_str().expect("an id")) {
+        let frame = tokio::time::timeout(TEST_TIMEOUT, stream.frame()).await.expect("in time");
+        let data = frame.expect("the stream is open").expect("a frame").into_data().expect("data");
+        events.push_str(&String::from_utf8_lossy(&data));
+    }
+}
+
+#[tokio::test]
+async fn status_warns_of_a_certificate_that_expires_while_the_peer_runs() {
+    let install = |port: &PeerWithPort, seconds_left: i64| {
+        let issued = jiff::Timestamp::now() - SERVER_VALIDITY + jiff::SignedDuration::from_secs(seconds_left);
+        let root = ApplicationRoot::generate("old", issued).expect("a root");
+        let certificate = root.issue(&["localhost".to_owned()], issued).expect("a certificate");
+        std::fs::write(port.directory.join("tls.key"), certificate.key_pem.as_bytes()).expect("written");
+        std::fs::write(port.directory.join("tls.crt"), certificate.certificate_pem).expect("written");
+    };
+    let port = PeerWithPort::start().await;
+    let warnings = async || get(&port.local, "/v1/status").await.json()["configWarnings"].to_string();
+    install(&port, 86_400);
+    until("it expires soon", async || warnings().await.contains("tls.crt expires at")).await;
+    install(&port, 4);
+    until("it has expired", async || warnings().await.contains("tls.crt expired at")).await;
+    port.swap_files(APPLICATIONS);
+    until("it is renewed", async || !warnings().await.contains("certificate")).await;
 }
 
 #[tokio::test]

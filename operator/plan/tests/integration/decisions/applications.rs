@@ -163,6 +163,29 @@ fn a_missing_or_shared_token_refuses_only_its_application() {
 }
 
 #[test]
+fn a_next_token_is_listed_only_if_it_is_usable_and_the_peers_accept_two() {
+    let [first, next, other] = ["1a", "2b", "3c"].map(|digits| digits.repeat(32));
+    for (version, token, listed, reason) in [
+        ("0.3.0", Ok(next.clone()), json!([first, next]), "AsWanted"),
+        ("0.3.0", Ok(first.clone()), json!(first), "AsWanted"),
+        ("0.3.0", Ok(other.clone()), json!(first), "ApplicationTokenMissing"),
+        ("0.3.0", Err("has a short token".to_owned()), json!(first), "ApplicationTokenMissing"),
+        ("0.2.0", Ok(next.clone()), json!(first), "ApplicationsUnsupported"),
+    ] {
+        let mut cluster = serving(&format!(
+            "image: sorcha-peer:{version}\napplications: [{TILL}, {{name: web, tokenSecret: web}}]"
+        ));
+        cluster.observed.applications.tokens.insert("web".into(), Ok(other.clone()));
+        cluster.observed.applications.next_tokens.insert("till-token".into(), token);
+        cluster.run(2);
+        let file = list(&cluster, "peers");
+        assert_eq!(file["applications"][0]["tokenSha256"], listed);
+        assert_eq!(file["applications"][1]["tokenSha256"], other);
+        assert_eq!(degraded(&cluster), reason);
+    }
+}
+
+#[test]
 fn the_last_keys_of_the_cluster_stay_while_they_cannot_be_read() {
     let mut cluster = Cluster::empty(manifest(&format!("applications: [{SHOP}]")));
     let mut answer = |keys: Result<&str, &str>| {

@@ -1,5 +1,6 @@
-//! One entry of the list `applications`: its name, its credential, its registers and its rate.
+//! One entry of the list `applications`: its name, its credentials, its registers and its rate.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -32,7 +33,6 @@ const KEYS: [&str; 9] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Application {
     pub(crate) name: String,
-    pub(crate) credential: Credential,
     /// Labels or full names of registers, in which `*` is a wildcard.
     pub(crate) read: Vec<String>,
     /// As `read`.
@@ -63,10 +63,12 @@ impl fmt::Display for ServiceAccount {
     }
 }
 
-/// An application, and the limit that may change while its streams go on.
+/// An application, and the settings that may change while its streams go on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ApplicationEntry {
     pub(crate) application: Arc<Application>,
+    /// One service account, or at least one token. There are two tokens while one replaces the other.
+    pub(crate) credentials: HashSet<Credential>,
     pub(crate) submissions_per_second: Option<NonZeroU32>,
 }
 
@@ -90,32 +92,40 @@ pub(super) fn parse_entry(entry: &YamlNode, directory: &Path) -> Result<Applicat
     let (line, name) = fields.text("name")?.unwrap_or((entry.line, ""));
     let name = clean_value(&plain_letters(name)).to_owned();
     check_name(&name).map_err(|error| format!("line {line}: {error}"))?;
-    let (token, file, digest) =
-        (fields.text("token")?, fields.text("tokenFile")?, fields.text("tokenSha256")?);
-    let credential = match (token, file, digest, fields.get("serviceAccount")) {
-        (Some((line, token)), None, None, None) => digest_token(line, &name, token)?,
-        (None, Some((line, written)), None, None) => {
-            let token = read_text_file(&resolve_path(directory, written));
-            digest_token(line, &name, &token.map_err(|error| format!("line {line}: {error}"))?)?
-        }
-        (None, None, Some((line, digits)), None) => parse_digest(line, digits)?,
-        (None, None, None, Some((key, node))) => Credential::ServiceAccount(parse_account(key, node)?),
-        _ => {
-            return Err(format!(
-                "line {}: application '{name}' needs either tokenFile or token or tokenSha256 or serviceAccount",
-                entry.line
-            ));
-        }
-    };
+    let credentials = parse_credentials(fields, entry.line, &name, directory)?;
     let application = Application {
         name,
-        credential,
         read: registers("read")?,
         write: registers("write")?,
         write_private: registers("writePrivate")?,
     };
     let rate = fields.get("submissionsPerSecond").map(|(key, node)| parse_rate(key, node)).transpose()?;
-    Ok(ApplicationEntry { application: Arc::new(application), submissions_per_second: rate })
+    Ok(ApplicationEntry { application: Arc::new(application), credentials, submissions_per_second: rate })
+}
+
+fn parse_credentials(
+    fields: Fields<'_>,
+    entry_line: u64,
+    name: &str,
+    directory: &Path,
+) -> Result<HashSet<Credential>, String> {
+    let digest_file = |&(line, written): &(u64, &str)| {
+        let token = read_text_file(&resolve_path(directory, written));
+        digest_token(line, name, &token.map_err(|error| format!("line {line}: {error}"))?)
+    };
+    let (tokens, files, digests) =
+        (fields.texts("token")?, fields.texts("tokenFile")?, fields.texts("tokenSha256")?);
+    match (tokens.len(), files.len(), digests.len(), fields.get("serviceAccount")) {
+        (1.., 0, 0, None) => tokens.iter().map(|&(line, token)| digest_token(line, name, token)).collect(),
+        (0, 1.., 0, None) => files.iter().map(digest_file).collect(),
+        (0, 0, 1.., None) => digests.iter().map(|&(line, digits)| parse_digest(line, digits)).collect(),
+        (0, 0, 0, Some((key, node))) => {
+            Ok(HashSet::from([Credential::ServiceAccount(parse_account(key, node)?)]))
+        }
+        _ => Err(format!(
+            "line {entry_line}: application '{name}' needs either tokenFile or token or tokenSha256 or serviceAccount"
+        )),
+    }
 }
 
 fn digest_token(line: u64, application: &str, token: &str) -> Result<Credential, String> {

@@ -31,6 +31,14 @@ impl<'a> Fields<'a> {
         self.get(name).map(|(key, node)| text_of(key, node).map(|text| (key.line, text))).transpose()
     }
 
+    /// As `text`, for a field that may also be a list. Empty if the field is missing.
+    pub(super) fn texts(self, name: &str) -> Result<Vec<(u64, &'a str)>, String> {
+        if let Some((key, YamlNode { value: YamlValue::List(items), .. })) = self.get(name) {
+            return items.iter().map(|item| text_of(key, item).map(|text| (item.line, text))).collect();
+        }
+        Ok(self.text(name)?.into_iter().collect())
+    }
+
     /// As `text`, for a field that the group under `parent` must have.
     pub(super) fn required_text(self, parent: &YamlKey, name: &str) -> Result<(u64, &'a str), String> {
         let text = self.text(name)?.filter(|(_, text)| !clean_value(text).is_empty());

@@ -13,7 +13,7 @@ use sorcha_text::{YamlNode, YamlValue, read_text_file, read_yaml};
 
 pub(crate) use self::entry::{Application, ApplicationEntry, Credential, ServiceAccount};
 pub use self::entry::{TOKEN_BYTES_MAX, check_name};
-use self::fields::{Fields, resolve_path};
+use self::fields::{Fields, resolve_path, text_of};
 pub(crate) use self::sections::{AccountSettings, FailoverSettings};
 
 /// The keys of the file.
@@ -74,17 +74,17 @@ impl ApplicationList {
         let (mut names, mut credentials) = (HashSet::new(), HashSet::new());
         for node in entries {
             let new = entry::parse_entry(node, directory)?;
-            let Application { name, credential, .. } = new.application.as_ref();
-            let is_unique = names.insert(name.clone()) && credentials.insert(credential.clone());
-            list.check_addition(&new.application, is_unique)
-                .map_err(|error| format!("line {}: {error}", node.line))?;
+            let is_unique = names.insert(new.application.name.clone())
+                && new.credentials.iter().all(|credential| credentials.insert(credential.clone()));
+            list.check_addition(&new, is_unique).map_err(|error| format!("line {}: {error}", node.line))?;
             list.entries.push(new);
         }
         Ok(list)
     }
 
-    fn check_addition(&self, new: &Application, is_unique: bool) -> Result<(), String> {
-        let has_account = matches!(new.credential, Credential::ServiceAccount(_));
+    fn check_addition(&self, entry: &ApplicationEntry, is_unique: bool) -> Result<(), String> {
+        let new = &entry.application;
+        let has_account = entry.credentials.iter().any(|it| matches!(it, Credential::ServiceAccount(_)));
         if has_account && self.accounts.is_none() {
             return Err(format!(
                 "application '{}' has a serviceAccount: add the section serviceAccounts, with audience and keysFile",
@@ -94,8 +94,11 @@ impl ApplicationList {
         if is_unique {
             return Ok(());
         }
-        let mut listed = self.entries.iter().map(|entry| &entry.application);
-        let Some(other) = listed.find(|it| it.name == new.name || it.credential == new.credential) else {
+        let clashing = self
+            .entries
+            .iter()
+            .find(|it| it.application.name == new.name || !it.credentials.is_disjoint(&entry.credentials));
+        let Some(ApplicationEntry { application: other, .. }) = clashing else {
             return Ok(());
         };
         let credential = if has_account { "service account" } else { "token" };
@@ -126,6 +129,10 @@ pub fn referenced_files(path: &Path) -> Vec<PathBuf> {
                         YamlValue::Text(written) if PATH_KEYS.contains(&key.name.as_str()) => {
                             files.push(resolve_path(directory, written));
                         }
+                        YamlValue::List(items) if key.name == "tokenFile" => {
+                            let paths = items.iter().filter_map(|item| text_of(&key, item).ok());
+                            files.extend(paths.map(|written| resolve_path(directory, written)));
+                        }
                         _ => nodes.push(node),
                     }
                 }
@@ -152,6 +159,9 @@ mod tests {
         for (entries, expected) in [
             ("[{name: a, token: secret}, {name: b, token: secret}]", "same token"),
             ("[{name: a, token: secret}, {name: a, token: other}]", "same name"),
+            ("[{name: a, token: [one, secret]}, {name: b, token: [two, secret]}]", "same token"),
+            ("[{name: a, token: []}]", "either tokenFile or token"),
+            ("[{name: a, token: [secret, '']}]", "must be one line"),
             ("[{name: a}]", "either tokenFile or token"),
             ("[{name: a, token: secret, serviceAccount: a/b}]", "either tokenFile or token"),
             ("[{name: 'a:b', token: secret}]", "not the name"),
@@ -179,6 +189,19 @@ mod tests {
             let error = ApplicationList::parse(&text, directory.path()).expect_err(entries);
             assert!(error.contains(expected) && !error.contains("secret"), "{error}");
         }
+    }
+
+    #[test]
+    fn two_token_files_may_hold_the_same_token_while_one_is_copied_over_the_other() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let [path, new, old] = ["list", "new", "old"].map(|name| directory.path().join(name));
+        std::fs::write(&path, "applications: [{name: a, tokenFile: [old, new]}]").expect("written");
+        std::fs::write(&new, "second").expect("written");
+        for (token, count) in [("first", 2), ("second", 1)] {
+            std::fs::write(&old, token).expect("written");
+            assert_eq!(ApplicationList::read(&path).expect("valid").entries[0].credentials.len(), count);
+        }
+        assert_eq!(referenced_files(&path), [new, old]);
     }
 
     #[test]
