@@ -1,18 +1,21 @@
-//! The command `cursors`: lists, shows and deletes the cursors of a peer, and handles their leases and parked transactions. A cursor is a
-//! subscriber's place in the peer's transactions, which the peer stores under a name.
+//! The command `cursors`: lists, shows, moves and deletes the cursors of a peer, and handles their leases and their failing and parked
+//! transactions. A cursor is a subscriber's place in the peer's transactions, which the peer stores under a name.
 
 use clap::Subcommand;
+use futures::TryFutureExt as _;
 use futures::future::try_join_all;
 use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
+use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{
-    Cursor, DeleteCursorRequest, Lease, ListCursorsRequest, ListParkedRequest, ParkedIds, ParkedTransaction,
-    ParkedTransactions, ReleaseLeasesRequest,
+    Cursor, DeleteCursorRequest, Lease, ListCursorsRequest, ListParkedRequest, MoveCursorRequest, ParkedIds,
+    ParkedTransaction, ParkedTransactions, ReleaseLeasesRequest, SetAside,
 };
+use tonic::{Code, Status};
 
 use crate::client::{Ask, Client};
 use crate::ids::TypedId;
-use crate::print_list;
+use crate::{print_list, tail};
 
 /// The subcommands of `cursors`.
 #[derive(Debug, Subcommand)]
@@ -29,6 +32,14 @@ pub enum CursorsVerb {
         /// Name of the cursor
         name: String,
     },
+    /// Move a cursor back to receive transactions again, or forward to skip them. Batches that consumers are processing are taken back
+    Move {
+        /// Name of the cursor
+        name: String,
+        /// Where the cursor continues: earliest, latest, a time of arrival (2026-01-31T12:00:00Z), or how long ago (15m)
+        #[arg(long, value_name = "WHERE", value_parser = parse_destination)]
+        to: MoveCursorRequest,
+    },
     /// Take back all batches that the consumers of a cursor are processing, so that the transactions are delivered again
     Release {
         /// Name of the cursor
@@ -38,6 +49,17 @@ pub enum CursorsVerb {
     Parked {
         /// Name of the cursor
         name: String,
+    },
+    /// Park (set aside) transactions that have failed and are being retried, so that the cursor can advance
+    Park {
+        /// Name of the cursor
+        name: String,
+        /// Ids of the transactions to park, or at least the first 8 digits of each
+        #[arg(required_unless_present = "all")]
+        ids: Vec<String>,
+        /// Park all failing transactions, as far as the cursor's list of parked transactions has room
+        #[arg(long, conflicts_with = "ids")]
+        all: bool,
     },
     /// Deliver parked transactions again
     Retry {
@@ -53,10 +75,28 @@ pub enum CursorsVerb {
         /// Ids of the transactions to drop, or at least the first 8 digits of each
         #[arg(required_unless_present = "all")]
         ids: Vec<String>,
-        /// Drop all parked transactions of the cursor
+        /// Drop all parked transactions of the cursor, or with --failing all failing ones
         #[arg(long, conflicts_with = "ids")]
         all: bool,
+        /// Drop transactions that have failed and are being retried, instead of parked ones
+        #[arg(long)]
+        failing: bool,
     },
+}
+
+/// Parses `--to` into a request without the cursor's name.
+fn parse_destination(text: &str) -> Result<MoveCursorRequest, String> {
+    let (to, to_unix_ms) = match text {
+        "earliest" => (Start::Earliest, 0),
+        "latest" => (Start::Latest, 0),
+        _ => {
+            // A bare number would count as seconds, although the user probably means a position.
+            let time = tail::time(text).filter(|_| text.trim().parse::<f64>().is_err());
+            let advice = "write earliest, latest, a time (2026-01-31T12:00:00Z) or how long ago (15m)";
+            (Start::Time, time.ok_or(advice)?)
+        }
+    };
+    Ok(MoveCursorRequest { cursor: String::new(), to: to.into(), to_unix_ms })
 }
 
 /// `cursors`.
@@ -91,19 +131,111 @@ pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'
             let request = ListParkedRequest { cursor: name.clone() };
             print_parked(console, format, &client.answer(client.node().list_parked(request)).await?)
         }
-        CursorsVerb::Retry { name, ids } => {
-            let request = parked_ids(&client, name, ids).await?;
-            print_parked(console, format, &client.answer(client.node().retry_parked(request)).await?)
+        CursorsVerb::Move { name, to } => {
+            let request = MoveCursorRequest { cursor: name.clone(), ..to.clone() };
+            let cursor = client.answer(client.node().move_cursor(request).map_err(advise_upgrade)).await?;
+            print_one(console, format, &cursor)
         }
-        CursorsVerb::Drop { name, ids, .. } => {
+        CursorsVerb::Park { name, ids, all } => {
             let request = parked_ids(&client, name, ids).await?;
-            let left = client.answer(client.node().drop_parked(request)).await?;
-            if format == Format::Table {
-                writeln!(console.out, "dropped; what is left:")?;
+            let result = client.answer(client.node().park_failing(request).map_err(advise_upgrade)).await?;
+            print_set_aside(console, format, "parked", result)?;
+            if *all && result.remaining > 0 {
+                let command = console.verb(&ask.options(), &format!("cursors drop {name} --failing --all"));
+                writeln!(
+                    console.err,
+                    "a cursor can park only a limited number of transactions: {command} gives up the rest"
+                )?;
             }
-            print_parked(console, format, &left)
+            Ok(())
+        }
+        CursorsVerb::Drop { name, ids, failing: true, .. } => {
+            let request = parked_ids(&client, name, ids).await?;
+            let result = client.answer(client.node().drop_failing(request).map_err(advise_upgrade)).await?;
+            print_set_aside(console, format, "dropped", result)
+        }
+        CursorsVerb::Retry { name, ids } | CursorsVerb::Drop { name, ids, .. } => {
+            let cursor = list().await?.cursors.into_iter().find(|cursor| cursor.name == *name);
+            let request = parked_ids(&client, name, ids).await?;
+            let drops = matches!(verb, CursorsVerb::Drop { .. });
+            let result = Box::pin(change_parked(&client, request, drops, format, console)).await;
+            // Also after a refusal, because the id may be that of a failing transaction.
+            if let Some(hint) = cursor.and_then(|cursor| describe_failing(&cursor, &ask.options(), console)) {
+                writeln!(console.err, "{hint}")?;
+            }
+            result
         }
     }
+}
+
+/// Explains the response of a peer that does not have the call yet.
+fn advise_upgrade(status: Status) -> Status {
+    if status.code() == Code::Unimplemented {
+        return Status::failed_precondition(
+            "peers up to version 0.2.0 do not support this command: upgrade the peer",
+        );
+    }
+    status
+}
+
+/// Drops or retries parked transactions.
+async fn change_parked(
+    client: &Client,
+    request: ParkedIds,
+    drops: bool,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let listing = ListParkedRequest { cursor: request.cursor.clone() };
+    let before = client.answer(client.node().list_parked(listing)).await?;
+    if before.parked.is_empty() && request.ids.is_empty() && format == Format::Table {
+        let action = if drops { "dropped" } else { "retried" };
+        return Ok(writeln!(console.out, "no transaction is parked, so nothing was {action}")?);
+    }
+    let left = if drops {
+        client.answer(client.node().drop_parked(request)).await?
+    } else {
+        client.answer(client.node().retry_parked(request)).await?
+    };
+    if drops && format == Format::Table {
+        writeln!(console.out, "dropped; what is left:")?;
+    }
+    print_parked(console, format, &left)
+}
+
+/// A hint at the transactions that fail but are not parked, which `retry` and `drop` do not change.
+fn describe_failing(cursor: &Cursor, options: &str, console: &Console<'_>) -> Option<String> {
+    let (name, server) = (escape::text(&cursor.name), escape::text(&cursor.served_by));
+    if cursor.retrying > 0 {
+        return Some(format!(
+            "the cursor is still retrying failing transactions ({}): park them with {}, or give them up with {}",
+            cursor.retrying,
+            console.verb(options, &format!("cursors park {name} --all")),
+            console.verb(options, &format!("cursors drop {name} --failing --all"))
+        ));
+    }
+    // Only the serving peer knows which transactions fail.
+    let may_fail_elsewhere =
+        cursor.parked == 0 && cursor.behind > 0 && !cursor.subscribed && !server.is_empty();
+    may_fail_elsewhere.then(|| {
+        format!("if transactions are failing, use `cursors park` or `cursors drop --failing` at peer {server}, which serves the cursor")
+    })
+}
+
+fn print_set_aside(
+    console: &mut Console<'_>,
+    format: Format,
+    action: &str,
+    result: SetAside,
+) -> Result<(), Failure> {
+    if format != Format::Table {
+        return console.value(format, &result);
+    }
+    let (count, failing) = (result.count, result.count.saturating_add(result.remaining));
+    if failing == 0 {
+        return Ok(writeln!(console.out, "no transaction is failing, so nothing was {action}")?);
+    }
+    Ok(writeln!(console.out, "{action} {count} of {failing} failing transactions")?)
 }
 
 async fn parked_ids(client: &Client, cursor: &str, ids: &[String]) -> Result<ParkedIds, Failure> {
@@ -146,7 +278,12 @@ fn print(
     let mut head = vec!["NAME", "POSITION", "AHEAD", "BEHIND", "SUBSCRIBED", "GAP"];
     head.extend(["RETRYING", "PARKED"].into_iter().filter(|_| has_failures));
     head.extend(fails_over.then_some("SERVED BY"));
-    print_list(console, format, value, cursors, "there is no cursor", &head, row)
+    print_list(console, format, value, cursors, "there is no cursor", &head, row)?;
+    for cursor in cursors.iter().filter(|cursor| format == Format::Table && !cursor.stuck.is_empty()) {
+        let heading = console.tone(Tone::Bad, &format!("{} is stuck", escape::text(&cursor.name)));
+        writeln!(console.out, "\n{heading}: {}", escape::text(&cursor.stuck))?;
+    }
+    Ok(())
 }
 
 fn print_one(console: &mut Console<'_>, format: Format, cursor: &Cursor) -> Result<(), Failure> {
@@ -185,4 +322,28 @@ fn print_parked(console: &mut Console<'_>, format: Format, list: &ParkedTransact
     };
     let head = ["ID", "REGISTER", "ATTEMPTS", "SINCE", "STATE", "REASON"];
     print_list(console, format, list, &list.parked, "no transaction is parked", &head, row)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_destination_is_an_end_or_a_time_but_no_position() {
+        let parse =
+            |text: &str| parse_destination(text).ok().map(|request| (request.to(), request.to_unix_ms));
+        assert_eq!(parse("earliest"), Some((Start::Earliest, 0)));
+        assert_eq!(parse("1970-01-01T00:00:02Z"), Some((Start::Time, 2_000)));
+        assert!(parse("15m").is_some_and(|(_, time)| time < text::now_unix_ms()));
+        assert_eq!(["0", "1200", "", "start"].map(parse), [None; 4]);
+    }
+
+    #[test]
+    fn a_stuck_cursor_is_explained_below_the_table() {
+        let cursor = Cursor { name: "billing".to_owned(), stuck: "all fail".to_owned(), ..Cursor::default() };
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        print_one(&mut Console::plain("sorcha-peer", &mut out, &mut err), Format::Table, &cursor)
+            .expect("printed");
+        assert!(out.ends_with(b"\n\nbilling is stuck: all fail\n"));
+    }
 }

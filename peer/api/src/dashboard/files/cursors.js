@@ -22,6 +22,7 @@ export function cursors() {
     { name: "Retrying", number: true, cell: (cursor) => [String(cursor.retrying), cursor.retrying > 0 ? "warn" : ""] },
     { name: "Parked", number: true, cell: (cursor) => [String(cursor.parked), cursor.parked > 0 ? "bad" : ""] },
     { name: "Gap", cell: (cursor) => (cursor.gap ? ["retention removed unread transactions", "bad"] : "") },
+    { name: "Stuck", long: true, cell: (cursor) => (cursor.stuck ? [cursor.stuck, "bad"] : "") },
     { name: "Subscriber", dot: true, cell: subscriber },
   ]);
   return (answer) => {
