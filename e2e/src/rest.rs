@@ -124,6 +124,13 @@ impl Rest {
         self.answer(Request::post(path).header("idempotency-key", key).body(Body::from(body.to_vec()))?)
     }
 
+    /// Sends a GET, and returns one header of the response.
+    pub fn get_header(&self, path: &str, name: &str) -> anyhow::Result<Option<String>> {
+        let request = Request::get(path).body(Body::from(Vec::<u8>::new()))?;
+        let response = runtime().block_on(self.client.send(request))?;
+        Ok(response.headers().get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()))
+    }
+
     fn answer(&self, request: Request<Body>) -> anyhow::Result<Answer> {
         let (method, path) = (request.method().clone(), request.uri().clone());
         runtime()

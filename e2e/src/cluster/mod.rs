@@ -274,6 +274,25 @@ pub fn kill_peer(pod: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Drops all packets between a pod of the test node and other peers for this long. Applications and the kubelet still reach the pod.
+pub fn cut_off_peer(pod: &str, length: Duration) -> anyhow::Result<()> {
+    let pid = peer_process(pod).with_context(|| format!("no peer runs in {pod}"))?.to_string();
+    let change_rules = |action: &str| -> anyhow::Result<()> {
+        for (chain, end) in
+            [("INPUT", "--dport"), ("INPUT", "--sport"), ("OUTPUT", "--dport"), ("OUTPUT", "--sport")]
+        {
+            // The rules are in the pod's own network namespace, so they do not outlive a failed test.
+            let mut command = Command::new("nsenter");
+            command.args(["--target", &pid, "--net", "--", "iptables", "--wait", action, chain]);
+            programs::run(command.args(["-p", "tcp", end, "7450", "-j", "DROP"]))?.ok()?;
+        }
+        Ok(())
+    };
+    change_rules("--insert")?;
+    std::thread::sleep(length);
+    change_rules("--delete")
+}
+
 /// Finds the process of a pod's peer by its `SORCHA_NAME` variable.
 fn peer_process(pod: &str) -> Option<i32> {
     let wanted = format!("SORCHA_NAME={pod}");

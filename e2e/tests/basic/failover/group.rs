@@ -1,6 +1,7 @@
 //! Peers that serve one application, set up with `sorcha-peer application init`, and a consumer that follows their redirects.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -31,6 +32,17 @@ impl Group {
         let group = Self { peers, ports };
         group.configure(true)?;
         Ok(group)
+    }
+
+    /// Lets `p-0` run another version.
+    pub(crate) fn with_first_peer_by(self, program: &Path) -> Self {
+        let [first, second, third] = self.peers;
+        Self { peers: [first.by(program), second, third], ports: self.ports }
+    }
+
+    /// The peer that a response with status 421 names.
+    pub(crate) fn redirect_target(&self, problem: &Value) -> Option<usize> {
+        self.ports.iter().position(|port| problem["peer"] == format!("127.0.0.1:{port}"))
     }
 
     /// Writes the configurations, with or without the addresses of the other peers.
@@ -91,13 +103,7 @@ impl Consumer<'_> {
     pub(crate) fn take(&mut self, query: &str) -> anyhow::Result<Value> {
         wait::until("a peer serves the cursor", STEP_MAX, || {
             match self.group.post(self.peer, &format!("/v1/cursors/c/take?{query}")) {
-                Ok(Answer { code: 421, body }) => {
-                    self.peer = self
-                        .group
-                        .ports
-                        .iter()
-                        .position(|port| body["peer"] == format!("127.0.0.1:{port}"))?;
-                }
+                Ok(Answer { code: 421, body }) => self.peer = self.group.redirect_target(&body)?,
                 Ok(Answer { code: 503, .. }) | Err(_) => self.peer = (self.peer + 1) % 3,
                 Ok(answer) => return Some(answer),
             }

@@ -1,5 +1,11 @@
 //! Applications that continue at another peer, through the REST API of real peers.
 
+mod administration;
+mod alone;
+mod batches;
+mod caller;
 mod cursors;
+mod filters;
 mod group;
 mod keys;
+mod released;

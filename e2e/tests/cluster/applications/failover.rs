@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use jiff::Timestamp;
 use serde_json::json;
-use sorcha_e2e::cluster::{ClusterNetwork, kill_peer};
+use sorcha_e2e::cluster::{ClusterNetwork, cut_off_peer, kill_peer};
 use sorcha_e2e::{figure, wait};
 
 use super::order_log::OrderLog;
@@ -20,6 +20,11 @@ const ORDERS_PER_SECOND: usize = 80;
 const ORDERLY_PAUSE_MAX_MS: i64 = 2_000;
 /// The longest pause after the loss of a peer.
 const LOSS_PAUSE_MAX_MS: i64 = 10_000;
+/// How long a peer is cut off. A client that waits for the end of the cut misses its limit by far.
+const CUT_LENGTH: Duration = Duration::from_secs(20);
+/// Orders for five minutes, of which three cuts take about two.
+const CUT_ORDERS: usize = 12_000;
+const CUT_ORDERS_PER_SECOND: usize = 40;
 /// Timeout for each step.
 const DONE_MAX: Duration = Duration::from_secs(420);
 /// A phase includes this time after its change, for what follows from it.
@@ -41,8 +46,31 @@ fn orders_are_handled_once_while_peers_are_replaced_removed_and_lost() -> anyhow
     network.apply(&json!({"replicas": 4, "applications": [shop.application(&["orders"])]}))?;
     network.await_ready()?;
     shop.deploy(2, &["run", &ORDERS.to_string(), "2", &ORDERS_PER_SECOND.to_string()])?;
+    check_orders(test, &network, &shop, ORDERS, disturb(&network, &shop))
+}
 
-    let phases = disturb(&network, &shop).and_then(|phases| finish_orders(&shop).map(|()| phases));
+#[test]
+fn consumers_and_acknowledged_submissions_leave_a_peer_that_is_cut_off() -> anyhow::Result<()> {
+    let test = "consumers_and_acknowledged_submissions_leave_a_peer_that_is_cut_off";
+    let cluster = node_or_skip!(test);
+    cluster.install()?;
+    let network = ClusterNetwork::new(cluster, "alone")?;
+    let shop = Shop::prepare(&network)?;
+    network.apply(&json!({"replicas": 3, "applications": [shop.application(&["orders"])]}))?;
+    network.await_ready()?;
+    shop.deploy(2, &["run", &CUT_ORDERS.to_string(), "2", &CUT_ORDERS_PER_SECOND.to_string()])?;
+    check_orders(test, &network, &shop, CUT_ORDERS, cut_off_each_peer(&network, &shop))
+}
+
+/// Lets the shop finish its `total` orders, prints the pauses of each phase, and checks them and the database.
+fn check_orders(
+    test: &str,
+    network: &ClusterNetwork,
+    shop: &Shop<'_>,
+    total: usize,
+    phases: anyhow::Result<Vec<Phase>>,
+) -> anyhow::Result<()> {
+    let phases = phases.and_then(|phases| finish_orders(shop, total).map(|()| phases));
     // A second handling of the last orders would come now.
     std::thread::sleep(AFTERMATH);
     let log = OrderLog::parse(&shop.log()?)?;
@@ -70,21 +98,50 @@ fn orders_are_handled_once_while_peers_are_replaced_removed_and_lost() -> anyhow
         &format!(
             "repeated submissions: {} answered with the first id, {} became a second transaction; repeated deliveries: {}",
             log.recognised_retries,
-            log.transactions.len().saturating_sub(ORDERS),
+            log.transactions.len().saturating_sub(total),
             log.deliveries - log.transactions.len()
         ),
     )?;
     let count = shop.exec(&["count"])?;
-    ensure!(count == format!("{ORDERS} {ORDERS}"), "rows and different orders in the database: {count}");
+    ensure!(count == format!("{total} {total}"), "rows and different orders in the database: {count}");
     ensure!(too_long.is_empty(), "pauses are too long in {too_long:?}\n{}", story());
     Ok(())
 }
 
-fn disturb(network: &ClusterNetwork, shop: &Shop<'_>) -> anyhow::Result<Vec<Phase>> {
+fn await_first_orders(shop: &Shop<'_>) -> anyhow::Result<()> {
     wait::until("orders are handled", DONE_MAX, || {
         shop.exec(&["count"]).ok().filter(|count| count != "0 0")
     })?;
     std::thread::sleep(AFTERMATH);
+    Ok(())
+}
+
+/// Begins with the peer that serves the cursor. The Service may have given the publishers any peer, so the other peers follow.
+fn cut_off_each_peer(network: &ClusterNetwork, shop: &Shop<'_>) -> anyhow::Result<Vec<Phase>> {
+    await_first_orders(shop)?;
+    let (mut peers, serving) = (network.peers(3), serving_peer(network)?);
+    peers.sort_by_key(|peer| *peer != serving);
+    let mut phases = Vec::new();
+    for (peer, name) in
+        peers.iter().zip(["serving peer cut off", "second peer cut off", "third peer cut off"])
+    {
+        let count_links = || {
+            let status = network.cluster.beside_peer(&network.namespace, peer, &["status", "-o", "json"]);
+            status.ok()?.json().ok()?["peersLinked"].as_u64()
+        };
+        phases.push(measure(name, LOSS_PAUSE_MAX_MS, || {
+            // The submissions that are waiting at the moment of the cut belong to this phase.
+            std::thread::sleep(Duration::from_secs(1));
+            cut_off_peer(peer, CUT_LENGTH)?;
+            wait::until("it is linked again", DONE_MAX, || (count_links() == Some(2)).then_some(()))?;
+            network.await_ready()
+        })?);
+    }
+    Ok(phases)
+}
+
+fn disturb(network: &ClusterNetwork, shop: &Shop<'_>) -> anyhow::Result<Vec<Phase>> {
+    await_first_orders(shop)?;
     let undisturbed = measure("undisturbed", ORDERLY_PAUSE_MAX_MS, || Ok(()))?;
     let rolled = measure("rolled", ORDERLY_PAUSE_MAX_MS, || {
         let before = network.pods()?;
@@ -122,10 +179,10 @@ fn disturb(network: &ClusterNetwork, shop: &Shop<'_>) -> anyhow::Result<Vec<Phas
 }
 
 /// Publishes the remaining orders at full speed, and waits as long as more of them are handled.
-fn finish_orders(shop: &Shop<'_>) -> anyhow::Result<()> {
+fn finish_orders(shop: &Shop<'_>, total: usize) -> anyhow::Result<()> {
     shop.exec(&["hurry"])?;
     let mut count = String::new();
-    while !count.ends_with(&format!(" {ORDERS}")) {
+    while !count.ends_with(&format!(" {total}")) {
         count = wait::until("more orders are handled", DONE_MAX, || {
             std::thread::sleep(AFTERMATH);
             shop.exec(&["count"]).ok().filter(|now| *now != count)
@@ -147,8 +204,8 @@ fn measure(
 
 /// The peer that serves the shop's cursor.
 fn serving_peer(network: &ClusterNetwork) -> anyhow::Result<String> {
-    let list =
-        network.cluster.exec(&network.namespace, "orders-peers-0", &["cursors", "list", "-o", "json"])?;
+    let pod = format!("{}-peers-0", network.name);
+    let list = network.cluster.exec(&network.namespace, &pod, &["cursors", "list", "-o", "json"])?;
     let list = list.ok()?.json()?;
     let cursors = list.get("cursors").unwrap_or(&list);
     cursors[0]["servedBy"]

@@ -1,0 +1,138 @@
+//! A cursor never silently passes what an earlier filter or right selected.
+
+use anyhow::{Context as _, ensure};
+use http::Method;
+use serde_json::Value;
+use sorcha_e2e::client::text;
+use sorcha_e2e::wait;
+
+use crate::failover::caller::{Api, Caller, events_of, on_both_apis};
+use crate::failover::group::STEP_MAX;
+
+/// What happens to the peers while transactions are held back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outage {
+    None,
+    /// The serving peer stops.
+    Failover,
+    /// All peers stop and start.
+    Restart,
+}
+
+/// Reads orders, then refunds by mistake, and orders again after each kind of outage. `select` makes the cursor read one register, and
+/// returns the query for that.
+fn slip_and_return(
+    caller: &mut Caller,
+    select: impl Fn(&Caller, &str) -> anyhow::Result<String>,
+) -> anyhow::Result<()> {
+    let (first, query) = (caller.publish(&["orders"; 3])?, select(caller, "orders")?);
+    caller.expect(&query, &first)?;
+    for outage in [Outage::None, Outage::Failover, Outage::Restart] {
+        if outage == Outage::Failover && caller.api == Api::Local {
+            continue;
+        }
+        let waiting = caller.publish(&["orders"; 20])?;
+        let query = select(caller, "refunds")?;
+        let mut batches = caller.expect(&query, &[])?;
+        let later = caller.publish(&["orders", "orders", "refunds"])?;
+        batches.extend(caller.expect(&query, &later[2..])?);
+        ensure!(batches.iter().any(|batch| !text(&batch["warning"]).is_empty()), "no warning in {batches:?}");
+
+        match outage {
+            Outage::None => {}
+            Outage::Failover => caller.stop_peer(caller.peer)?,
+            Outage::Restart => {
+                (0..caller.running.len()).try_for_each(|peer| caller.stop_peer(peer))?;
+                caller.start_stopped_peers()?;
+            }
+        }
+        // The wrong consumer is the first to reach the next peer or process.
+        caller.expect(&query, &[]).with_context(|| format!("{outage:?}"))?;
+        let query = select(caller, "orders")?;
+        caller
+            .expect(&query, &[&waiting[..], &later[..2]].concat())
+            .with_context(|| format!("{outage:?}"))?;
+        caller.start_stopped_peers()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn orders_wait_while_a_consumer_reads_another_register() -> anyhow::Result<()> {
+    on_both_apis(|caller| slip_and_return(caller, |_, register| Ok(format!("register={register}"))))
+}
+
+#[test]
+fn orders_wait_while_the_right_to_read_them_is_missing() -> anyhow::Result<()> {
+    on_both_apis(|caller| {
+        slip_and_return(caller, |caller, register| allow_only(caller, register).map(|()| String::new()))
+    })
+}
+
+/// Lets the application read one register, and waits until all running peers know that.
+fn allow_only(caller: &Caller, register: &str) -> anyhow::Result<()> {
+    let file = caller.group.peers[0].path().join("applications/applications.yaml");
+    let (list, right) = (std::fs::read_to_string(&file)?, format!("  read: [{register}]"));
+    let line = list.lines().find(|line| line.starts_with("  read:")).context("a right to read")?;
+    std::fs::write(file.with_extension("new"), list.replace(line, &right))?;
+    std::fs::rename(file.with_extension("new"), &file)?;
+    for peer in (0..caller.running.len()).filter(|peer| caller.running[*peer].is_some()) {
+        let code = |register: &str| {
+            let answer = caller.send(peer, &Method::GET, &format!("/v1/transactions?register={register}"));
+            answer.map_or(0, |answer| answer.code)
+        };
+        wait::until("the right has changed", STEP_MAX, || {
+            (code(register) == 200 && code("other") == 403).then_some(())
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn more_separate_orders_than_can_be_held_back_are_reported_as_a_gap() -> anyhow::Result<()> {
+    on_both_apis(|caller| {
+        let first = caller.publish(&["orders"])?;
+        caller.expect("register=orders", &first)?;
+        caller.expect("register=refunds", &[])?;
+        // Each order is a run of its own, and a cursor holds back 512 runs.
+        let published = caller.publish(&["orders", "refunds"].repeat(600))?;
+        let refunds: Vec<String> = published.into_iter().skip(1).step_by(2).collect();
+        caller.expect("register=refunds", &refunds)?;
+        caller.stop_peer(caller.peer)?;
+        caller.start_stopped_peers()?;
+
+        let is_gap = |event: &Value| event["event"] == "gap" && !text(&event["reason"]).is_empty();
+        let last = caller.publish(&["orders"])?;
+        let batches = caller
+            .process_until("register=orders", |batches| events_of(batches).any(|it| it["id"] == last[0]))?;
+        ensure!(events_of(&batches).any(is_gap), "no gap among {} events", events_of(&batches).count());
+
+        // The acknowledged gap does not come again.
+        let next = caller.publish(&["orders"])?;
+        caller.expect("register=orders", &next).map(drop)
+    })
+}
+
+#[test]
+fn only_active_consumers_of_other_registers_are_a_conflict() -> anyhow::Result<()> {
+    on_both_apis(|caller| {
+        let take = |caller: &Caller, query: &str| {
+            caller.send(caller.peer, &Method::POST, &format!("/v1/cursors/c/take?{query}"))
+        };
+        caller.post("take?register=orders&register=refunds")?;
+        let swapped = take(caller, "register=refunds&register=orders")?;
+        ensure!(swapped.code == 200, "{swapped:?}");
+        // On a busy machine, the first consumer may no longer count when the second one calls.
+        let refusal = wait::until("another filter is refused", STEP_MAX, || {
+            caller.post("take?register=orders&register=refunds").ok()?;
+            take(caller, "register=orders").ok().filter(|answer| answer.code == 409)
+        })?;
+        ensure!(refusal.body["field"] == "cursor", "{refusal:?}");
+
+        // The old version of the worker leaves after a failure.
+        let order = caller.publish(&["orders"])?;
+        let batch = caller.take_exactly(1, "register=orders&register=refunds")?;
+        caller.finish(&batch, "processed=0")?;
+        caller.expect("register=orders", &order).map(drop)
+    })
+}

@@ -1,0 +1,59 @@
+//! Peers of version 0.2.0 and of today serve one cursor, as during an upgrade.
+
+use anyhow::ensure;
+use sorcha_e2e::released::Release;
+use sorcha_e2e::{released_programs, wait};
+
+use crate::failover::caller::{Api, Caller};
+use crate::failover::group::{Group, STEP_MAX};
+
+const ORDERS: &str = "register=orders&parkAfter=1";
+
+/// Makes this peer serve the cursor, without taking a transaction for good.
+fn take_over(caller: &mut Caller, peer: usize) -> anyhow::Result<()> {
+    let path = format!("/v1/cursors/c/take?takeOver=true&max=1&{ORDERS}");
+    let answer = wait::until("the peer takes the cursor over", STEP_MAX, || {
+        caller.group.post(peer, &path).ok().filter(|it| it.code == 200)
+    })?;
+    caller.peer = peer;
+    if answer.body["batch"] == "" { Ok(()) } else { caller.finish(&answer.body, "processed=0&failed=0") }
+}
+
+#[test]
+fn a_cursor_passes_between_the_third_release_and_today_in_both_directions() -> anyhow::Result<()> {
+    let released = released_programs!("a_cursor_passes_between_the_third_release_and_today", Release::Third);
+    let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
+    for (from, to) in [(0, 1), (1, 0)] {
+        take_over(&mut caller, from)?;
+        let published = caller.publish(&["orders", "noise"].repeat(10))?;
+        let orders: Vec<String> = published.into_iter().step_by(2).collect();
+        // The first order is parked, the next three stay leased, and three more are acknowledged.
+        let failing = caller.take_exactly(1, ORDERS)?;
+        caller.finish(&failing, "processed=0&reason=unreadable")?;
+        caller.take_exactly(3, ORDERS)?;
+        let finished = caller.take_exactly(3, ORDERS)?;
+        caller.finish(&finished, "")?;
+        ensure!(caller.peer == from);
+        caller.group.await_cursor("parked", 1)?;
+        caller.stop_peer(from)?;
+
+        take_over(&mut caller, to)?;
+        caller.expect(ORDERS, &[&orders[1..4], &orders[7..]].concat())?;
+        caller.administer("retry", &[])?.ok()?;
+        caller.expect(ORDERS, &orders[..1])?;
+        ensure!(caller.peer == to);
+        caller.start_stopped_peers()?;
+        caller.group.await_cursor("parked", 0)?;
+        caller.group.await_cursor("behind", 0)?;
+    }
+
+    for (verb, args) in [
+        ("move", ["--to", "latest"].as_slice()),
+        ("park", ["--all"].as_slice()),
+        ("drop", ["--failing", "--all"].as_slice()),
+    ] {
+        let refused = caller.administer(verb, args)?;
+        ensure!(refused.code == Some(4) && refused.err.contains("upgrade the peer"), "{refused:?}");
+    }
+    Ok(())
+}
