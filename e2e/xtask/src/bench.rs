@@ -6,6 +6,7 @@
 
 mod jetstream;
 mod limits;
+mod python;
 mod rivals;
 mod scenarios;
 mod soak;
@@ -40,7 +41,7 @@ pub(crate) struct Args {
     /// `growth` alone: transactions held, in ascending order (100000,1000000,10000000 by default); the limits apply to the last
     #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..))]
     sizes: Vec<u64>,
-    /// `jetstream` and the measurements of real peers: run the sorcha-peer of this directory
+    /// `jetstream`, `python` and the measurements of real peers: run the sorcha-peer of this directory
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
     #[command(flatten)]
@@ -85,6 +86,8 @@ enum Kind {
     Growth(&'static [Limit]),
     /// The operator at a real API server, measured by `e2e/bench/operator.rs`.
     Operator(&'static [Limit]),
+    /// The Python library beside nats.py, measured by `e2e/bench/python/compare.py`.
+    Python(&'static [Limit]),
     Rivals,
     JetStream,
     Soak,
@@ -95,7 +98,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 20] = [
+const BENCHES: [Bench; 21] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -272,6 +275,15 @@ const BENCHES: [Bench; 20] = [
         kind: Kind::JetStream,
     },
     Bench {
+        name: "python",
+        about: "one Python process publishes durably and consumes, beside nats.py with JetStream (Python, Go; a minute)",
+        kind: Kind::Python(&[
+            ("/publishOne/ratio", "publishing one at a time, share of nats.py", 0.8..=ANY_MORE),
+            ("/publishMany/ratio", "publishing many in flight, share of nats.py", 0.8..=ANY_MORE),
+            ("/consume/ratio", "consuming, share of nats.py", 0.8..=ANY_MORE),
+        ]),
+    },
+    Bench {
         name: "soak",
         about: "random faults, nothing lost; injected faults are caught (simulated)",
         kind: Kind::Soak,
@@ -309,7 +321,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         let options = "--rounds, --seed, --rate-max, --rates and --only";
         bail!(Usage(format!("{options} belong to `bench jetstream`")));
     }
-    if args.programs.is_some() && !matches!(bench.kind, Kind::JetStream | Kind::Peers(..) | Kind::Growth(..))
+    if args.programs.is_some()
+        && !matches!(bench.kind, Kind::JetStream | Kind::Python(..) | Kind::Peers(..) | Kind::Growth(..))
     {
         bail!(Usage(format!("`bench {}` does not run sorcha-peer: leave --programs out", bench.name)));
     }
@@ -323,6 +336,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         }
         Kind::Growth(limits) => limits::run(&mut limits::growth(workspace, args)?, limits, args),
         Kind::Operator(limits) => limits::run(&mut limits::operator(workspace)?, limits, args),
+        Kind::Python(limits) => limits::run(&mut python::prepare_command(workspace, args)?, limits, args),
         Kind::Rivals => rivals::run(workspace, args),
         Kind::JetStream => jetstream::run(workspace, args),
         Kind::Soak => soak::run(workspace, args),
