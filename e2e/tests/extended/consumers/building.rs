@@ -30,7 +30,7 @@ pub(crate) type OrSkip<T> = anyhow::Result<Result<T, String>>;
 struct Recipe {
     /// The program that this machine needs.
     tool: &'static str,
-    /// The worker's file or folder in `$WORKER`.
+    /// How the names of the worker's files or of its folder in `$WORKER` end.
     worker: &'static str,
     /// The library's folder in `$LIBRARY`.
     library: &'static str,
@@ -43,7 +43,7 @@ struct Recipe {
 
 const PYTHON: Recipe = Recipe {
     tool: "python3",
-    worker: "worker.py",
+    worker: ".py",
     library: "python",
     describe_tools: "python3 -c 'import sys; print(sys.executable, sys.version)'",
     // Debian's Python has pip only in a virtual environment, which takes seconds to make.
@@ -51,22 +51,24 @@ const PYTHON: Recipe = Recipe {
         python3 -c 'import pip' || { python3 -m venv venv; python=venv/bin/python; }
         "$python" -m pip install --quiet --no-compile --target packages psycopg==3.2.12"#,
     // The interpreter itself, because a version manager's wrapper takes longer to start than the worker.
-    compile: r#"cp -R "$LIBRARY/python/src" "$WORKER/worker.py" .
+    compile: r#"cp -R "$LIBRARY/python/src" "$WORKER"/*.py .
         ln -s "$(python3 -c 'import sys; print(sys.executable)')" python3"#,
 };
 
 const TYPESCRIPT: Recipe = Recipe {
     tool: "npm",
-    worker: "worker.mjs",
+    worker: ".mjs",
     library: "typescript",
     describe_tools: "node --version",
     fetch: r#"cd ..; cp "$LIBRARY"/typescript/package*.json .
         npm install --silent --no-audit --no-fund node-sqlite3-wasm@0.8.60 pg@8.16.3"#,
-    compile: r#"cp "$WORKER/worker.mjs" .; echo {} >package.json
+    // Today's library builds itself when it is packed. The released ones do not.
+    compile: r#"cp "$WORKER"/*.mjs .; echo {} >package.json
         if [ -n "$BUILT" ]; then cp -R "$BUILT/node_modules" .; exit; fi
         mkdir library; cp -R "$LIBRARY/typescript/src" "$LIBRARY"/typescript/*.json library
-        (cd library; npm run --silent build -- --skipLibCheck)
-        npm install --loglevel=error --offline --install-links --no-audit --no-fund ./library"#,
+        [ "$(basename "$PWD")" = current ] || (cd library; npm run --silent build -- --skipLibCheck)
+        (cd library; npm pack --loglevel=error)
+        npm install --loglevel=error --offline --no-audit --no-fund ./library/*.tgz"#,
 };
 
 const GO: Recipe = Recipe {
@@ -184,7 +186,12 @@ impl Sources {
     fn hash_inputs(&self, recipe: &Recipe, tools: &str) -> anyhow::Result<String> {
         let mut hash = Sha256::new();
         hash.update([tools, recipe.fetch, recipe.compile].join("\0"));
-        hash_sources(&mut hash, &self.worker.join(recipe.worker))?;
+        let mut entries = std::fs::read_dir(&self.worker)?.collect::<Result<Vec<_>, _>>()?;
+        entries.retain(|entry| entry.file_name().to_string_lossy().ends_with(recipe.worker));
+        entries.sort_by_key(std::fs::DirEntry::file_name);
+        for entry in entries {
+            hash_sources(&mut hash, &entry.path())?;
+        }
         hash_sources(&mut hash, &self.library.join(recipe.library))?;
         Ok(hex::encode(hash.finalize()))
     }

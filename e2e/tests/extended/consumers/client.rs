@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
+use std::sync::{LazyLock, Mutex};
 
 use anyhow::Context as _;
 use serde_json::Value;
@@ -30,6 +30,10 @@ pub(crate) fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
+fn build_directory(language: Language) -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("clients/{language:?}"))
+}
+
 impl Client {
     /// Today's worker with today's library.
     pub(crate) fn current(language: Language, test: &'static str) -> OrSkip<Self> {
@@ -48,7 +52,7 @@ impl Client {
         static BUILT: [Mutex<Variants>; 4] = [const { Mutex::new(BTreeMap::new()) }; 4];
         let mut built = BUILT[language as usize].lock().expect("no holder panics");
         if !built.contains_key(variant) {
-            let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("clients/{language:?}"));
+            let directory = build_directory(language);
             let sources = Sources {
                 worker: worker.join("e2e/tests/clients"),
                 library: library.join("clients"),
@@ -86,6 +90,21 @@ impl Client {
         self.start(["work", address, "main", &options.to_string()])
     }
 
+    /// Starts the job `handle`, which calls `consume`, on the cursor `main`.
+    pub(crate) fn handle(&self, address: &str, options: &Value) -> anyhow::Result<Worker> {
+        self.start(["handle", address, "main", &options.to_string()])
+    }
+
+    /// Runs a shell script with the worker's variables. `$PROGRAM` is what runs the worker, and `$BUILT` has today's build.
+    pub(crate) fn run_script(&self, script: &str, directory: &Path) -> anyhow::Result<ProgramOutput> {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", script]).current_dir(directory).envs(self.variables.clone());
+        shell.env("PROGRAM", &self.program[0]).env("BUILT", build_directory(self.language).join(CURRENT));
+        shell.env("PATH", format!("{}:{}", programs::directory().display(), std::env::var("PATH")?));
+        // The script may run a compiler.
+        Worker::start(&shell)?.finish(3 * STEP_MAX)
+    }
+
     /// Starts a job of the worker; `e2e/tests/clients/worker.py` lists them.
     pub(crate) fn start(&self, arguments: [&str; 4]) -> anyhow::Result<Worker> {
         let mut command = Command::new(&self.program[0]);
@@ -103,9 +122,15 @@ impl Client {
 database = sqlite3.connect(sys.argv[1], isolation_level=None)
 print(*database.execute(sys.argv[2]).fetchone() or ())
 database.close()";
-        let python = Self::current(Language::Python, self.test)?.map_err(anyhow::Error::msg)?;
-        let mut command = Command::new(&python.program[0]);
-        Ok(programs::run(command.args(["-S", "-c", SCRIPT]).arg(database).arg(statement))?.ok()?.text())
+        // The interpreter itself, because a version manager's wrapper is slow to start.
+        static PYTHON: LazyLock<String> = LazyLock::new(|| {
+            let asked =
+                programs::run(Command::new("python3").args(["-c", "import sys; print(sys.executable)"]));
+            asked.map_or_else(|_| "python3".to_owned(), |output| output.text())
+        });
+        let mut command = Command::new(PYTHON.trim());
+        let output = programs::run(command.args(["-S", "-c", SCRIPT]).arg(database).arg(statement))?;
+        Ok(output.ok().with_context(|| format!("{}: {statement}", self.test))?.text())
     }
 }
 
@@ -123,6 +148,15 @@ pub(crate) fn await_while(
     let errors: String = workers.iter().map(Worker::errors).collect();
     anyhow::ensure!(waited.with_context(|| errors.clone())?, "a worker ended before {description}: {errors}");
     Ok(())
+}
+
+/// Waits until a worker has printed a line that begins with `prefix`.
+pub(crate) fn await_line(worker: &mut Worker, prefix: &str) -> anyhow::Result<()> {
+    let description = format!("it prints '{prefix}'");
+    let waited = await_while(std::slice::from_mut(worker), &description, |workers| {
+        !printed(workers, prefix).is_empty()
+    });
+    waited.with_context(|| format!("the worker has printed: {:.2000}", worker.output()))
 }
 
 /// The complete lines of these workers' output that begin with `prefix`. A worker may write a line in several parts.

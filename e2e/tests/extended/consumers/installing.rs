@@ -1,9 +1,11 @@
-//! The commands with which a README installs its library.
+//! The commands with which a README installs its library, and the unit tests that use `sorcha-peer dev`.
 
 use std::process::Command;
 
+use anyhow::ensure;
 use sorcha_e2e::programs;
 
+use crate::consumers::building::Language;
 use crate::consumers::client::{Client, repository};
 
 pub(crate) fn the_go_library_installs_without_a_module_proxy(_: &Client) -> anyhow::Result<()> {
@@ -18,5 +20,70 @@ pub(crate) fn the_go_library_installs_without_a_module_proxy(_: &Client) -> anyh
     let listed =
         programs::run(shell.args(["-ec", &script]).current_dir(&directory).env("GOPROXY", "off"))?.ok()?;
     assert!(listed.text().contains("sorcha.org/peer"), "{}", listed.text());
+    Ok(())
+}
+
+/// The first fenced block below a heading of a page of this repository.
+pub(crate) fn read_code_block(page: &str, heading: &str) -> anyhow::Result<String> {
+    let text = std::fs::read_to_string(repository().join(page))?;
+    let section = text.lines().skip_while(|line| *line != heading);
+    let block: Vec<&str> = section
+        .skip_while(|line| !line.starts_with("```"))
+        .skip(1)
+        .take_while(|line| *line != "```")
+        .collect();
+    ensure!(!block.is_empty(), "{page} has no code below '{heading}'");
+    Ok(block.join("\n") + "\n")
+}
+
+pub(crate) fn the_unit_test_of_the_readme_passes(client: &Client) -> anyhow::Result<()> {
+    let (folder, file, script, success) = match client.language {
+        Language::Python => {
+            ("python", "test_orders.py", r#""$PROGRAM" -S -m unittest -v test_orders 2>&1"#, "ok\n")
+        }
+        Language::TypeScript => (
+            "typescript",
+            "orders.test.mjs",
+            r#"ln -s "$BUILT/node_modules" .; node --test --test-reporter=tap orders.test.mjs"#,
+            "\nok 1",
+        ),
+        Language::Go => (
+            "go",
+            "orders_test.go",
+            r#"go mod init shop; go mod edit -require sorcha.org/peer@v0.0.0 -replace "sorcha.org/peer=$BUILT/library"
+            GOPROXY=off go test -v -vet=off -buildvcs=false"#,
+            "--- PASS",
+        ),
+        Language::DotNet => (
+            "dotnet",
+            "OrdersTest.cs",
+            r#"export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_SYSTEM_GLOBALIZATION_INVARIANT=1 NUGET_PACKAGES="$BUILT/packages"
+            export DOTNET_TieredPGO=0 DOTNET_TC_CallCountingDelayMs=FFFFF
+            cp "$BUILT/worker/Worker.csproj" .
+            "$PROGRAM" build --disable-build-servers -p:RunAnalyzers=false --source "$BUILT/feed" --output out
+            "$PROGRAM" out/Worker.dll"#,
+            "passed: ",
+        ),
+    };
+    let directory = tempfile::tempdir()?;
+    let test = read_code_block(&format!("clients/{folder}/README.md"), "## Test your application")?;
+    std::fs::write(directory.path().join(file), test)?;
+    if client.language == Language::DotNet {
+        std::fs::write(directory.path().join("Xunit.cs"), include_str!("Xunit.cs"))?;
+    }
+    let output = client.run_script(script, directory.path())?.ok()?.text();
+    ensure!(output.contains(success), "no test has run: {output}");
+    Ok(())
+}
+
+pub(crate) fn the_unit_tests_of_the_python_library_pass(client: &Client) -> anyhow::Result<()> {
+    let path = format!("{}:{}", programs::directory().display(), std::env::var("PATH")?);
+    let script = r#""$PROGRAM" -S -B -m unittest test_library"#;
+    client.with("PATH", &path).run_script(script, &repository().join("clients/python/tests"))?.ok()?;
+    Ok(())
+}
+
+pub(crate) fn the_tests_of_the_python_library_pass(client: &Client) -> anyhow::Result<()> {
+    client.run_script(r#""$PROGRAM" -B -S -m unittest"#, &repository().join("clients/python/tests"))?.ok()?;
     Ok(())
 }

@@ -10,7 +10,7 @@ use sorcha_e2e::peer::Solo;
 use crate::consumers::building::Language;
 use crate::consumers::client::Client;
 use crate::consumers::mock::{Mock, answer, batch, transaction};
-use crate::consumers::once::{count_handled, submit_events};
+use crate::consumers::once::{administer, count_handled, submit_events};
 
 const EVENTS: u32 = 5;
 
@@ -82,5 +82,22 @@ pub(crate) fn once_gives_a_failed_transaction_again_and_no_other(client: &Client
     let database = directory.path().join("handled.db");
     let rows = bill_with_failures(client, &database.display().to_string())?;
     assert_eq!(count_handled(client, &database)?, (rows, rows));
+    Ok(())
+}
+
+pub(crate) fn a_key_or_register_that_is_no_text_is_converted_or_refused(
+    client: &Client,
+) -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let output = client.run(["keys", &peer.api(), "-", "-"])?.ok()?.text();
+    let lines: Vec<&str> = output.lines().collect();
+    ensure!(lines.len() == 5, "{output}");
+    for (first, second) in [(lines[0], lines[1]), (lines[2], lines[3])] {
+        ensure!(if first.starts_with("error") { first.contains("key") } else { first == second }, "{output}");
+    }
+    ensure!(!lines[4].starts_with("error") || lines[4].contains("register"), "{output}");
+    let stored = administer(&peer, "GET", "/v1/transactions", "")?.body;
+    ensure!(!stored.contains(r#""None""#), "{stored}");
     Ok(())
 }

@@ -1,15 +1,24 @@
 //! One suite of cases that runs against each client library, through the programs in `e2e/tests/clients/`.
 //!
+//! `SORCHA_TEST_LANGUAGE` (`python`, `typescript`, `go` or `dotnet`) limits the tests of the module `all` to one language.
 //! docs/internals/benchmarks.md says how to run it as a measurement.
 
 mod bodies;
 mod building;
 mod client;
+mod closing;
+mod cursors;
+mod databases;
 mod erasures;
 mod failover;
+mod fetching;
+mod forwarding;
+mod handlers;
+mod headers;
 mod installing;
 mod kills;
 mod leases;
+mod many;
 mod mistakes;
 mod mock;
 mod once;
@@ -18,6 +27,7 @@ mod pool;
 mod postgres;
 mod reading;
 mod released;
+mod routing;
 mod submitting;
 mod tls;
 mod tls_mock;
@@ -67,15 +77,26 @@ type Case = fn(&Client) -> anyhow::Result<()>;
 
 fn run_case(language: Language, test: &'static str, case: Case) -> anyhow::Result<()> {
     match Client::current(language, test)? {
+        Ok(client) if test.starts_with("asyncio::") => case(&client.with("ASYNC", "1")),
         Ok(client) => case(&client),
         Err(reason) => sorcha_e2e::skip!(test, reason),
     }
 }
 
 fn run_in_all(test: &'static str, case: Case) -> anyhow::Result<()> {
+    let mut languages = vec![Language::Python, Language::TypeScript, Language::Go, Language::DotNet];
+    if let Ok(wanted) = std::env::var("SORCHA_TEST_LANGUAGE") {
+        languages.retain(|language| format!("{language:?}").eq_ignore_ascii_case(&wanted));
+        anyhow::ensure!(
+            !languages.is_empty(),
+            "SORCHA_TEST_LANGUAGE is '{wanted}': use python, typescript, go or dotnet"
+        );
+    }
     let failures: Vec<String> = std::thread::scope(|scope| {
-        let threads = [Language::Python, Language::TypeScript, Language::Go, Language::DotNet]
-            .map(|language| (language, scope.spawn(move || run_case(language, test, case))));
+        let threads: Vec<_> = languages
+            .into_iter()
+            .map(|language| (language, scope.spawn(move || run_case(language, test, case))))
+            .collect();
         let failure = |(language, thread): (_, ScopedJoinHandle<'_, _>)| {
             let result = thread.join().unwrap_or_else(|_| Err(anyhow::anyhow!("an assertion has failed")));
             Some(format!("{language:?}: {:#}", result.err()?))
@@ -118,6 +139,66 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     tls::submissions_share_a_connection_and_follow_the_token_file,
     failover::only_the_port_for_applications_moves_a_client,
     released::programs_of_0_2_0_work_with_both_libraries,
+    handlers::consume_retries_a_failed_transaction_before_later_ones,
+    handlers::consume_loses_nothing_at_a_released_peer,
+    handlers::stopping_consume_finishes_running_handlers_and_returns_the_rest,
+    handlers::gaps_and_erasures_are_handled_between_concurrent_handlers,
+    fetching::each_fetched_transaction_has_its_own_result,
+    fetching::an_acknowledgement_counts_when_the_loop_over_batches_is_left,
+    fetching::a_released_peer_delivers_again_what_follows_a_failure,
+    cursors::a_cursor_is_moved_and_reports_its_lag,
+    cursors::a_worker_goes_on_when_its_failing_transaction_is_dropped,
+    closing::closing_the_client_ends_every_wait,
+    many::many_submissions_are_stored_once_and_in_order_although_an_answer_is_lost,
+    many::many_submissions_go_one_by_one_to_a_released_peer,
+    many::submissions_that_a_busy_peer_refuses_are_sent_again,
+    headers::headers_reach_the_handler,
+    headers::headers_and_moves_ask_for_an_upgrade_of_a_released_peer,
+    routing::submissions_without_holders_leave_a_peer_that_is_alone,
+    routing::peers_with_a_wrong_certificate_or_stale_tokens_are_passed_over,
+    routing::a_refusal_does_not_hide_a_submission_whose_answer_was_lost,
+    routing::a_private_submission_finds_the_member_of_its_register,
+    databases::consume_commits_each_transaction_once_and_its_records_are_pruned,
+    installing::the_unit_test_of_the_readme_passes,
+}}
+
+// Python's `AsyncPeer`, which shares everything but its I/O with the blocking client.
+suite! { [asyncio: Python] {
+    handlers::consume_retries_a_failed_transaction_before_later_ones,
+    handlers::consume_loses_nothing_at_a_released_peer,
+    handlers::stopping_consume_finishes_running_handlers_and_returns_the_rest,
+    handlers::gaps_and_erasures_are_handled_between_concurrent_handlers,
+    fetching::each_fetched_transaction_has_its_own_result,
+    cursors::a_cursor_is_moved_and_reports_its_lag,
+    closing::closing_the_client_ends_every_wait,
+    many::many_submissions_are_stored_once_and_in_order_although_an_answer_is_lost,
+    many::submissions_that_a_busy_peer_refuses_are_sent_again,
+    headers::headers_reach_the_handler,
+    headers::headers_and_moves_ask_for_an_upgrade_of_a_released_peer,
+    routing::submissions_without_holders_leave_a_peer_that_is_alone,
+    routing::peers_with_a_wrong_certificate_or_stale_tokens_are_passed_over,
+    databases::consume_commits_each_transaction_once_and_its_records_are_pruned,
+    handlers::a_slow_handler_and_a_failing_one_hold_up_no_other,
+    routing::clients_leave_a_peer_that_is_cut_off_and_return_if_no_other_is_left,
+    routing::a_standby_takes_a_cursor_over_only_when_it_is_no_longer_in_use,
+    postgres::migrated_tables_serve_a_role_that_may_create_none_without_deadlocks,
+    submitting::too_few_holders_are_an_error_with_the_id,
+    submitting::an_answer_without_an_id_is_no_success,
+    submitting::a_slow_pipe_is_submitted_whole,
+    submitting::a_frozen_peer_ends_a_submission_after_its_patience,
+    tls::a_wrong_root_or_name_is_a_final_error,
+    tls::submissions_share_a_connection_and_follow_the_token_file,
+}}
+
+suite! { [only_python: Python] {
+    installing::the_tests_of_the_python_library_pass,
+    handlers::a_handler_that_cannot_run_acknowledges_nothing,
+    installing::the_unit_tests_of_the_python_library_pass,
+    mistakes::a_key_or_register_that_is_no_text_is_converted_or_refused,
+}}
+
+suite! { [only_go: Go] {
+    routing::a_body_in_a_buffer_is_sent_again_to_the_next_peer,
 }}
 
 // Version 0.1.0 had no library for .NET.
@@ -154,4 +235,10 @@ side_by_side! {
     failover::workers_that_start_at_different_peers_share_a_cursor,
     failover::a_submission_that_overtook_its_first_attempt_is_handled_once,
     failover::each_order_is_handled_once_while_peers_stop_die_and_freeze,
+    handlers::a_slow_handler_and_a_failing_one_hold_up_no_other,
+    handlers::the_order_survives_a_killed_worker,
+    cursors::a_worker_with_another_filter_waits_its_turn_and_skips_nothing,
+    routing::clients_leave_a_peer_that_is_cut_off_and_return_if_no_other_is_left,
+    routing::a_standby_takes_a_cursor_over_only_when_it_is_no_longer_in_use,
+    postgres::migrated_tables_serve_a_role_that_may_create_none_without_deadlocks,
 }

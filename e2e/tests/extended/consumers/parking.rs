@@ -15,12 +15,14 @@ const ORDERS: u32 = 1_200;
 /// Threads that submit them, so that the peer writes them in groups.
 const SUBMITTERS: u32 = 12;
 
-fn list_parked(peer: &Solo) -> Vec<Value> {
+/// The parked transactions of the cursor `main`.
+pub(crate) fn list_parked(peer: &Solo) -> Vec<Value> {
     let listed = administer(peer, "GET", "/v1/cursors/main/parked", "").map(|answer| answer.json());
     listed.ok().and_then(|listed| listed["parked"].as_array().cloned()).unwrap_or_default()
 }
 
-fn count_different(workers: &[Worker], outcome: &str) -> usize {
+/// The number of different events that the workers have printed with this outcome.
+pub(crate) fn count_different(workers: &[Worker], outcome: &str) -> usize {
     printed(workers, outcome).iter().filter_map(|line| line.split(' ').nth(1)).collect::<BTreeSet<_>>().len()
 }
 

@@ -46,7 +46,10 @@ impl Pool {
     pub(crate) fn accept_tokens(&self, tokens: &[&str]) -> anyhow::Result<()> {
         let mut text = "applications:\n".to_owned();
         for (name, token) in ["shop", "next"].iter().zip(tokens) {
-            writeln!(text, "- {{name: {name}, token: {token}, write: [events], read: [events]}}")?;
+            writeln!(
+                text,
+                "- {{name: {name}, token: {token}, write: [events, solo.test/pay], read: [events]}}"
+            )?;
         }
         text += "failover:\n  keyFile: failover.key\n  peers:\n";
         for index in 0..self.peers.len() {

@@ -1,14 +1,23 @@
-//! `once` with a real PostgreSQL and the usual driver of each language.
+//! `once`, `consume` and `prune` with a real PostgreSQL and the usual driver of each language.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
+use anyhow::ensure;
+use serde_json::json;
+use sorcha_e2e::peer::Solo;
 use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{ports, programs, skip, wait};
 
 use crate::consumers::STEP_MAX;
-use crate::consumers::client::{Client, await_while};
+use crate::consumers::client::{Client, await_line, await_while};
+use crate::consumers::databases::consume_and_prune;
+use crate::consumers::installing::read_code_block;
+use crate::consumers::leases::read_cursor;
 use crate::consumers::mistakes::bill_with_failures;
+use crate::consumers::mock::{Mock, answer, batch, transaction};
 use crate::consumers::once::consume_duplicates;
 
 /// The user `nobody`, because PostgreSQL does not run as root.
@@ -26,7 +35,7 @@ const RIVAL: [&str; 5] = [
 struct Postgres {
     programs: PathBuf,
     url: String,
-    _server: Worker,
+    server: Worker,
     directory: tempfile::TempDir,
 }
 
@@ -56,7 +65,7 @@ impl Postgres {
         let listen = ["-h", "127.0.0.1", "-p", &port.to_string(), "-k", ""];
         let server = Worker::start(command("postgres").args(listen).arg("-F"))?;
         let url = format!("postgres://test@127.0.0.1:{port}/postgres?sslmode=disable");
-        let postgres = Self { programs, url, _server: server, directory };
+        let postgres = Self { programs, url, server, directory };
         wait::until("PostgreSQL answers", STEP_MAX, || postgres.query("SELECT 1").ok())?;
         Ok(postgres)
     }
@@ -120,4 +129,87 @@ pub(crate) fn once_survives_a_race_for_its_tables_and_failures_and_drops_duplica
         format!("{rows}|{rows}\n")
     );
     Ok(())
+}
+
+/// While the database fails before the handler begins, no attempt is counted, so that nothing is parked.
+fn consume_through_outage(
+    client: &Client,
+    postgres: &Postgres,
+    peer: &Solo,
+    url: &str,
+) -> anyhow::Result<()> {
+    postgres.query("ALTER TABLE sorcha_processed_by ADD CONSTRAINT outage CHECK (false) NOT VALID")?;
+    let options = json!({"database": url, "backoff": 0.2}).to_string();
+    let mut workers = [client.start(["handle", &peer.api(), "patient", &options])?];
+    await_while(&mut workers, "the worker warns", |workers| workers[0].errors().contains("outage"))?;
+    postgres.query("ALTER TABLE sorcha_processed_by DROP CONSTRAINT outage")?;
+    await_line(&mut workers[0], "done event-3")?;
+    assert_eq!(workers[0].output(), "done event-0 1\ndone event-1 1\ndone event-2 1\ndone event-3 1\n");
+    Ok(())
+}
+
+/// Two cursors get the same transactions at the same time, in opposite orders, as they may from different peers.
+fn consume_in_opposite_orders(client: &Client, postgres: &Postgres, url: &str) -> anyhow::Result<()> {
+    // Slow inserts make the two database transactions overlap.
+    postgres.query(
+        "CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.1); RETURN NEW; END';
+         CREATE TRIGGER pause BEFORE INSERT ON sorcha_processed FOR EACH ROW EXECUTE FUNCTION pause()",
+    )?;
+    let has_asked = [Cell::new(false), Cell::new(false)];
+    let mock = Mock::start(move |request| {
+        let is_reversed = request.contains("/reversed/");
+        has_asked[usize::from(is_reversed)].set(true);
+        if request.contains("/extend") {
+            return answer("200 OK", r#"{"extended":true}"#);
+        }
+        if request.contains("&done=7-1") {
+            return answer("503 Service Unavailable", "");
+        }
+        if !has_asked.iter().all(Cell::get) {
+            std::thread::sleep(Duration::from_millis(50));
+            return answer("200 OK", &batch("", &[]));
+        }
+        let event = |number: u32| {
+            let mut event = transaction(3, Some("b25l"));
+            event["id"] = format!("{:064x}", if is_reversed { 9 - number } else { number }).into();
+            event
+        };
+        answer("200 OK", &batch("7-1", &(0..10).map(event).collect::<Vec<_>>()))
+    })?;
+    let start = |cursor: &str| client.start(["consume", &mock.address, cursor, url]);
+    await_while(&mut [start("forward")?, start("reversed")?], "both have committed", |workers| {
+        workers.iter().all(|worker| !worker.output().is_empty())
+    })?;
+    assert_eq!(postgres.query("SELECT count(*) FROM handled WHERE event = 'one'")?, "20\n");
+    ensure!(!postgres.server.errors().contains("deadlock"), "{}", postgres.server.errors());
+    Ok(())
+}
+
+pub(crate) fn migrated_tables_serve_a_role_that_may_create_none_without_deadlocks(
+    client: &Client,
+) -> anyhow::Result<()> {
+    let Some(programs) = Postgres::find() else {
+        skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
+    };
+    let (postgres, peer) = (Postgres::start(programs)?, Solo::prepare("office")?);
+    let _running = peer.start()?;
+    postgres.query(
+        "REVOKE CREATE ON SCHEMA public FROM PUBLIC; CREATE ROLE billing LOGIN;
+         CREATE TABLE handled (event TEXT); GRANT INSERT ON handled TO billing",
+    )?;
+    postgres.query(&read_code_block("clients/README.md", "### Create the tables in a migration")?)?;
+    let url = postgres.url.replace("test@", "billing@");
+    consume_and_prune(client, &peer, &url, |statement| postgres.query(statement))?;
+
+    // After an error that the handler has swallowed, PostgreSQL answers COMMIT with a rollback.
+    postgres.query("DELETE FROM handled")?;
+    let options = json!({
+        "database": url, "concurrency": 3, "bad": "event-1", "badAttempts": 1, "swallow": true, "backoff": 0.02,
+    });
+    await_while(&mut [client.handle(&peer.api(), &options)?], "all is acknowledged", |workers| {
+        !workers[0].output().is_empty() && read_cursor(&peer)["behind"] == 0
+    })?;
+    assert_eq!(postgres.query("SELECT count(*), count(DISTINCT event) FROM handled")?, "4|4\n");
+    consume_through_outage(client, &postgres, &peer, &url)?;
+    consume_in_opposite_orders(client, &postgres, &url)
 }

@@ -1,0 +1,96 @@
+//! `submit_many` publishes in order, and gives each submission its own result.
+
+use std::cell::Cell;
+
+use anyhow::ensure;
+use serde_json::{Value, json};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::released::Release;
+use sorcha_e2e::released_programs;
+
+use crate::consumers::client::Client;
+use crate::consumers::forwarding::lose_first_answer;
+use crate::consumers::mock::{Mock, answer};
+
+/// Returns what the worker prints for each submission.
+pub(crate) fn submit_many(
+    client: &Client,
+    api: &str,
+    options: &Value,
+    submissions: &[Value],
+) -> anyhow::Result<Vec<Value>> {
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, serde_json::to_vec(submissions)?)?;
+    let output = client.run(["many", api, &options.to_string(), &file.path().display().to_string()])?.ok()?;
+    let results: Vec<Value> = serde_json::from_value(output.json()?)?;
+    assert_eq!(results.len(), submissions.len());
+    Ok(results)
+}
+
+fn make_orders(count: usize) -> Vec<Value> {
+    (0..count).map(|number| json!({"body": format!("order-{number} "), "register": "events"})).collect()
+}
+
+/// Submits the orders, of which it makes the second one that the peer refuses, and the last a duplicate of the first.
+fn check_results_and_order(
+    client: &Client,
+    peer: &Solo,
+    api: &str,
+    mut orders: Vec<Value>,
+) -> anyhow::Result<()> {
+    let last = orders.len() - 1;
+    orders[0]["key"] = "first".into();
+    orders[1]["private"] = true.into();
+    orders[last]["key"] = "first".into();
+    let mut results = submit_many(client, api, &json!({}), &orders)?;
+    assert_eq!(results[last], json!({"id": results[0]["id"], "duplicate": true}));
+    let refused = results.remove(1);
+    ensure!(refused["error"] == "Refused" && refused["status"] == 409, "{refused}");
+    assert_eq!(results.iter().find(|result| !result["id"].is_string()), None);
+
+    let wanted: String =
+        orders[..1].iter().chain(&orders[2..last]).filter_map(|order| order["body"].as_str()).collect();
+    let stored = peer.cli(&["tail", "--from", "earliest", "--no-follow", "--raw"])?.ok()?.text();
+    ensure!(stored == wanted, "{} bytes instead of {}: {stored:.2000}", stored.len(), wanted.len());
+    Ok(())
+}
+
+pub(crate) fn many_submissions_are_stored_once_and_in_order_although_an_answer_is_lost(
+    client: &Client,
+) -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    // One request takes neither so many submissions, nor this body in base64.
+    let mut orders = make_orders(1_010);
+    orders[1_005]["body"] = "x".repeat(3 << 20).into();
+    check_results_and_order(client, &peer, &lose_first_answer(peer.api())?, orders)?;
+
+    let results = submit_many(client, &peer.api(), &json!({"ack": 1, "wait": 0.1}), &make_orders(2))?;
+    ensure!(results.iter().all(|result| result["error"] == "Pending"), "{results:?}");
+    Ok(())
+}
+
+pub(crate) fn many_submissions_go_one_by_one_to_a_released_peer(client: &Client) -> anyhow::Result<()> {
+    let released = released_programs!(client.test, Release::Third);
+    let peer = Solo::prepare("old")?.by(&released.peer);
+    let _running = peer.start()?;
+    check_results_and_order(client, &peer, &peer.api(), make_orders(6))
+}
+
+pub(crate) fn submissions_that_a_busy_peer_refuses_are_sent_again(client: &Client) -> anyhow::Result<()> {
+    let is_busy = Cell::new(true);
+    let mock = Mock::start(move |_| {
+        let stored =
+            |id: &str| json!({"status": 201, "id": id, "duplicate": false, "holders": 0, "pending": false});
+        let busy = json!({"status": 429, "detail": "the peer is busy"});
+        let results = if is_busy.take() {
+            json!([stored("a1"), busy, busy])
+        } else {
+            json!([stored("b2"), stored("c3")])
+        };
+        answer("200 OK", &json!({"results": results}).to_string())
+    })?;
+    let results = submit_many(client, &mock.address, &json!({}), &make_orders(3))?;
+    assert_eq!(results, ["a1", "b2", "c3"].map(|id| json!({"id": id, "duplicate": false})));
+    Ok(())
+}
