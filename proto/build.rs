@@ -98,6 +98,7 @@ const JSON_FIELDS: &[(&str, &str)] = &[
     ),
     ("ErasureInfo.not_held", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
     ("RegisterInfo.withdrawal", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
+    ("Status.application_warnings", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
     ("Cursor.stuck", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
     ("Gap.reason", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
     ("Transaction.headers", r#"#[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]"#),

@@ -92,6 +92,7 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         ("backup", status.backup.as_ref().map(|report| backup(console, report)).unwrap_or_default()),
         ("certificate", certificate(console, status.certificate_not_after_unix_ms)),
         ("renewal", toned(console, Tone::Warning, &status.certificate_fault)),
+        ("applications", toned(console, Tone::Warning, &status.application_warnings.join("; "))),
         ("configuration", toned(console, Tone::Warning, &status.config_warnings.join("; "))),
         ("up", text::span(status.uptime_ms)),
         ("version", escape::text(&status.version)),

@@ -9,8 +9,8 @@ use sorcha_pki::SpiffeId;
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::access::Access;
+use crate::cursor_service::driver::CursorDriver;
 use crate::error::{ApiError, ErrorKind};
-use crate::failover::keeper::Keeper;
 use crate::shares::Shares;
 
 /// What the functions behind REST and gRPC need for a request. Cheap to clone.
@@ -20,7 +20,7 @@ pub(crate) struct RequestContext {
     /// The rights of the caller.
     pub(crate) access: Access,
     pub(crate) readiness: Readiness,
-    pub(crate) keeper: Arc<Keeper>,
+    pub(crate) cursors: Arc<CursorDriver>,
     /// The submissions that are not durable yet.
     pub(crate) submissions: Shares,
     pub(crate) metrics: Metrics,

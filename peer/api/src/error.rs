@@ -94,6 +94,8 @@ pub(crate) struct ApiError {
     pub(crate) retry_after: Option<Duration>,
     /// The address of the peer to ask instead.
     pub(crate) peer: Option<Box<str>>,
+    /// The cursor has consumers at that peer.
+    pub(crate) is_in_use: bool,
 }
 
 impl ApiError {
@@ -104,7 +106,7 @@ impl ApiError {
             ErrorKind::StoreFull | ErrorKind::Unavailable => Some(RETRY_LATER),
             _ => None,
         };
-        Self { kind, message: message.into(), field: None, retry_after, peer: None }
+        Self { kind, message: message.into(), field: None, retry_after, peer: None, is_in_use: false }
     }
 
     /// A field's value is wrong.
@@ -134,6 +136,11 @@ impl ApiError {
             let mut status = Status::new(code, self.message.clone());
             if let Some(peer) = self.peer.as_ref().and_then(|peer| peer.parse().ok()) {
                 status.metadata_mut().insert("sorcha-peer", peer);
+            }
+            if self.is_in_use {
+                status
+                    .metadata_mut()
+                    .insert("sorcha-in-use", tonic::metadata::MetadataValue::from_static("true"));
             }
             return status;
         };
@@ -273,6 +280,9 @@ pub(crate) struct Problem<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "&str")]
     peer: Option<&'a str>,
+    /// With status 421: the cursor has consumers at that peer. A client that cannot reach it should wait, and not take the cursor over.
+    #[serde(rename = "inUse", skip_serializing_if = "std::ops::Not::not")]
+    is_in_use: bool,
 }
 
 impl ApiError {
@@ -284,8 +294,14 @@ impl ApiError {
     /// As a problem in JSON.
     pub(crate) fn problem(&self) -> serde_json::Value {
         let (status, _, title) = self.kind.describe();
-        let problem =
-            Problem { title, status, detail: &self.message, field: self.field, peer: self.peer.as_deref() };
+        let problem = Problem {
+            title,
+            status,
+            detail: &self.message,
+            field: self.field,
+            peer: self.peer.as_deref(),
+            is_in_use: self.is_in_use,
+        };
         serde_json::to_value(problem).expect("a problem has only text and numbers")
     }
 }

@@ -7,7 +7,7 @@
 //! | `rest`, `grpc` | the routes and methods with their permissions; they unpack a request and call the modules below |
 //! | `admin`, `dashboard` | the admin port: metrics, probes and pages |
 //! | `publish`, `subscribe`, `transactions`, `registers`, `manage` | what a request does, the same for REST and gRPC |
-//! | `failover` | keeps the cursors of applications together with other peers |
+//! | `cursor_service` | carries out the effects of `sorcha_peer_cursors`, which makes all decisions about cursors |
 //! | `auth` | tokens, and what each caller may do |
 //! | `view` | converts the peer's state into the messages of the API |
 //!
@@ -18,9 +18,9 @@ pub mod application_port;
 pub mod auth;
 mod backup;
 mod context;
+mod cursor_service;
 pub mod dashboard;
 mod error;
-mod failover;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod grpc;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use sorcha_peer_cursors::has_room;
 use tokio::time::Instant;
 
 use crate::error::{ApiError, ErrorKind};
@@ -25,12 +26,6 @@ pub(crate) enum ShareOwner {
     Administrator,
     LocalApplication(String),
     PortApplication(String),
-}
-
-/// Whether a caller that has `own` of `total` items may have one more. It is refused once it has as many as remain free of twice the
-/// limit. So the first greedy caller gets the limit, the second half of it, and the third a quarter.
-pub(crate) fn has_room(own: usize, total: usize, limit: usize) -> bool {
-    own + total < 2 * limit
 }
 
 /// Counts how much each caller holds of one resource. Cheap to clone.

@@ -13,13 +13,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::auth::access::Access;
 use crate::context::RequestContext;
-use crate::failover::keeper::Keeper;
-use crate::failover::task::KeeperTask;
+use crate::cursor_service::driver::CursorDriver;
+use crate::cursor_service::keepers;
 use crate::publish::ack_level::HolderWaits;
 use crate::publish::body_budget::BodyBudget;
 use crate::shares::Shares;
-use crate::subscribe::registry::SubscriptionRegistry;
-use crate::subscribe::shared_cursors::SharedCursors;
+use crate::subscribe::stream_slots::StreamSlots;
 
 /// State of the local API, which the dashboard shares. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -31,22 +30,21 @@ pub struct LocalApi {
     pub(crate) body_budget: BodyBudget,
     submissions: Shares,
     pub(crate) holder_waits: HolderWaits,
-    pub(crate) subscriptions: Arc<SubscriptionRegistry>,
-    pub(crate) shared_cursors: Arc<SharedCursors>,
-    pub(crate) keeper: Arc<Keeper>,
+    pub(crate) streams: Arc<StreamSlots>,
+    pub(crate) cursors: Arc<CursorDriver>,
     pub(crate) metrics: Metrics,
     pub(crate) shutdown: CancellationToken,
 }
 
 impl LocalApi {
-    /// `shutdown` ends all streams.
+    /// Starts the cursor service. `shutdown` ends it, and all streams.
     pub fn new(node: NodeHandle, readiness: Readiness, shutdown: CancellationToken) -> Self {
         let settings = node.submit_settings();
         let body_budget = BodyBudget::new(settings.body_bytes_max, settings.total_bytes_max);
-        let subscriptions = Arc::new(SubscriptionRegistry::new(node.identity().incarnation));
-        let shared_cursors = Arc::new(SharedCursors::new(Arc::clone(&subscriptions)));
+        let cursors = CursorDriver::new(node.clone());
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(Arc::clone(&cursors).run()));
         Self {
-            keeper: Arc::new(Keeper::new(node.clone())),
+            cursors,
             metrics: Metrics::default(),
             node,
             readiness,
@@ -54,8 +52,7 @@ impl LocalApi {
             body_budget,
             submissions: Shares::new(ProtocolConfig::default().submissions_max),
             holder_waits: HolderWaits::default(),
-            subscriptions,
-            shared_cursors,
+            streams: Arc::default(),
             shutdown,
         }
     }
@@ -75,13 +72,13 @@ impl LocalApi {
     /// Counts in these metrics.
     #[must_use]
     pub fn with_metrics(self, metrics: Metrics) -> Self {
+        self.cursors.metrics.get_or_init(|| metrics.clone());
         Self { metrics, ..self }
     }
 
     /// Keeps the cursors of the port for applications together with the other serving peers, until the peer stops.
     pub async fn keep_cursors(self, transport: Transport) {
-        let task = KeeperTask::new(self.keeper, transport, move || self.shared_cursors.has_failover_leases());
-        self.shutdown.run_until_cancelled(task.run()).await;
+        self.shutdown.run_until_cancelled(keepers::connect(&self.cursors, transport)).await;
     }
 
     /// The context of the request with these extensions, in which authentication has left the caller's rights.
@@ -90,7 +87,7 @@ impl LocalApi {
             node: self.node.clone(),
             access: Access::of(extensions),
             readiness: self.readiness.clone(),
-            keeper: Arc::clone(&self.keeper),
+            cursors: Arc::clone(&self.cursors),
             submissions: self.submissions.clone(),
             metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 const TARGETS: &[(&str, &str)] = &[
     ("sorcha_peer::log", "::log"),
     ("sorcha_peer::run", "::run"),
+    ("sorcha_peer_api::cursor_service::keepers", "::api::failover::task"),
     ("sorcha_peer_api", "::api*"),
     ("sorcha_peer_identity", "*"),
     ("sorcha_peer_net", "*"),

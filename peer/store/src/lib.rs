@@ -558,6 +558,11 @@ impl Store {
         self.shared.contents.lock().state.registers.id_of(name)
     }
 
+    /// The filter of a cursor's last subscriber. Does not block.
+    pub fn cursor_filter(&self, name: &str) -> Option<CursorFilter> {
+        self.shared.contents.lock().state.cursors.get(name)?.filter.clone()
+    }
+
     /// The filter of each cursor's last subscriber, by the name of the cursor. Cursors of release 780105f have none.
     pub fn cursor_filters(&self) -> Result<Vec<(String, CursorFilter)>, StoreFault> {
         self.read_contents(|contents| {

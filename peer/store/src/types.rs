@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::{CursorState, SkippedNumbers};
-use sorcha_peer_core::envelope::{Envelope, SignedRecord};
-use sorcha_peer_core::erasure::{SignedErasure, StoredErasures};
-use sorcha_peer_core::failover::CursorReplica;
+use sorcha_peer_core::delivery::CursorState;
+pub use sorcha_peer_core::delivery::{FilteredLog, LogItem, StoredErasure, StoredTransaction};
+use sorcha_peer_core::envelope::SignedRecord;
+use sorcha_peer_core::erasure::StoredErasures;
+pub use sorcha_peer_core::failover::{CursorChange, ReplicatedCursor};
 use sorcha_peer_core::register::{RegisterId, StoredRegister};
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
 
@@ -49,15 +50,6 @@ pub struct RecoveredState {
     pub accepts_expired_before: WallTime,
 }
 
-/// An erasure in the store.
-#[derive(Debug, Clone)]
-pub struct StoredErasure {
-    /// Verified when it arrived.
-    pub signed: Arc<SignedErasure>,
-    /// When it arrived.
-    pub received: WallTime,
-}
-
 /// The sender of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
@@ -82,53 +74,6 @@ impl Source {
     }
 }
 
-/// A position of the log, or a run of positions without transactions.
-#[derive(Debug, Clone)]
-pub enum LogItem {
-    Transaction(StoredTransaction),
-    /// Retention has removed the transactions at `from..=to`, or another store has assigned these positions.
-    Removed {
-        /// The first position.
-        from: u64,
-        /// The last position.
-        to: u64,
-    },
-    /// The positions `from..=to` were never assigned, because a later run began after them, or their transactions were set aside. No
-    /// reader misses a transaction.
-    Unassigned {
-        /// The first position.
-        from: u64,
-        /// The last position.
-        to: u64,
-    },
-}
-
-/// A transaction in the store.
-#[derive(Debug, Clone)]
-pub struct StoredTransaction {
-    /// Position in the log, the order of arrival. Positions ascend, with gaps.
-    pub position: u64,
-    /// Header, signature and certificate.
-    pub envelope: Arc<Envelope>,
-    /// When the transaction arrived.
-    pub received: WallTime,
-    /// The body, where it is small.
-    pub body: Option<Bytes>,
-    /// Only the header is left.
-    pub is_erased: bool,
-}
-
-/// A stretch of the log, of which a filter has left only some transactions.
-#[derive(Debug)]
-pub struct FilteredLog {
-    /// The last position of the stretch. The filter matches nothing that was removed from it.
-    pub to: u64,
-    /// Those that may match, by position. A name in the filter matches both the open and the private register that have it.
-    pub transactions: Vec<StoredTransaction>,
-    /// The numbers of the others.
-    pub skipped: SkippedNumbers,
-}
-
 /// A cursor and the number of its undelivered transactions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CursorLag {
@@ -146,36 +91,6 @@ pub struct CursorLag {
     pub parked: u32,
     /// The peer that has claimed it last, if other peers keep it too.
     pub server: Option<PeerId>,
-}
-
-/// A change of a cursor that has a replica. Nothing of it applies if a cursor of a greater identity has taken the name.
-#[derive(Debug, Clone, Default)]
-pub struct CursorChange {
-    /// Is merged into the replica. A greater identity replaces the cursor.
-    pub update: CursorReplica,
-    /// The position of the cursor, if this change creates it.
-    pub start: u64,
-    /// Are acknowledged.
-    pub positions: CursorState,
-    /// With `update`, the replica has the numbers of all transactions up to this position.
-    pub exported_to: u64,
-}
-
-impl From<CursorReplica> for CursorChange {
-    fn from(update: CursorReplica) -> Self {
-        Self { update, ..Self::default() }
-    }
-}
-
-/// A cursor that has a replica, at one moment.
-#[derive(Debug, Clone)]
-pub struct ReplicatedCursor {
-    /// What does not depend on positions.
-    pub replica: Arc<CursorReplica>,
-    /// The acknowledged positions.
-    pub state: CursorState,
-    /// See [`CursorChange::exported_to`].
-    pub exported_to: u64,
 }
 
 /// A chunk of a body, its proof, and the transaction's register if that is private.

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::delivery::Series;
 use sorcha_peer_core::failover::{
-    Claim, CursorIdentity, CursorReplica, ExchangeMessage, ParkedEntry, ParkedState, Phase, REASON_CHARS_MAX,
-    SharedFilter, Stream,
+    Claim, CursorIdentity, CursorReplica, ExchangeMessage, FilterUse, ParkedEntry, ParkedState, Phase,
+    REASON_CHARS_MAX, RegisterLabel, Selection, SharedFilter, Stream,
 };
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_proto::v1;
-use sorcha_proto::v1::{cursor_exchange, parked_entry};
+use sorcha_proto::v1::{cursor_exchange, filter_use, parked_entry};
 
 use crate::error::FrameError;
 use crate::fields::{at_most, exactly};
@@ -38,6 +38,7 @@ pub fn exchange_to_proto(message: &ExchangeMessage) -> v1::CursorExchange {
         is_complete: message.is_complete,
         updates: message.updates.iter().map(|(name, update)| update_to_proto(name, update)).collect(),
         settings: 0,
+        in_use: message.in_use.clone(),
     }
 }
 
@@ -56,6 +57,7 @@ pub fn exchange_from_proto(message: v1::CursorExchange) -> Result<ExchangeMessag
         },
         is_complete: message.is_complete,
         updates: message.updates.into_iter().map(update_from_proto).collect::<Result<_, _>>()?,
+        in_use: message.in_use,
     })
 }
 
@@ -113,6 +115,8 @@ fn update_to_proto(name: &str, replica: &CursorReplica) -> v1::CursorUpdate {
             encoded: filter.encoded.clone(),
             private_ids: filter.private.iter().map(|id| register_bytes(Some(*id))).collect(),
         }),
+        history: replica.history.uses.iter().map(|(id, filter)| filter_use_to_proto(*id, filter)).collect(),
+        history_creator: replica.history.creator,
         parked: parked.collect(),
         acknowledged: acknowledged.collect(),
     }
@@ -132,6 +136,8 @@ fn update_from_proto(update: v1::CursorUpdate) -> Result<(String, CursorReplica)
         let encoded = Bytes::copy_from_slice(&filter.encoded);
         replica.filter = Some(SharedFilter { encoded, private: private.collect::<Result<_, _>>()? });
     }
+    replica.history.creator = update.history_creator;
+    replica.history.uses = update.history.into_iter().map(read_filter_use).collect::<Result<_, _>>()?;
     replica.parked = update.parked.iter().map(read_parked).collect::<Result<_, _>>()?;
     for numbers in update.acknowledged {
         let series = match (read_register("numbers.register_id", &numbers.register_id)?, numbers.is_private) {
@@ -161,4 +167,33 @@ fn read_parked(entry: &v1::ParkedEntry) -> Result<(TxId, ParkedEntry), FrameErro
         private: read_register("parked.private_id", &entry.private_id)?,
     };
     Ok((TxId::from_bytes(exactly("parked.id", &entry.id)?), read))
+}
+
+fn filter_use_to_proto(id: u64, filter: &FilterUse) -> v1::FilterUse {
+    let labels = filter.selection.labels.iter().map(|(label, private)| filter_use::Label {
+        text: label.text().to_owned(),
+        is_pattern: matches!(label, RegisterLabel::Pattern(_)),
+        private_id: register_bytes(*private),
+    });
+    v1::FilterUse {
+        id,
+        labels: labels.collect(),
+        origins: filter.selection.origins.iter().map(|it| Bytes::copy_from_slice(it.as_bytes())).collect(),
+        adopted: filter.adopted,
+        passed: filter.passed,
+        reported: filter.reported,
+    }
+}
+
+fn read_filter_use(filter: v1::FilterUse) -> Result<(u64, FilterUse), FrameError> {
+    let v1::FilterUse { id, labels, origins, adopted, passed, reported } = filter;
+    let mut selection = Selection::default();
+    for filter_use::Label { text, is_pattern, private_id } in labels {
+        let label = if is_pattern { RegisterLabel::Pattern(text) } else { RegisterLabel::Name(text) };
+        selection.labels.insert(label, read_register("history.private_id", &private_id)?);
+    }
+    for origin in origins {
+        selection.origins.insert(PeerId::from_bytes(exactly("history.origins", &origin)?));
+    }
+    Ok((id, FilterUse { selection, adopted, passed, reported }))
 }

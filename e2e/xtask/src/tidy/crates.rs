@@ -36,6 +36,7 @@ const NEVER: [(&[&str], &[&[&str]]); 11] = [
             "sorcha-rate-limit",
             "sorcha-registers",
             "sorcha-peer-core",
+            "sorcha-peer-cursors",
             "sorcha-operator-plan",
         ],
         &[NETWORK, CLUSTER_CLIENT, DATABASE, IMPURE],

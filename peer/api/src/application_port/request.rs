@@ -22,6 +22,7 @@ use crate::auth::grant::{ApplicationSource, Grant};
 use crate::auth::quota::Resource;
 use crate::auth::refusal::TokenRefusal;
 use crate::auth::token::bearer_token;
+use crate::cursor_service::driver::CursorDriver;
 use crate::error::{ApiError, is_grpc};
 use crate::grpc::permissions;
 
@@ -35,6 +36,7 @@ pub(super) struct RequestHandler {
     routes: Router,
     applications: ApplicationSource,
     metrics: Metrics,
+    cursors: Arc<CursorDriver>,
     /// Bytes of an application's refused body that are discarded.
     discarded_bytes_max: u64,
 }
@@ -44,11 +46,12 @@ impl RequestHandler {
         routes: Router,
         tables: watch::Sender<Arc<ApplicationTable>>,
         metrics: Metrics,
+        cursors: Arc<CursorDriver>,
         body_bytes_max: u64,
     ) -> Self {
         // A body that is somewhat too large gets its refusal too.
         let discarded_bytes_max = (2 * body_bytes_max).max(ANONYMOUS_DISCARDED_BYTES_MAX);
-        Self { routes, applications: ApplicationSource::Port(tables), metrics, discarded_bytes_max }
+        Self { routes, applications: ApplicationSource::Port(tables), metrics, cursors, discarded_bytes_max }
     }
 
     pub(super) async fn respond(&self, session: &Session, request: Request) -> Response {
@@ -99,7 +102,7 @@ impl RequestHandler {
         request.extensions_mut().insert(Access::Application(Arc::clone(&grant)));
         let share =
             permissions::check(&request).and_then(|()| grant.caller.quota.reserve(Resource::Requests, 1));
-        let response = match share {
+        let mut response = match share {
             Ok(share) => {
                 // A router is always ready.
                 let Ok(response) = self.routes.clone().call(request).await;
@@ -113,6 +116,9 @@ impl RequestHandler {
             Err(error) => refuse(error, request.headers()),
         };
         self.metrics.count_request(&grant.caller.application.name, result_of(&response));
+        if self.cursors.is_alone() {
+            response.headers_mut().insert("sorcha-alone", HeaderValue::from_static("true"));
+        }
         response
     }
 }

@@ -203,11 +203,6 @@ impl Access {
         }
     }
 
-    /// Whether a stored cursor counts against the caller's share. The administrator's cursors are those of no application.
-    pub(crate) fn owns_cursor(&self, stored: &str) -> bool {
-        if self.is_full() { !stored.contains([':', '/']) } else { self.visible_cursor(stored).is_some() }
-    }
-
     /// The idempotency key to submit. An application's key is hashed with its name, so that keys of different applications do not collide. A
     /// key that is too long stays unchanged, so that the core refuses it.
     pub(crate) fn submission_key(&self, key: String) -> SubmissionKey {

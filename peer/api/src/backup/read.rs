@@ -16,8 +16,9 @@ use sorcha_proto::{declaration, erasure, v1};
 use sorcha_registers::Declarations;
 
 use crate::error::ApiError;
-use crate::store_reads::{check_not_erased, is_erased, read_store, transaction_not_found};
-use crate::transactions::pages::position_before_time;
+use crate::store_reads::{
+    check_not_erased, is_erased, position_before_time, read_store, transaction_not_found,
+};
 
 /// A batch or a page ends once it has so many bytes.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;

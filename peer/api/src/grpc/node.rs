@@ -10,6 +10,7 @@ use sorcha_peer_core::failover::PARKED_MAX;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
+use sorcha_peer_cursors::SetAside;
 use sorcha_proto::v1;
 use sorcha_proto::v1::node_server::Node;
 use tonic::{Request, Response, Status, Streaming};
@@ -23,8 +24,8 @@ use crate::publish::submit::{self, CompleteSubmission};
 use crate::registers::{self, label_warnings};
 use crate::state::LocalApi;
 use crate::store_reads::{BODY_CHUNK_BYTES_MAX, BodyReader, check_not_erased};
-use crate::subscribe::take_request::read_lease;
-use crate::subscribe::{cursors, parked, subscription};
+use crate::subscribe::take_request::{BatchResult, read_lease, read_results};
+use crate::subscribe::{batches, cursors, filter, parked, subscription};
 use crate::transactions::lookup::{self, IdPrefix};
 use crate::transactions::trace;
 use crate::view;
@@ -146,7 +147,7 @@ impl Node for NodeService {
         request: Request<v1::CheckLabelsRequest>,
     ) -> GrpcResult<v1::CheckLabelsResponse> {
         let context = self.context(&request);
-        let labels = request.into_inner().registers.into_iter().take(subscription::FILTER_MAX);
+        let labels = request.into_inner().registers.into_iter().take(filter::FILTER_MAX);
         // Each label may be compared with thousands of names.
         let check = move || {
             let readable =
@@ -161,28 +162,44 @@ impl Node for NodeService {
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> GrpcResult<Self::SubscribeStream> {
-        let (context, registry) = (self.context(&request), Arc::clone(&self.api.subscriptions));
-        Ok(Response::new(Box::pin(subscription::start_grpc_stream(context, registry, request.into_inner()))))
+        let (context, slots) = (self.context(&request), Arc::clone(&self.api.streams));
+        Ok(Response::new(Box::pin(subscription::start_grpc_stream(context, slots, request.into_inner()))))
     }
 
     async fn take(&self, request: Request<v1::TakeRequest>) -> GrpcResult<v1::Batch> {
         let context = self.context(&request);
-        Ok(Response::new(self.api.shared_cursors.take(&context, request.into_inner().try_into()?).await?))
+        Ok(Response::new(batches::take(&context, request.into_inner().try_into()?).await?))
     }
 
     async fn extend_lease(&self, request: Request<v1::ExtendLeaseRequest>) -> GrpcResult<v1::LeaseExtension> {
-        let (context, shared) = (self.context(&request), &self.api.shared_cursors);
-        let v1::ExtendLeaseRequest { cursor, batch, lease_ms, processed } = request.into_inner();
-        Ok(Response::new(
-            shared.extend(&context, &cursor, &batch, processed as usize, read_lease(lease_ms)?).await?,
-        ))
+        let context = self.context(&request);
+        let v1::ExtendLeaseRequest { cursor, batch, lease_ms, processed, results, reason } =
+            request.into_inner();
+        let done = BatchResult { batch, results: read_results(&results, processed as usize, 0)?, reason };
+        Ok(Response::new(batches::extend(&context, &cursor, done, read_lease(lease_ms)?).await?))
+    }
+
+    async fn move_cursor(&self, request: Request<v1::MoveCursorRequest>) -> GrpcResult<v1::Cursor> {
+        let context = self.context(&request);
+        let v1::MoveCursorRequest { cursor, to, to_unix_ms } = request.into_inner();
+        let open =
+            v1::SubscribeOpen { cursor, start: to, from_unix_ms: to_unix_ms, ..v1::SubscribeOpen::default() };
+        Ok(Response::new(cursors::move_to(&context, &open).await?))
+    }
+
+    async fn park_failing(&self, request: Request<v1::ParkedIds>) -> GrpcResult<v1::SetAside> {
+        let (cursor, ids) = parse_parked(&request)?;
+        Ok(Response::new(parked::set_aside(&self.context(&request), cursor, SetAside::Park, &ids).await?))
+    }
+
+    async fn drop_failing(&self, request: Request<v1::ParkedIds>) -> GrpcResult<v1::SetAside> {
+        let (cursor, ids) = parse_parked(&request)?;
+        Ok(Response::new(parked::set_aside(&self.context(&request), cursor, SetAside::Drop, &ids).await?))
     }
 
     async fn release_leases(&self, request: Request<v1::ReleaseLeasesRequest>) -> GrpcResult<v1::Cursor> {
         let context = self.context(&request);
-        Ok(Response::new(
-            cursors::release(&context, &self.api.shared_cursors, &request.get_ref().cursor).await?,
-        ))
+        Ok(Response::new(cursors::release(&context, &request.get_ref().cursor).await?))
     }
 
     async fn list_parked(
@@ -278,14 +295,12 @@ impl Node for NodeService {
 
     async fn list_cursors(&self, request: Request<v1::ListCursorsRequest>) -> GrpcResult<v1::Cursors> {
         let context = self.context(&request);
-        Ok(Response::new(cursors::list(&context, &self.api.shared_cursors).await?))
+        Ok(Response::new(cursors::list(&context).await?))
     }
 
     async fn delete_cursor(&self, request: Request<v1::DeleteCursorRequest>) -> GrpcResult<v1::Cursors> {
         let context = self.context(&request);
-        Ok(Response::new(
-            cursors::delete(&context, &self.api.shared_cursors, &request.into_inner().name).await?,
-        ))
+        Ok(Response::new(cursors::delete(&context, &request.into_inner().name).await?))
     }
 
     async fn get_returned_body(

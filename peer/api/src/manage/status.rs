@@ -32,11 +32,22 @@ pub(crate) async fn quarantine(node: &NodeHandle, retry: bool) -> Result<v1::Qua
 pub(crate) async fn status(context: &RequestContext) -> Result<v1::Status, ApiError> {
     let status = view::status(&context.node, &context.node.status().await?, &context.readiness);
     Ok(match context.access {
-        Access::Full => status,
+        Access::Full => v1::Status { application_warnings: application_warnings(context), ..status },
         // An application may see the position, because its deliveries reveal positions anyway.
         Access::Application(..) => v1::Status { position: status.position, ..view::restrict(status) },
         Access::Anonymous => view::restrict(status),
     })
+}
+
+fn application_warnings(RequestContext { cursors, .. }: &RequestContext) -> Vec<String> {
+    let names: Vec<String> =
+        cursors.inspect(|service| service.consumed_cursors().map(str::to_owned).collect());
+    let stuck = names.iter().filter_map(|name| {
+        Some(format!("cursor '{name}' is stuck: {}", cursors.status(name).consumers.stuck?))
+    });
+    let alone =
+        "this peer is alone: it hears no other serving peer, so clients go to another one if they can";
+    cursors.is_alone().then(|| alone.to_owned()).into_iter().chain(stuck).collect()
 }
 
 /// Stops counting the transactions that the disk has lost as missing.

@@ -1,30 +1,12 @@
 //! Tells browsers from programs among subscribers, so that a web page of another site cannot take over the cursor of an application.
 
 use http::{HeaderMap, HeaderName, header};
+use sorcha_peer_cursors::ClientKind;
 
 use crate::error::ApiError;
 
 /// The `User-Agent` of every browser has one of these words.
 const BROWSER_ENGINES: [&str; 3] = ["AppleWebKit/", "Gecko/", "Trident/"];
-
-/// The kind of client that subscribes, by its headers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ClientKind {
-    /// No browser.
-    Program,
-    /// A page of this origin, according to the browser.
-    SameOriginPage,
-    /// A page that may be of any site: browsers send no `Sec-Fetch-Site` to plain HTTP addresses other than loopback.
-    UnknownPage,
-}
-
-impl ClientKind {
-    /// Whether this client may take over the cursor of `reader`. A page of another site is indistinguishable from an
-    /// `EventSource` behind a proxy, and must not stop the application that reads the cursor.
-    pub(super) fn may_take_over(self, reader: Self) -> bool {
-        self != Self::UnknownPage || reader != Self::Program
-    }
-}
 
 /// Checks a `GET` that starts a subscription: refuses to take over a cursor for a request that a page of another site can cause, such as
 /// for an image or a link. Without a cursor such a request changes nothing, and the page cannot read the response.

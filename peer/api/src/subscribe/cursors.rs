@@ -1,38 +1,36 @@
-//! Lists, deletes and acknowledges cursors for the REST and gRPC handlers. A cursor is a subscriber's durable place in this peer's log of
+//! Lists, moves, deletes and acknowledges cursors for the REST and gRPC handlers. A cursor is a subscriber's durable place in this peer's log of
 //! transactions, stored under a name.
 
 use std::collections::HashMap;
 
+use sorcha_peer_cursors::{CursorStatus, LeaseStatus, Request};
 use sorcha_peer_store::{CursorFilter, CursorLag, Store};
 use sorcha_proto::v1;
+use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_text::excerpt;
 
 use crate::context::RequestContext;
+use crate::cursor_service::reports::name_keeper;
 use crate::error::{ApiError, ErrorKind};
-use crate::failover::keeper::fails_over;
 use crate::store_reads::read_store;
-use crate::subscribe::shared_cursors::SharedCursors;
-use crate::subscribe::stored_cursor::StoredCursor;
+use crate::subscribe::batches::name_batch;
+use crate::subscribe::filter::read_start;
 
 /// All named cursors; for an application its own.
-pub(crate) async fn list(context: &RequestContext, shared: &SharedCursors) -> Result<v1::Cursors, ApiError> {
-    Ok(v1::Cursors { cursors: read(context, shared, None).await? })
+pub(crate) async fn list(context: &RequestContext) -> Result<v1::Cursors, ApiError> {
+    Ok(v1::Cursors { cursors: read(context, None).await? })
 }
 
 /// The cursor of this name.
-pub(crate) async fn get(
-    context: &RequestContext,
-    shared: &SharedCursors,
-    name: &str,
-) -> Result<v1::Cursor, ApiError> {
-    let found = read(context, shared, Some(context.access.stored_cursor(name))).await?.pop();
+pub(crate) async fn get(context: &RequestContext, name: &str) -> Result<v1::Cursor, ApiError> {
+    let found = read(context, Some(context.access.stored_cursor(name))).await?.pop();
     found.ok_or_else(|| cursor_not_found(context, name))
 }
 
 /// Fails unless the caller has a cursor of this name. Returns its stored name.
 pub(super) async fn check_exists(context: &RequestContext, name: &str) -> Result<String, ApiError> {
     if context.access.is_on_application_port() {
-        context.keeper.check_keeps()?;
+        context.cursors.check_keeps()?;
     }
     let stored = context.access.stored_cursor(name);
     let found =
@@ -40,13 +38,9 @@ pub(super) async fn check_exists(context: &RequestContext, name: &str) -> Result
     found.ok_or_else(|| cursor_not_found(context, name))
 }
 
-async fn read(
-    context: &RequestContext,
-    shared: &SharedCursors,
-    name: Option<String>,
-) -> Result<Vec<v1::Cursor>, ApiError> {
+async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::Cursor>, ApiError> {
     if context.access.is_on_application_port() {
-        context.keeper.check_keeps()?;
+        context.cursors.check_keeps()?;
     }
     let found = read_store(context.node.store(), move |store| store.cursor_lags(name.as_deref())).await?;
     let mut filters: HashMap<String, CursorFilter> = HashMap::new();
@@ -58,10 +52,8 @@ async fn read(
         // The stored filter is that of the last subscription. If the caller may no longer read all that it selects, the lag is hidden.
         let may_count = context.access.may_read_all(filters.get(&name).unwrap_or(&all));
         let (behind, gap) = if may_count { (behind, has_gap) } else { (0, false) };
-        let (subscribed, generation) = shared.registry.reader(&name);
-        let (leases, retrying) =
-            shared.get(&name).filter(|_| subscribed).map(|it| it.describe()).unwrap_or_default();
-        let served_by = server.map(|server| context.keeper.name_of(&server)).unwrap_or_default();
+        let CursorStatus { is_subscribed: subscribed, generation, consumers } = context.cursors.status(&name);
+        let served_by = server.map(|server| name_keeper(&context.node, &server)).unwrap_or_default();
         let (name, position) = (context.access.visible_cursor(&name)?.to_owned(), state.position);
         Some(v1::Cursor {
             name,
@@ -71,8 +63,9 @@ async fn read(
             subscribed,
             generation,
             gap,
-            leases,
-            retrying,
+            leases: consumers.leases.iter().map(describe_lease).collect(),
+            retrying: consumers.retrying as u32,
+            stuck: consumers.stuck.unwrap_or_default(),
             parked,
             served_by,
         })
@@ -80,58 +73,55 @@ async fn read(
     Ok(found.into_iter().filter_map(cursor).collect())
 }
 
-/// Deletes a cursor and ends the subscription that uses it; returns the remaining cursors.
-pub(crate) async fn delete(
-    context: &RequestContext,
-    shared: &SharedCursors,
-    name: &str,
-) -> Result<v1::Cursors, ApiError> {
-    let stored = context.access.stored_cursor(name);
-    shared.registry.remove(&stored);
-    let existed =
-        if fails_over(&stored) && (context.access.is_full() || context.access.is_on_application_port()) {
-            context.keeper.delete(&stored).await?
-        } else {
-            context.node.store().delete_cursor(&stored).await?
-        };
-    if !existed {
-        return Err(cursor_not_found(context, name));
+fn describe_lease(lease: &LeaseStatus) -> v1::Lease {
+    v1::Lease {
+        batch: name_batch(lease.batch),
+        events: lease.events as u32,
+        age_ms: lease.age.as_millis() as u64,
+        expires_in_ms: lease.expires_in.as_millis() as u64,
     }
-    list(context, shared).await
+}
+
+/// Moves a cursor to the start that `open` names.
+pub(crate) async fn move_to(
+    context: &RequestContext,
+    open: &v1::SubscribeOpen,
+) -> Result<v1::Cursor, ApiError> {
+    if matches!(open.start(), Start::Unspecified | Start::Position) {
+        return Err(ApiError::invalid(
+            "to",
+            "a cursor can be moved to earliest, latest, or a time such as 2026-01-31T12:00:00Z",
+        ));
+    }
+    let stored = check_exists(context, &open.cursor).await?;
+    context.cursors.ask(&stored, Request::Move(read_start(open))).await?;
+    tracing::info!(cursor = stored, to = ?read_start(open), "a cursor was moved");
+    get(context, &open.cursor).await
+}
+
+/// Deletes a cursor and ends the subscription that uses it; returns the remaining cursors.
+pub(crate) async fn delete(context: &RequestContext, name: &str) -> Result<v1::Cursors, ApiError> {
+    context.cursors.ask(&check_exists(context, name).await?, Request::Delete).await?;
+    list(context).await
 }
 
 /// Acknowledges a delivery of a subscription over REST; returns when that is durable.
 pub(crate) async fn acknowledge(
     context: &RequestContext,
-    shared: &SharedCursors,
     name: &str,
     generation: u64,
     position: u64,
 ) -> Result<v1::Cursor, ApiError> {
     let stored = context.access.stored_cursor(name);
-    let acknowledged = shared.registry.acknowledge(&stored, generation, position);
-    if acknowledged.is_err() && context.access.is_on_application_port() {
-        context.keeper.check_serves(&stored)?;
-    }
-    let (state, tenure) = acknowledged?;
-    StoredCursor { name: stored, tenure }.advance(context, state).await?;
-    get(context, shared, name).await
+    context.cursors.ask(&stored, Request::Acknowledge { generation, positions: vec![position] }).await?;
+    get(context, name).await
 }
 
 /// Ends all leases of a cursor.
-pub(crate) async fn release(
-    context: &RequestContext,
-    shared: &SharedCursors,
-    name: &str,
-) -> Result<v1::Cursor, ApiError> {
+pub(crate) async fn release(context: &RequestContext, name: &str) -> Result<v1::Cursor, ApiError> {
     let stored = check_exists(context, name).await?;
-    if fails_over(&stored) {
-        context.keeper.check_serves(&stored)?;
-    }
-    if let Some(cursor) = shared.get(&stored) {
-        cursor.release();
-    }
-    get(context, shared, name).await
+    context.cursors.ask(&stored, Request::Release).await?;
+    get(context, name).await
 }
 
 fn cursor_not_found(context: &RequestContext, name: &str) -> ApiError {

@@ -1,80 +1,116 @@
-//! Selects the transactions of a subscription by register and origin (the publishing peer), and decides which bodies are delivered. Also
-//! reads the store's log in batches for `deliveries`.
+//! Checks what a subscriber asks for, and combines it with the subscriber's rights into a filter for the cursor service.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use prost::Message as _;
 use sorcha_peer_core::ban::Subject;
-use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::register::Role;
+use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_cursors::{Filter, Members, Start, Subscription};
 use sorcha_peer_node::bans::parse_subject;
-use sorcha_peer_store::{CursorFilter, LogItem, Store, StoredTransaction};
+use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_store::CursorFilter;
 use sorcha_pki::SpiffeId;
-use sorcha_proto::v1::SubscribeOpen;
-use sorcha_text::{excerpt, origin_warning};
+use sorcha_proto::v1::{SubscribeOpen, subscribe_open};
+use sorcha_text::excerpt;
 
 use crate::context::{RequestContext, own_identity};
 use crate::error::ApiError;
-use crate::store_reads::read_store;
 use crate::transactions::register_filter::RegisterFilter;
 
-/// Largest body in a batch of a shared cursor. Consumers fetch larger ones with a separate request.
-const SHARED_BODY_BYTES_MAX: u64 = 64 * 1024;
-/// Largest body that `read_batch` returns with its header, so that a batch has at most 1 MiB of bodies.
-const BATCH_BODY_BYTES_MAX: u64 = 4 * 1024;
+/// Registers, or origins, in one filter.
+pub(crate) const FILTER_MAX: usize = 64;
+/// Characters of a cursor's name.
+pub(crate) const CURSOR_CHARS_MAX: usize = 63;
 
-/// Selects the transactions of a subscription.
-#[derive(Debug)]
-pub(super) struct SubscriptionFilter {
-    /// Stored with the cursor, to count how far it is behind.
-    pub(super) cursor_filter: CursorFilter,
-    pub(super) registers: RegisterFilter,
-    /// Larger bodies are left out.
-    pub(super) body_bytes_max: u64,
+/// Larger bodies than `body_bytes_max` are left out.
+pub(super) async fn read_subscription(
+    context: &RequestContext,
+    open: &SubscribeOpen,
+    body_bytes_max: u64,
+) -> Result<Subscription, ApiError> {
+    check_open(open)?;
+    let own = own_identity(&context.node)?;
+    let id = |text: &String| Ok(Bytes::copy_from_slice(parse_origin(&own, text)?.as_bytes()));
+    let origins = open.origins.iter().map(id).collect::<Result<_, ApiError>>()?;
+    // The filter may serve later requests too, each of which brings its own token.
+    let registers =
+        RegisterFilter::new(&context.node, &context.access.without_expiry(), open.registers.clone())?;
+    registers.check_subscription()?;
+    let stored = CursorFilter { origins, ..registers.for_store() };
+    let filter = Arc::new(Filter {
+        selection: context.cursors.storage.to_selection(&stored),
+        names_registers: !open.registers.is_empty(),
+        encoded: stored.encode_to_vec().into(),
+        registers: Box::new(registers),
+        body_bytes_max: if open.headers_only { 0 } else { body_bytes_max },
+    });
+    let members = if context.access.is_on_application_port() {
+        find_members(&context.node, &open.registers).await?
+    } else {
+        Members::All
+    };
+    Ok(Subscription {
+        filter,
+        start: read_start(open),
+        takes_over: open.take_over,
+        members,
+        wants_erasures: open.erasures,
+    })
 }
 
-impl SubscriptionFilter {
-    pub(super) fn new(
-        context: &RequestContext,
-        open: &SubscribeOpen,
-        is_shared: bool,
-    ) -> Result<Self, ApiError> {
-        let own = own_identity(&context.node)?;
-        let id = |text: &String| {
-            let id = parse_origin(&own, text)?;
-            if let Some(warning) = origin_warning(text) {
-                tracing::warn!("a subscription: {warning}");
-            }
-            Ok(Bytes::copy_from_slice(id.as_bytes()))
-        };
-        let origins = open.origins.iter().map(id).collect::<Result<_, ApiError>>()?;
-        let registers = RegisterFilter::new(&context.node, &context.access, open.registers.clone())?;
-        registers.check_subscription()?;
-        let cursor_filter = CursorFilter { origins, ..registers.for_store() };
-        let body_bytes_max = match (open.headers_only, is_shared) {
-            (true, _) => 0,
-            (false, true) => SHARED_BODY_BYTES_MAX,
-            (false, false) => u64::MAX,
-        };
-        Ok(Self { cursor_filter, registers, body_bytes_max })
+pub(super) fn read_start(open: &SubscribeOpen) -> Start {
+    match open.start() {
+        subscribe_open::Start::Unspecified | subscribe_open::Start::Earliest => Start::Earliest,
+        subscribe_open::Start::Latest => Start::Latest,
+        subscribe_open::Start::Position => Start::Position(open.position),
+        subscribe_open::Start::Time => Start::Time(WallTime::from_unix_ms(open.from_unix_ms)),
     }
+}
 
-    /// Whether the body of a transaction is delivered with it.
-    pub(super) fn includes_body(&self, stored: &StoredTransaction) -> bool {
-        stored.envelope.header().body_bytes <= self.body_bytes_max
+/// The peers that take part in all private ones among these registers.
+async fn find_members(node: &NodeHandle, registers: &[String]) -> Result<Members, ApiError> {
+    let private: BTreeSet<Arc<str>> =
+        registers.iter().filter(|it| node.is_private_name(it)).map(|it| it.as_str().into()).collect();
+    if private.is_empty() {
+        return Ok(Members::All);
     }
+    let (private, me) = (Vec::from_iter(private), PeerId::of_uri(&node.identity().uri));
+    let views = node.registers(&private).await?;
+    let of_each = views.iter().map(|view| {
+        let declared = view.declaration.with_role(Role::Member).map(PeerId::of_uri);
+        declared
+            .filter(|peer| if *peer == me { view.is_member } else { !view.refusing.contains(peer) })
+            .collect::<BTreeSet<_>>()
+    });
+    let members = of_each.reduce(|all, next| &all & &next);
+    Ok(members
+        .filter(|it| views.len() == private.len() && it.contains(&me))
+        .map_or(Members::Unknown, Members::These))
+}
 
-    pub(super) fn matches(&self, stored: &StoredTransaction) -> bool {
-        self.matches_origin(&stored.envelope.header().origin) && self.registers.matches_stored(stored)
+fn check_open(open: &SubscribeOpen) -> Result<(), ApiError> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);
+    if open.cursor.len() > CURSOR_CHARS_MAX || !open.cursor.chars().all(is_allowed) {
+        let shown = excerpt(&open.cursor);
+        let message = format!(
+            "cursor '{shown}' is not a name: use at most {CURSOR_CHARS_MAX} characters of a-z 0-9 . _ -"
+        );
+        return Err(ApiError::invalid("cursor", message));
     }
-
-    pub(super) fn matches_origin(&self, origin: &PeerId) -> bool {
-        self.cursor_filter.matches_origin(origin)
+    for (field, given) in [("registers", open.registers.len()), ("origins", open.origins.len())] {
+        if given > FILTER_MAX {
+            let message = format!("{given} {field} are named; a filter takes at most {FILTER_MAX}");
+            return Err(ApiError::invalid(field, message));
+        }
     }
-
-    /// Drops the body that was read with a transaction, unless it is small and is delivered.
-    pub(super) fn drop_unsent_body(&self, stored: &mut StoredTransaction) {
-        let length = stored.envelope.header().body_bytes;
-        let is_sent = length <= BATCH_BODY_BYTES_MAX && self.includes_body(stored) && self.matches(stored);
-        stored.body.take_if(|_| !is_sent);
+    if subscribe_open::Start::try_from(open.start).is_err() {
+        let message = format!("start {} is not known: use EARLIEST, LATEST, POSITION or TIME", open.start);
+        return Err(ApiError::invalid("start", message));
     }
+    Ok(())
 }
 
 /// Parses the URI, name or id of a peer. A URI or plain word that no peer can have is accepted, and matches nothing.
@@ -100,27 +136,10 @@ fn parse_origin(own: &SpiffeId, text: &str) -> Result<PeerId, ApiError> {
     }
 }
 
-/// Reads up to `limit` log entries after a position, matching or not. Only small bodies of matching transactions are included.
-pub(super) async fn read_batch(
-    store: &Store,
-    after: u64,
-    limit: usize,
-    filter: &SubscriptionFilter,
-) -> Result<Vec<LogItem>, ApiError> {
-    let mut batch = match store.recent_log_after(after, limit) {
-        Some(recent) => recent,
-        None => read_store(store, move |store| store.log_after(after, limit)).await?,
-    };
-    for item in &mut batch {
-        if let LogItem::Transaction(stored) = item {
-            filter.drop_unsent_body(stored);
-        }
-    }
-    Ok(batch)
-}
-
 #[cfg(test)]
 mod tests {
+    use sorcha_text::origin_warning;
+
     use super::*;
 
     #[test]

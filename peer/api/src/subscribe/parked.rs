@@ -1,11 +1,12 @@
 //! Lists, retries and drops the transactions that a cursor has parked, for the REST and gRPC handlers. For a cursor that fails over, any
-//! keeper can do that.
+//! keeper can do that. Only the keeper that serves it can park or drop the transactions that are still being retried.
 
 use std::sync::Arc;
 
 use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedSet, ParkedState};
 use sorcha_peer_core::register::StoredAs;
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_cursors::{Reply, Request, SetAside};
 use sorcha_peer_store::Store;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
@@ -13,22 +14,19 @@ use sorcha_proto::v1;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::store_reads::read_store;
+use crate::subscribe::batches::may_read_batches;
 use crate::subscribe::cursors::check_exists;
-use crate::subscribe::stored_cursor::StoredCursor;
 use crate::transactions::lookup::IdPrefix;
 
 /// The cursor with the parked transactions that the caller may read. It can neither list nor change the others.
-async fn find(
-    context: &RequestContext,
-    cursor: &str,
-) -> Result<(StoredCursor, Arc<CursorReplica>), ApiError> {
+async fn find(context: &RequestContext, cursor: &str) -> Result<(String, Arc<CursorReplica>), ApiError> {
     let name = check_exists(context, cursor).await?;
     let mut replica = context.node.store().replica(&name).unwrap_or_default();
     if context.access.readable().is_some() {
         let parked = select_readable(context, &name, &replica.parked).await?;
         Arc::make_mut(&mut replica).parked = parked;
     }
-    Ok((StoredCursor { name, tenure: None }, replica))
+    Ok((name, replica))
 }
 
 async fn select_readable(
@@ -128,7 +126,7 @@ pub(crate) async fn retry(
             return Err(ApiError::new(ErrorKind::Conflict, message));
         }
     }
-    stored.set_parked(context, entries).await?;
+    context.cursors.ask(&stored, Request::SetParked(entries)).await?;
     list(context, cursor).await
 }
 
@@ -140,6 +138,43 @@ pub(crate) async fn discard(
 ) -> Result<v1::ParkedTransactions, ApiError> {
     let (stored, replica) = find(context, cursor).await?;
     let gone = |(id, entry)| (id, ParkedEntry { state: ParkedState::Gone, reason: String::new(), ..entry });
-    stored.set_parked(context, select(&replica, cursor, ids)?.into_iter().map(gone).collect()).await?;
+    let entries = select(&replica, cursor, ids)?.into_iter().map(gone).collect();
+    context.cursors.ask(&stored, Request::SetParked(entries)).await?;
     list(context, cursor).await
+}
+
+/// Parks or drops transactions that are being retried; without ids, all.
+pub(crate) async fn set_aside(
+    context: &RequestContext,
+    cursor: &str,
+    action: SetAside,
+    ids: &[IdPrefix],
+) -> Result<v1::SetAside, ApiError> {
+    let name = check_exists(context, cursor).await?;
+    let mut failing = context.cursors.inspect(|service| service.failing_transactions(&name));
+    let may_read = may_read_batches(context, &name);
+    failing.retain(|id| may_read && (ids.is_empty() || ids.iter().any(|wanted| wanted.matches(id))));
+    let count_matches = |wanted: &IdPrefix| failing.iter().filter(|id| wanted.matches(id)).count();
+    let unclear = ids.iter().find(|wanted| count_matches(wanted) != 1);
+    // The service is asked in any case, because it may name another peer as the one that serves the cursor.
+    let chosen = failing.iter().copied().filter(|_| unclear.is_none()).collect();
+    let Reply::SetAside { count, remaining } =
+        context.cursors.ask(&name, Request::SetAside(action, chosen)).await?
+    else {
+        unreachable!("transactions were set aside");
+    };
+    if let Some(wanted) = unclear {
+        let (kind, problem) = match count_matches(wanted) {
+            0 => (ErrorKind::NotFound, "no failing transaction"),
+            _ => (ErrorKind::Conflict, "several failing transactions"),
+        };
+        let message = format!(
+            "{wanted} names {problem} of cursor '{cursor}': use the whole id of a transaction that is being retried"
+        );
+        return Err(ApiError { field: Some("id"), ..ApiError::new(kind, message) });
+    }
+    if action == SetAside::Drop && count > 0 {
+        tracing::warn!(cursor = name, count, "failing transactions were dropped on request");
+    }
+    Ok(v1::SetAside { count: count as u32, remaining: remaining as u32 })
 }

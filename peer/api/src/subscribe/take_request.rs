@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sorcha_peer_core::delivery::{LEASE_MAX, RetryPolicy};
+use sorcha_peer_cursors::{BatchResults, EventResult, LEASE_MAX, RetryPolicy, Take};
 use sorcha_proto::v1;
 
 use crate::error::ApiError;
@@ -23,12 +23,8 @@ pub(crate) const BACKOFF_MS_MAX: u64 = 3_600_000;
 #[derive(Debug)]
 pub(crate) struct TakeRequest {
     pub(crate) open: v1::SubscribeOpen,
-    /// 0: only acknowledges.
-    pub(crate) max: usize,
-    pub(crate) wait: Duration,
-    /// The batch goes to another consumer if it is not acknowledged by then.
-    pub(crate) lease: Duration,
-    pub(crate) policy: RetryPolicy,
+    /// With a `max` of 0, the consumer only acknowledges.
+    pub(crate) take: Take,
     pub(crate) done: BatchResult,
 }
 
@@ -37,11 +33,25 @@ pub(crate) struct TakeRequest {
 pub(crate) struct BatchResult {
     /// Empty if there is none.
     pub(crate) batch: String,
-    /// How many of its events are processed. The others go to the next consumer.
-    pub(crate) processed: usize,
-    /// How many events after those have failed.
-    pub(crate) failed: usize,
+    pub(crate) results: BatchResults,
     pub(crate) reason: String,
+}
+
+/// Reads `results`, which has one character for each event. If it is empty, the counts apply.
+pub(crate) fn read_results(results: &str, processed: usize, failed: usize) -> Result<BatchResults, ApiError> {
+    if results.is_empty() {
+        return Ok(BatchResults::Counts { processed, failed });
+    }
+    let each = results.chars().take(BATCH_MAX).map(|result| match result {
+        'a' => Ok(EventResult::Processed),
+        'f' => Ok(EventResult::Failed),
+        '-' => Ok(EventResult::Open),
+        other => Err(ApiError::invalid(
+            "results",
+            format!("results has {other:?}: write a, f or - for each event"),
+        )),
+    });
+    each.collect::<Result<_, _>>().map(BatchResults::Each)
 }
 
 fn check_limit(field: &'static str, value: u32, max: u64) -> Result<u64, ApiError> {
@@ -68,17 +78,19 @@ impl TryFrom<v1::TakeRequest> for TakeRequest {
         let count = |events: Option<u32>| events.map_or(usize::MAX, |events| events as usize);
         Ok(Self {
             open: from.open.unwrap_or_default(),
-            max: check_limit("max", from.max, BATCH_MAX as u64)? as usize,
-            wait: read_millis("wait_ms", from.wait_ms, WAIT_MS_MAX, 0)?,
-            lease: read_lease(from.lease_ms)?,
-            policy: RetryPolicy {
-                park_after: check_limit("park_after", from.park_after, PARK_AFTER_MAX)? as u32,
-                backoff: read_millis("backoff_ms", from.backoff_ms, BACKOFF_MS_MAX, BACKOFF_MS_DEFAULT)?,
+            take: Take {
+                is_ordered: from.ordered,
+                max: check_limit("max", from.max, BATCH_MAX as u64)? as usize,
+                wait: read_millis("wait_ms", from.wait_ms, WAIT_MS_MAX, 0)?,
+                lease: read_lease(from.lease_ms)?,
+                policy: RetryPolicy {
+                    park_after: check_limit("park_after", from.park_after, PARK_AFTER_MAX)? as u32,
+                    backoff: read_millis("backoff_ms", from.backoff_ms, BACKOFF_MS_MAX, BACKOFF_MS_DEFAULT)?,
+                },
             },
             done: BatchResult {
                 batch: from.done,
-                processed: count(from.processed),
-                failed: count(from.failed),
+                results: read_results(&from.results, count(from.processed), count(from.failed))?,
                 reason: from.reason,
             },
         })

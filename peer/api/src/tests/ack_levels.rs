@@ -51,7 +51,15 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
         submit::accept(
             &context,
             &api.holder_waits,
-            CompleteSubmission { register, body, idempotency_key, level, privacy },
+            CompleteSubmission {
+                register,
+                body,
+                headers: sorcha_peer_core::headers::Headers::default(),
+                idempotency_key,
+                level,
+                privacy,
+            },
+            None,
             || (),
         )
         .await

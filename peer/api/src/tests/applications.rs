@@ -188,8 +188,8 @@ fn only_the_listed_routes_are_open_to_callers_without_the_admin_token() {
     assert_eq!(
         ids(Permission::Application),
         "submit submitPrivate submitMany listTransactions getTransaction getTransactionBody getHolders traceTransaction subscribe listCursors \
-         getCursor deleteCursor acknowledge take extendLease releaseLeases listParked retryParked dropParked listRegisters getRegister \
-         listErasures listPeers"
+         getCursor deleteCursor acknowledge take extendLease releaseLeases listParked retryParked dropParked parkFailing dropFailing \
+         moveCursor listRegisters getRegister listErasures listPeers"
     );
 }
 

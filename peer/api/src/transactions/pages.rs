@@ -9,6 +9,7 @@ use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_store::{LogItem, Store, StoredTransaction};
 use sorcha_proto::v1::{Gap, Transaction};
 
+use crate::store_reads::position_before_time;
 use crate::transactions::register_filter::RegisterFilter;
 use crate::view;
 
@@ -116,19 +117,4 @@ fn read_last_matching(
     }
     found.reverse();
     Ok(found)
-}
-
-/// The last position before transactions that were received at this time or later. Positions are in the order of time, except
-/// where the clock was set back.
-pub(crate) fn position_before_time(store: &Store, from_unix_ms: u64, head: u64) -> Result<u64, StoreFault> {
-    // Positions up to `low` are earlier than the time; those after `high` are not.
-    let (mut low, mut high) = (0, head);
-    while low < high {
-        let middle = low + (high - low) / 2;
-        match store.transactions_after(middle, 1)?.first() {
-            Some(stored) if stored.received.as_unix_ms() < from_unix_ms => low = stored.position.min(high),
-            _ => high = middle,
-        }
-    }
-    Ok(low)
 }

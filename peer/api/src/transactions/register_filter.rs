@@ -5,6 +5,7 @@
 //! it.
 
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::RegisterRule;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::{CursorFilter, StoredTransaction};
 
@@ -66,14 +67,6 @@ impl RegisterFilter {
         self.matches(&header.register, header.private.is_some(), stored.received)
     }
 
-    /// Whether missing sequence numbers concern the reader. `register` is their private register; `None`: they may be of any open register.
-    pub(crate) fn matches_gap(&self, register: Option<&str>) -> bool {
-        match register {
-            Some(register) => self.selects(register),
-            None => self.matches_all() || self.labels().iter().any(|label| self.may_be_open(label)),
-        }
-    }
-
     fn selects(&self, register: &str) -> bool {
         (self.named.is_empty() || self.named.iter().any(|named| named == register))
             && self.access.may_read(register)
@@ -99,5 +92,18 @@ impl RegisterFilter {
         let is_pattern = |label: &String| self.named.is_empty() && label.contains('*');
         let (patterns, registers) = self.labels().iter().cloned().partition(is_pattern);
         CursorFilter { registers, patterns, ..CursorFilter::default() }
+    }
+}
+
+impl RegisterRule for RegisterFilter {
+    fn matches(&self, register: &str, is_private: bool, received: WallTime) -> bool {
+        Self::matches(self, register, is_private, received)
+    }
+
+    fn matches_gap(&self, register: Option<&str>) -> bool {
+        match register {
+            Some(register) => self.selects(register),
+            None => self.matches_all() || self.labels().iter().any(|label| self.may_be_open(label)),
+        }
     }
 }

@@ -147,6 +147,7 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
             .map(|it| format!("{}: {}", it.name, printable(&it.reason)))
             .collect(),
         restricted: false,
+        application_warnings: Vec::new(),
         config_warnings: readiness
             .config_warnings()
             .into_iter()

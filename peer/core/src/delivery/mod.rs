@@ -2,20 +2,20 @@
 //!
 //! No I/O, and separate from the peer's state machine. The caller that serves a subscriber asks [`Feed::next_step`] what to do, reads the
 //! store accordingly, passes the result in, and delivers what comes out. [`Progress`] tracks acknowledgements, and [`CursorState`] is
-//! the part of them that is stored. [`WorkQueue`] shares one cursor between several consumers.
+//! the part of them that is stored.
 
 mod cursor;
 mod feed;
+mod log;
 mod order;
 mod positions;
 mod progress;
 mod skipped;
-mod work_queue;
 
 pub use cursor::{CursorState, Run};
 pub use feed::{Arrival, Feed, FeedStep, START_WINDOW_BEFORE, StartWindow, is_reconciled};
+pub use log::{FilteredLog, LogItem, StoredErasure, StoredTransaction};
 pub use order::{FeedItem, PREDECESSOR_WAIT, Series};
 pub use positions::{is_ahead_of_clock, position_before_start};
 pub use progress::{AckMode, Progress, TooManyUnacknowledged, parse_resume_token};
 pub use skipped::{SequenceRun, SequenceSet, SkippedNumbers};
-pub use work_queue::{Job, LEASE_MAX, Lease, RetryPolicy, WorkQueue};

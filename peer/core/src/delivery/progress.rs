@@ -43,6 +43,11 @@ impl Progress {
         Self { last_delivered: acknowledged.position, acknowledged, delivered: VecDeque::new(), mode }
     }
 
+    /// Everything that is acknowledged so far.
+    pub fn acknowledged(&self) -> &CursorState {
+        &self.acknowledged
+    }
+
     /// Position of the last delivery.
     pub fn last_delivered(&self) -> u64 {
         self.last_delivered

@@ -61,6 +61,8 @@ pub struct ExchangeMessage {
     pub is_complete: bool,
     /// By the name of the cursor.
     pub updates: Vec<(String, CursorReplica)>,
+    /// Hashes of the names of the cursors that have consumers at the sender.
+    pub in_use: Vec<u64>,
 }
 
 /// Where a cursor is served.
@@ -253,13 +255,22 @@ impl CursorExchange {
         self.remotes.values().any(|remote| remote.is_alive(now) && remote.phase == Phase::Serving)
     }
 
+    /// Whether this keeper hears no other, although it should: one has fallen silent without handing over, or the peer has no link at all.
+    pub fn is_alone(&self, has_links: bool, now: Time) -> bool {
+        let is_missed =
+            |remote: &Remote| !has_links || remote.heard.is_some() && remote.phase != Phase::Leaving;
+        now.since(self.started) >= SILENCE_MAX
+            && !self.remotes.values().any(|remote| remote.is_alive(now))
+            && self.remotes.values().any(is_missed)
+    }
+
     /// Whether another keeper has confirmed that it knows this cursor, or none is there.
     pub fn is_known_elsewhere(&self, name: &str, identity: CursorIdentity, now: Time) -> bool {
         let knows = |remote: &Remote| remote.known.get(name).is_some_and(|known| known.identity >= identity);
         self.remotes.values().any(knows) || !self.remotes.values().any(|remote| remote.is_alive(now))
     }
 
-    /// Whether the updates of a message are to be stored, before it is passed to [`Self::receive`].
+    /// Whether the updates of a message are to be stored.
     pub fn accepts(&self, from: &PeerId, message: &ExchangeMessage) -> bool {
         self.remotes.contains_key(from) && message.receiver_incarnation == self.incarnation
     }
@@ -286,8 +297,19 @@ impl CursorExchange {
         if let Some(index) = remote.in_flight.iter().position(|sent| sent.number == message.stored) {
             remote.known.extend(remote.in_flight.drain(..=index).skip(index).flat_map(|sent| sent.known));
         }
-        remote.has_sent_all |= is_stored && message.is_complete;
-        if is_stored && !message.updates.is_empty() {
+        if is_stored {
+            self.confirm(from, message);
+        }
+    }
+
+    /// Records that the updates of a received message have become durable, so that the next message to its sender says so.
+    pub fn confirm(&mut self, from: &PeerId, message: &ExchangeMessage) {
+        let Some(remote) = self.remotes.get_mut(from).filter(|it| it.incarnation == message.incarnation)
+        else {
+            return;
+        };
+        remote.has_sent_all |= message.is_complete;
+        if !message.updates.is_empty() {
             (remote.stored, remote.is_owed_answer) = (remote.stored.max(message.number), true);
         }
     }

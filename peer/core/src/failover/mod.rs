@@ -8,15 +8,21 @@
 //! messages.
 
 mod exchange;
+mod filter_history;
 mod numbers;
 mod parked;
 mod replica;
+mod selection;
 mod serving_peers;
+mod stored;
 
 pub use exchange::{CursorExchange, ExchangeMessage, Phase, Replicas, Route, SILENCE_MAX};
+pub use filter_history::{FilterHistory, FilterUse};
 pub use numbers::{AcknowledgedNumbers, Numbered, Stream};
 pub use parked::{PARKED_MAX, ParkedEntry, ParkedSet, ParkedState, REASON_CHARS_MAX};
 pub use replica::{Claim, CursorIdentity, CursorReplica, SharedFilter};
+pub use selection::{RegisterLabel, Selection};
 pub use serving_peers::{KEEPERS_MAX, ServingPeers};
+pub use stored::{CursorChange, ReplicatedCursor};
 
 pub use crate::shared_key::SharedKey;

@@ -11,13 +11,14 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::filter_history::FilterHistory;
 use super::numbers::AcknowledgedNumbers;
 use super::parked::ParkedSet;
 use crate::register::RegisterId;
 use crate::types::PeerId;
 
 /// Upper bounds of the encoded size of a replica's parts, without their texts and lists.
-const HEAD_BYTES: usize = 96;
+const HEAD_BYTES: usize = 108;
 const ENTRY_BYTES: usize = 80;
 const RANGE_BYTES: usize = 20;
 
@@ -88,6 +89,8 @@ pub struct CursorReplica {
     pub claim: Option<Claim>,
     /// Belongs to the claim.
     pub filter: Option<SharedFilter>,
+    /// All filters with which it was read. An update has either the whole history or none of it.
+    pub history: FilterHistory,
     /// The transactions that kept failing.
     pub parked: ParkedSet,
     /// The progress.
@@ -124,6 +127,7 @@ impl CursorReplica {
         if (other.claim, &other.filter) > (self.claim, &self.filter) {
             (self.claim, self.filter) = (other.claim, other.filter.clone());
         }
+        self.history.merge(&other.history);
         self.parked.merge(&other.parked);
         self.acknowledged.merge(&other.acknowledged);
     }
@@ -132,7 +136,10 @@ impl CursorReplica {
     pub fn private_registers(&self) -> impl Iterator<Item = RegisterId> {
         let of_filter = self.filter.iter().flat_map(|filter| filter.private.iter().copied());
         let of_parked = self.parked.iter().filter_map(|(_, entry)| entry.private);
-        of_filter.chain(of_parked).chain(self.acknowledged.iter().filter_map(|(stream, _)| stream.private()))
+        of_filter
+            .chain(self.history.private_registers())
+            .chain(of_parked)
+            .chain(self.acknowledged.iter().filter_map(|(stream, _)| stream.private()))
     }
 
     /// What a remote peer lacks that has been sent `known`, is a member of the private registers `shared`, and has `room` bytes left in
@@ -149,19 +156,25 @@ impl CursorReplica {
         let is_shared = |private: Option<RegisterId>| private.is_none_or(|id| shared.contains(&id));
         let filter =
             self.filter.as_ref().filter(|filter| filter.private.iter().all(|id| shared.contains(id)));
-        let has_new_head = known.is_none_or(|known| {
-            known.claim != self.claim || filter.is_some() && known.filter.as_ref() != filter
+        let has_new_history = known.is_none_or(|known| {
+            known.history != self.history
+                && known.history.limited_to(shared) != self.history.limited_to(shared)
         });
+        let has_new_head = has_new_history
+            || known.is_none_or(|known| {
+                known.claim != self.claim || filter.is_some() && known.filter.as_ref() != filter
+            });
         let mut update = Self {
             claim: self.claim,
             filter: filter.filter(|_| has_new_head).cloned(),
+            history: if has_new_history { self.history.limited_to(shared) } else { FilterHistory::default() },
             ..Self::empty(self.identity)
         };
         let filter_bytes = update
             .filter
             .as_ref()
             .map_or(0, |filter| filter.encoded.len() + RANGE_BYTES * filter.private.len());
-        let mut left = room.checked_sub(HEAD_BYTES + filter_bytes);
+        let mut left = room.checked_sub(HEAD_BYTES + filter_bytes + update.history.encoded_bytes_max());
         let has_room_for_head = left.is_some();
         let mut fits = |bytes: usize| {
             left = left.and_then(|left| left.checked_sub(bytes));
@@ -196,6 +209,9 @@ impl CursorReplica {
         }
         if update.filter.is_some() || self.claim != update.claim {
             (self.claim, self.filter) = (update.claim, update.filter.clone());
+        }
+        if !update.history.uses.is_empty() {
+            self.history.clone_from(&update.history);
         }
         self.parked.extend(update.parked.iter().map(|(id, entry)| (*id, entry.clone())));
         for (stream, ranges) in update.acknowledged.iter() {

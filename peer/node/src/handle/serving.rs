@@ -48,10 +48,8 @@ pub enum Duty {
     /// It does.
     #[default]
     Serving,
-    /// It gives no new batches, and waits for the last acknowledgements.
+    /// It gives no new batches, waits for the last acknowledgements, and sends its progress to the others.
     Closing,
-    /// It takes no acknowledgements either, and sends its progress to the others.
-    HandingOver,
     /// The others have taken over.
     HandedOver,
 }

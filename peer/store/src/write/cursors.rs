@@ -132,7 +132,9 @@ impl CursorPlanner<'_> {
             let record =
                 ReplicaRecord { update: sorcha_peer_wire::encode_replica(name, update), exported_to };
             // Twice where its loss would skip a transaction, so that one changed bit cannot cause that.
-            if present.is_none_or(|it| it.identity != merged.identity || it.parked != merged.parked) {
+            if present.is_none_or(|it| {
+                it.identity != merged.identity || it.parked != merged.parked || it.history != merged.history
+            }) {
                 self.group.add_change(Change::MergeReplica(record.clone()));
             }
             self.group.add_change(Change::MergeReplica(record));

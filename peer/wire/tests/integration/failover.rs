@@ -5,7 +5,7 @@ use prost::Message as _;
 use sorcha_peer_core::delivery::Series;
 use sorcha_peer_core::failover::{
     Claim, CursorIdentity, CursorReplica, ExchangeMessage, ParkedEntry, ParkedState, Phase, REASON_CHARS_MAX,
-    SharedFilter, Stream,
+    RegisterLabel, Selection, SharedFilter, Stream,
 };
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
@@ -30,6 +30,13 @@ fn replica() -> CursorReplica {
         parked: entries.into_iter().map(entry).collect(),
         ..CursorReplica::empty(CursorIdentity { life: 6, started_unix_ms: 7 })
     };
+    let labels = [(RegisterLabel::all(), None), (RegisterLabel::Name("a/b".to_owned()), Some(register))];
+    replica.history.adopt(
+        &Selection { labels: labels.into(), origins: [peer].into() },
+        1,
+        WallTime::from_unix_ms(2),
+    );
+    replica.history.mark_passed(WallTime::from_unix_ms(4));
     for series in [Series::AllOpen, Series::Open(register), Series::Private(register)] {
         replica.acknowledged.add(Stream { incarnation: 8, origin: peer, series }, &[(1, 9), (11, u64::MAX)]);
     }
@@ -44,6 +51,7 @@ fn message(phase: Phase) -> ExchangeMessage {
         stored: 4,
         phase,
         is_complete: true,
+        in_use: vec![9],
         updates: vec![
             ("shop/orders".to_owned(), replica()),
             ("shop/new".to_owned(), CursorReplica::default()),

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use http::StatusCode;
-use sorcha_peer_core::delivery::RetryPolicy;
 use sorcha_peer_core::failover::PARKED_MAX;
+use sorcha_peer_cursors::{RetryPolicy, SetAside, Take};
 use sorcha_proto::v1;
 
 use crate::auth::access::Permission;
@@ -16,13 +16,15 @@ use crate::publish::ack_level::WAIT_MS_MAX;
 use crate::rest::event_json::{self, BatchJson};
 use crate::rest::parameters::{NUMBER, Parameter, TEXT, ValueType, millis, number, text};
 use crate::rest::query::Query;
-use crate::rest::route::{ApiState, Route};
-use crate::rest::routes::subscribe::{BODIES, ERASURES, FROM, ORIGIN, REGISTER, TAKE_OVER, parse_open};
+use crate::rest::route::Route;
+use crate::rest::routes::subscribe::{
+    BODIES, ERASURES, FROM, ORIGIN, REGISTER, TAKE_OVER, parse_open, parse_start,
+};
 use crate::subscribe::take_request::{
     BACKOFF_MS_DEFAULT, BACKOFF_MS_MAX, BATCH_MAX, BatchResult, LEASE_MS_DEFAULT, LEASE_MS_MAX,
-    PARK_AFTER_MAX, TakeRequest,
+    PARK_AFTER_MAX, TakeRequest, read_results,
 };
-use crate::subscribe::{cursors, parked};
+use crate::subscribe::{batches, cursors, parked};
 use crate::transactions::lookup::IdPrefix;
 
 /// Default number of events in a batch.
@@ -50,6 +52,13 @@ const PROCESSED: Parameter =
     );
 const FAILED: Parameter = Parameter::query("failed", number(0, BATCH_MAX as u64, Some(BATCH_MAX as u64)))
     .description("Number of events that failed, directly after the processed ones. Any later events count as not attempted");
+const RESULTS: Parameter = Parameter::query("results", text(BATCH_MAX, Some("")))
+    .description("Replaces `processed` and `failed` with one character for each event of the batch: `a` acknowledges it, `f` says that it has failed, and `-` or no character leaves it open");
+const ORDERED: Parameter = Parameter::query("ordered", ValueType::Boolean { default: false }).description(
+    "Wait until no other batch of the cursor is leased, so that several consumers keep the order",
+);
+const TO: Parameter =
+    Parameter::query("to", TEXT).description("`earliest`, `latest`, or a time (RFC 3339)").required();
 const REASON: Parameter = Parameter::query("reason", text(usize::MAX, Some("")))
     .description("Human-readable reason for the failure, truncated to 200 characters");
 const PARK_AFTER: Parameter = Parameter::query("parkAfter", number(0, PARK_AFTER_MAX, Some(0))).description(
@@ -63,10 +72,10 @@ const BATCH: Parameter = Parameter::query("batch", text(BATCH_NAME_CHARS_MAX, No
 const PROCESSED_SO_FAR: Parameter = Parameter::query("processed", number(0, BATCH_MAX as u64, Some(0)))
     .description("How many events are processed, counted from the beginning of the batch");
 const ID: Parameter = Parameter::query("id", TEXT)
-    .description("Id of a parked transaction, or at least its first 8 digits")
+    .description("Id of a transaction, or at least its first 8 digits")
     .repeated(PARKED_MAX);
 const ALL: Parameter = Parameter::query("all", ValueType::Boolean { default: false })
-    .description("All parked transactions, instead of `id`");
+    .description("All of them, instead of `id`");
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -93,20 +102,20 @@ pub(super) fn routes() -> Vec<Route> {
             .description("Marks the delivery at `position` and all earlier ones of this subscription as processed. The response comes when that is durable. If another subscriber has taken over the cursor, the status is 409.")
             .schema::<v1::Cursor>()
             .parameters(&[NAME, POSITION, GENERATION])
-            .errors(&[404, 409])
+            .errors(&[404, 409, 421])
             .example("curl --request POST 'http://HOST/v1/cursors/app/ack?position=7&generation=G'"),
         Route::post("/v1/cursors/{name}/take", "take", Permission::Application, take_batch)
             .summary("Take the next batch of transactions, as one of several consumers of a cursor")
             .description("Each transaction goes to one consumer. A batch that is not acknowledged within `lease` goes to another one. `events` are those of `/v1/subscribe`, without bodies of more than 64 KiB: read these from `/v1/transactions/{id}/body`.")
             .schema::<BatchJson>()
-            .parameters(&[NAME, MAX, WAIT, LEASE, DONE, PROCESSED, FAILED, REASON, PARK_AFTER, BACKOFF, FROM, REGISTER, ORIGIN, BODIES, ERASURES, TAKE_OVER])
+            .parameters(&[NAME, MAX, WAIT, LEASE, DONE, PROCESSED, FAILED, RESULTS, REASON, ORDERED, PARK_AFTER, BACKOFF, FROM, REGISTER, ORIGIN, BODIES, ERASURES, TAKE_OVER])
             .errors(&[409, 421, 429])
             .example("curl --request POST 'http://HOST/v1/cursors/app/take?max=100&wait=10s'"),
         Route::post("/v1/cursors/{name}/extend", "extendLease", Permission::Application, extend_lease)
             .summary("Extend the lease of a batch, and acknowledge its first events")
             .description("`lease` counts from now. No batch is leased for more than 12 hours in all.")
             .schema::<v1::LeaseExtension>()
-            .parameters(&[NAME, BATCH, LEASE, PROCESSED_SO_FAR])
+            .parameters(&[NAME, BATCH, LEASE, PROCESSED_SO_FAR, RESULTS, REASON])
             .errors(&[409, 421])
             .example("curl --request POST 'http://HOST/v1/cursors/app/extend?batch=1-1&lease=60s'"),
         Route::post("/v1/cursors/{name}/release", "releaseLeases", Permission::Application, release_leases)
@@ -138,84 +147,117 @@ pub(super) fn routes() -> Vec<Route> {
             .parameters(&[NAME, ID, ALL])
             .errors(&[404, 409])
             .example("curl --request POST 'http://HOST/v1/cursors/app/parked/drop?all=true'"),
+        Route::post("/v1/cursors/{name}/failing/park", "parkFailing", Permission::Application, park_failing)
+            .summary("Park transactions that have failed and are being retried")
+            .description("A cursor has room for 1,000 parked transactions. `remaining` counts those that are still retried.")
+            .schema::<v1::SetAside>()
+            .parameters(&[NAME, ID, ALL])
+            .errors(&[404, 409, 421])
+            .example("curl --request POST 'http://HOST/v1/cursors/app/failing/park?all=true'"),
+        Route::post("/v1/cursors/{name}/failing/drop", "dropFailing", Permission::Application, drop_failing)
+            .summary("Drop transactions that have failed and are being retried, so that this cursor never delivers them")
+            .description("They stay in the store.")
+            .schema::<v1::SetAside>()
+            .parameters(&[NAME, ID, ALL])
+            .errors(&[404, 409, 421])
+            .example("curl --request POST 'http://HOST/v1/cursors/app/failing/drop?all=true'"),
+        Route::post("/v1/cursors/{name}/move", "moveCursor", Permission::Application, move_cursor)
+            .summary("Move a cursor back or forward")
+            .description("Ends its leases and its subscription, and keeps its parked transactions. A time refers to the arrival of transactions at this peer.")
+            .schema::<v1::Cursor>()
+            .parameters(&[NAME, TO])
+            .errors(&[404, 421])
+            .example("curl --request POST 'http://HOST/v1/cursors/app/move?to=earliest'"),
     ]
 }
 
-async fn list_cursors(State(api): State<ApiState>, context: RequestContext) -> JsonResult<v1::Cursors> {
-    Ok(Json(cursors::list(&context, &api.shared_cursors).await?))
+async fn list_cursors(context: RequestContext) -> JsonResult<v1::Cursors> {
+    Ok(Json(cursors::list(&context).await?))
 }
 
-async fn get_cursor(
-    State(api): State<ApiState>,
-    context: RequestContext,
-    Path(name): Path<String>,
-) -> JsonResult<v1::Cursor> {
-    Ok(Json(cursors::get(&context, &api.shared_cursors, &name).await?))
+async fn get_cursor(context: RequestContext, Path(name): Path<String>) -> JsonResult<v1::Cursor> {
+    Ok(Json(cursors::get(&context, &name).await?))
 }
 
-async fn delete_cursor(
-    State(api): State<ApiState>,
-    context: RequestContext,
-    Path(name): Path<String>,
-) -> Result<StatusCode, ApiError> {
-    cursors::delete(&context, &api.shared_cursors, &name).await?;
+async fn delete_cursor(context: RequestContext, Path(name): Path<String>) -> Result<StatusCode, ApiError> {
+    cursors::delete(&context, &name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 async fn acknowledge(
-    State(api): State<ApiState>,
     context: RequestContext,
     Path(name): Path<String>,
     query: Query,
 ) -> JsonResult<v1::Cursor> {
     let (generation, position) = (query.number(&GENERATION), query.number(&POSITION));
-    Ok(Json(cursors::acknowledge(&context, &api.shared_cursors, &name, generation, position).await?))
+    Ok(Json(cursors::acknowledge(&context, &name, generation, position).await?))
 }
 
 async fn take_batch(
-    State(api): State<ApiState>,
     context: RequestContext,
     Path(name): Path<String>,
     query: Query,
 ) -> JsonResult<BatchJson> {
     let request = TakeRequest {
         open: parse_open(&name, &query)?,
-        max: query.number(&MAX) as usize,
-        wait: Duration::from_millis(query.number(&WAIT)),
-        lease: Duration::from_millis(query.number(&LEASE)),
-        policy: RetryPolicy {
-            park_after: query.number(&PARK_AFTER) as u32,
-            backoff: Duration::from_millis(query.number(&BACKOFF)),
+        take: Take {
+            is_ordered: query.flag(&ORDERED),
+            max: query.number(&MAX) as usize,
+            wait: Duration::from_millis(query.number(&WAIT)),
+            lease: Duration::from_millis(query.number(&LEASE)),
+            policy: RetryPolicy {
+                park_after: query.number(&PARK_AFTER) as u32,
+                backoff: Duration::from_millis(query.number(&BACKOFF)),
+            },
         },
         done: BatchResult {
             batch: query.text(&DONE).to_owned(),
-            processed: query.number(&PROCESSED) as usize,
-            failed: query.number(&FAILED) as usize,
+            results: read_results(
+                query.text(&RESULTS),
+                query.number(&PROCESSED) as usize,
+                query.number(&FAILED) as usize,
+            )?,
             reason: query.text(&REASON).to_owned(),
         },
     };
-    let batch = api.shared_cursors.take(&context, request).await?;
+    let batch = batches::take(&context, request).await?;
     // The same on both ports, because clients record it in their databases.
     Ok(Json(event_json::batch(batch, context.access.stored_cursor(&name).replacen('/', ":", 1))))
 }
 
 async fn extend_lease(
-    State(api): State<ApiState>,
     context: RequestContext,
     Path(name): Path<String>,
     query: Query,
 ) -> JsonResult<v1::LeaseExtension> {
-    let (processed, lease) =
-        (query.number(&PROCESSED_SO_FAR) as usize, Duration::from_millis(query.number(&LEASE)));
-    Ok(Json(api.shared_cursors.extend(&context, &name, query.text(&BATCH), processed, lease).await?))
+    let done = BatchResult {
+        batch: query.text(&BATCH).to_owned(),
+        results: read_results(query.text(&RESULTS), query.number(&PROCESSED_SO_FAR) as usize, 0)?,
+        reason: query.text(&REASON).to_owned(),
+    };
+    Ok(Json(batches::extend(&context, &name, done, Duration::from_millis(query.number(&LEASE))).await?))
 }
 
-async fn release_leases(
-    State(api): State<ApiState>,
+async fn move_cursor(
     context: RequestContext,
-    Path(name): Path<String>,
+    Path(cursor): Path<String>,
+    query: Query,
 ) -> JsonResult<v1::Cursor> {
-    Ok(Json(cursors::release(&context, &api.shared_cursors, &name).await?))
+    let (mut open, to) = (v1::SubscribeOpen { cursor, ..v1::SubscribeOpen::default() }, query.text(&TO));
+    parse_start(to, &mut open).map_err(|_| {
+        let shown = sorcha_text::excerpt(to);
+        ApiError::invalid(
+            TO.name,
+            format!(
+                "to '{shown}' is not valid: write earliest, latest, or a time such as 2026-01-31T12:00:00Z"
+            ),
+        )
+    })?;
+    Ok(Json(cursors::move_to(&context, &open).await?))
+}
+
+async fn release_leases(context: RequestContext, Path(name): Path<String>) -> JsonResult<v1::Cursor> {
+    Ok(Json(cursors::release(&context, &name).await?))
 }
 
 async fn list_parked(
@@ -242,12 +284,33 @@ async fn drop_parked(
     Path(name): Path<String>,
     query: Query,
 ) -> JsonResult<v1::ParkedTransactions> {
-    let ids = parse_ids(&query)?;
+    Ok(Json(parked::discard(&context, &name, &parse_choice(&query, "drop")?).await?))
+}
+
+async fn park_failing(
+    context: RequestContext,
+    Path(name): Path<String>,
+    query: Query,
+) -> JsonResult<v1::SetAside> {
+    Ok(Json(parked::set_aside(&context, &name, SetAside::Park, &parse_choice(&query, "park")?).await?))
+}
+
+async fn drop_failing(
+    context: RequestContext,
+    Path(name): Path<String>,
+    query: Query,
+) -> JsonResult<v1::SetAside> {
+    Ok(Json(parked::set_aside(&context, &name, SetAside::Drop, &parse_choice(&query, "drop")?).await?))
+}
+
+/// The ids of a request that applies to all transactions only if it says so.
+fn parse_choice(query: &Query, verb: &str) -> Result<Vec<IdPrefix>, ApiError> {
+    let ids = parse_ids(query)?;
     if ids.is_empty() != query.flag(&ALL) {
         return Err(ApiError::invalid(
             "id",
-            "name the transactions to drop: either with id, or with all=true",
+            format!("name the transactions to {verb}: either with id, or with all=true"),
         ));
     }
-    Ok(Json(parked::discard(&context, &name, &ids).await?))
+    Ok(ids)
 }

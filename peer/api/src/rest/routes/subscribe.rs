@@ -27,7 +27,8 @@ use crate::rest::query::Query;
 use crate::rest::route::{ApiState, Route};
 use crate::subscribe::client_kind::check_subscription_request;
 use crate::subscribe::deliveries::OutgoingEvent;
-use crate::subscribe::subscription::{self, CURSOR_CHARS_MAX, FILTER_MAX, SubscriptionRequest};
+use crate::subscribe::filter::{CURSOR_CHARS_MAX, FILTER_MAX};
+use crate::subscribe::subscription::{self, SubscriptionRequest};
 
 /// Interval of comments on a silent connection, which proxies close after 30 s or more.
 const HEARTBEAT: Duration = Duration::from_secs(10);
@@ -58,7 +59,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/v1/subscribe", "subscribe", Permission::Application, subscribe)
             .head(Permission::Public, describe_stream)
             .summary("Subscribe to transactions as server-sent events")
-            .description("Events: `open` {cursor, generation, position, and `warning` if an origin can match nothing}, `transaction` (a Transaction with body in base64, more, late, and idempotencyHash if a retry at another peer may duplicate it), `body` {position, body, more} for further parts of a large body, `caught-up` {position}, `gap` {from, to} for positions whose transactions retention removed, `origin-gap` {origin, incarnation, fromSequence, toSequence, removed, register} for sequence numbers of an origin that have not arrived in time, `erasure` (an Erasure) with erasures=true, `end` (a Problem) before the peer closes the stream. A client without a cursor continues after the event whose id it sends in Last-Event-ID, a client with a cursor after its last acknowledgement.")
+            .description("Events: `open` {cursor, generation, position, and `warning` if an origin can match nothing}, `transaction` (a Transaction with body in base64, more, late, and idempotencyHash if a retry at another peer may duplicate it), `body` {position, body, more} for further parts of a large body, `caught-up` {position}, `gap` {from, to} for positions whose transactions retention removed, or with `reason` for transactions that the cursor passed under another filter, `origin-gap` {origin, incarnation, fromSequence, toSequence, removed, register} for sequence numbers of an origin that have not arrived in time, `erasure` (an Erasure) with erasures=true, `end` (a Problem) before the peer closes the stream. A client without a cursor continues after the event whose id it sends in Last-Event-ID, a client with a cursor after its last acknowledgement.")
             .responds(200, "text/event-stream")
             .schema::<v1::Transaction>()
             .parameters(&[CURSOR, FROM, REGISTER, ORIGIN, BODIES, ERASURES, TAKE_OVER, LAST_EVENT_ID])
@@ -83,9 +84,9 @@ async fn subscribe(
     let resume = resume.transpose()?;
     let cursor = open.cursor.clone();
     let warning = open.origins.iter().find_map(|origin| origin_warning(origin));
-    let request = SubscriptionRequest { open, resume, requests: None, client, is_shared: false };
+    let request = SubscriptionRequest { open, resume, requests: None, client };
     let (start, queued, ended) =
-        subscription::start_stream(context, Arc::clone(&api.subscriptions), request).await?;
+        subscription::start_stream(context, Arc::clone(&api.streams), request).await?;
     let mut open = json!({ "cursor": cursor, "generation": start.generation, "position": start.position });
     if let Some(warning) = warning {
         open["warning"] = warning.into();
@@ -124,7 +125,7 @@ pub(super) fn parse_open(cursor: &str, query: &Query) -> Result<SubscribeOpen, A
 }
 
 /// Sets the start from `earliest`, `latest`, a position or a time.
-fn parse_start(text: &str, open: &mut SubscribeOpen) -> Result<(), ApiError> {
+pub(super) fn parse_start(text: &str, open: &mut SubscribeOpen) -> Result<(), ApiError> {
     let start = match text {
         "earliest" => Start::Earliest,
         "latest" => Start::Latest,

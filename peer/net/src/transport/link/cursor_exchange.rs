@@ -21,6 +21,6 @@ impl CursorInbox {
     pub(super) fn receive(&self, from: PeerId, message: v1::CursorExchange) -> bool {
         let inbox = self.0.lock();
         let messages = inbox.as_ref().filter(|(keepers, _)| keepers.contains(&from));
-        messages.map(|(_, messages)| messages.try_send((from, message))).is_some()
+        messages.map(|(_, messages)| messages.try_send((from, message)).ok()).is_some()
     }
 }

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::types::Time;
+use sorcha_peer_core::types::Time;
 
 /// The longest time for which a consumer has a batch, with all extensions: half a day.
 pub const LEASE_MAX: Duration = Duration::from_hours(12);
@@ -30,13 +30,38 @@ pub struct RetryPolicy {
     pub backoff: Duration,
 }
 
+/// What a consumer has done with one event of its batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventResult {
+    Processed,
+    Failed,
+    /// The consumer has not begun it, or still works on it.
+    Open,
+}
+
+/// What a consumer has done with a batch. Events count from the beginning of the batch, and those that are not mentioned are open.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BatchResults {
+    /// The first events are processed, and any of the next `failed` ones may have caused a failure.
+    Counts {
+        processed: usize,
+        failed: usize,
+    },
+    Each(Vec<EventResult>),
+}
+
+impl BatchResults {
+    /// The consumer has not begun the batch.
+    pub const NONE: Self = Self::Counts { processed: 0, failed: 0 };
+}
+
 /// A delivery and its history.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Job<T> {
+pub(crate) struct Job<T> {
     /// What the caller needs to deliver it again.
-    pub item: T,
+    pub(crate) item: T,
     /// Attempts that have failed, or whose lease has ended.
-    pub failures: u32,
+    pub(crate) failures: u32,
     /// `false`: a gap, which is never parked and says nothing about the consumers.
     is_transaction: bool,
     /// It was parked before, so its failure says nothing about the consumers either.
@@ -49,7 +74,7 @@ pub struct Job<T> {
 
 impl<T> Job<T> {
     /// A first attempt.
-    pub fn new(item: T, is_transaction: bool) -> Self {
+    pub(crate) fn new(item: T, is_transaction: bool) -> Self {
         let (failures, was_parked) = (0, false);
         Self {
             item,
@@ -62,31 +87,56 @@ impl<T> Job<T> {
     }
 
     /// A new first attempt at a parked transaction.
-    pub fn unparked(item: T) -> Self {
+    pub(crate) fn unparked(item: T) -> Self {
         Self { was_parked: true, ..Self::new(item, true) }
     }
 }
 
 /// A batch that is with a consumer.
 #[derive(Debug)]
-pub struct Lease<T> {
+pub(crate) struct Lease<T> {
     /// When the consumer got it.
-    pub granted: Time,
+    pub(crate) granted: Time,
     /// When it ends.
-    pub until: Time,
-    /// The deliveries that are not processed.
-    pub jobs: Vec<Job<T>>,
-    /// The deliveries before them.
-    processed: usize,
+    pub(crate) until: Time,
+    /// The deliveries that have no result yet, each with its index in the batch.
+    pub(crate) jobs: Vec<(usize, Job<T>)>,
+}
+
+impl<T> Lease<T> {
+    /// Takes out the deliveries that are processed, and those that have failed.
+    fn take_results(&mut self, results: &BatchResults) -> (Vec<Job<T>>, Vec<Job<T>>) {
+        let (mut done, mut failed) = (Vec::new(), Vec::new());
+        for (index, job) in std::mem::take(&mut self.jobs) {
+            let result = match results {
+                BatchResults::Each(each) => each.get(index).copied().unwrap_or(EventResult::Open),
+                BatchResults::Counts { processed, .. } if index < *processed => EventResult::Processed,
+                BatchResults::Counts { processed, failed } if index - processed < *failed => {
+                    EventResult::Failed
+                }
+                BatchResults::Counts { .. } => EventResult::Open,
+            };
+            match result {
+                EventResult::Processed => done.push(job),
+                EventResult::Failed => failed.push(job),
+                EventResult::Open => self.jobs.push((index, job)),
+            }
+        }
+        (done, failed)
+    }
+
+    fn into_jobs(self) -> Vec<Job<T>> {
+        self.jobs.into_iter().map(|(_, job)| job).collect()
+    }
 }
 
 /// The deliveries of one cursor that are with a consumer, or wait to be delivered again.
 #[derive(Debug)]
-pub struct WorkQueue<T> {
+pub(crate) struct WorkQueue<T> {
     /// Of the consumer that has asked last.
-    pub policy: RetryPolicy,
+    pub(crate) policy: RetryPolicy,
     /// How many more transactions the caller can park.
-    pub parking_room: usize,
+    pub(crate) parking_room: usize,
     leases: BTreeMap<u64, Lease<T>>,
     last_batch: u64,
     /// To be repeated at once, in order.
@@ -123,66 +173,69 @@ impl<T> Default for WorkQueue<T> {
 
 impl<T> WorkQueue<T> {
     /// The batches that are with consumers, by number.
-    pub fn leases(&self) -> impl Iterator<Item = (u64, &Lease<T>)> {
+    pub(crate) fn leases(&self) -> impl Iterator<Item = (u64, &Lease<T>)> {
         self.leases.iter().map(|(batch, lease)| (*batch, lease))
     }
 
     /// Deliveries that are with consumers.
-    pub fn leased(&self) -> usize {
+    pub(crate) fn leased(&self) -> usize {
         self.leases.values().map(|lease| lease.jobs.len()).sum()
     }
 
     /// Deliveries that have failed and wait for their next attempt.
-    pub fn retrying(&self) -> usize {
+    pub(crate) fn retrying(&self) -> usize {
         self.retries.len() + self.returned.iter().filter(|job| job.failures > 0).count()
     }
 
     /// All deliveries that are neither processed nor parked.
-    pub fn unfinished(&self) -> usize {
+    pub(crate) fn unfinished(&self) -> usize {
         self.leased() + self.returned.len() + self.retries.len()
     }
 
     /// Whether so many transactions fail that none is parked.
-    pub fn is_outage(&self) -> bool {
+    pub(crate) fn is_outage(&self) -> bool {
         self.failing > FAILING_MAX
     }
 
     /// Hands deliveries to a consumer. Returns the number of the batch.
-    pub fn grant(&mut self, jobs: Vec<Job<T>>, lease: Duration, now: Time) -> u64 {
+    pub(crate) fn grant(&mut self, jobs: Vec<Job<T>>, lease: Duration, now: Time) -> u64 {
         self.last_batch += 1;
-        self.leases.insert(self.last_batch, Lease { granted: now, until: now + lease, jobs, processed: 0 });
+        let jobs = jobs.into_iter().enumerate().collect();
+        self.leases.insert(self.last_batch, Lease { granted: now, until: now + lease, jobs });
         self.last_batch
     }
 
-    /// Takes back all but the first `count` deliveries of a batch that the consumer has not got yet.
-    pub fn shorten(&mut self, batch: u64, count: usize) {
-        let rest = self.leases.get_mut(&batch).map(|lease| lease.jobs.split_off(count.min(lease.jobs.len())));
-        self.give_back(rest.unwrap_or_default());
-    }
-
-    /// Extends a lease from now on. `processed` counts from the beginning of the batch; returns those of them that are new. `None`: the
-    /// lease has ended.
-    pub fn extend(&mut self, batch: u64, processed: usize, duration: Duration, now: Time) -> Option<Vec<T>> {
+    /// Extends a lease from now on, for the deliveries that are still open. Returns those that are newly processed; `None`: the lease has
+    /// ended.
+    pub(crate) fn extend(
+        &mut self,
+        batch: u64,
+        results: &BatchResults,
+        duration: Duration,
+        now: Time,
+    ) -> Option<Vec<T>> {
         let lease = self.leases.get_mut(&batch).filter(|lease| now < lease.granted + LEASE_MAX)?;
         lease.until = (now + duration).min(lease.granted + LEASE_MAX);
-        self.take_processed(batch, processed)
+        let (done, failed) = lease.take_results(results);
+        Some(self.apply(batch, done, failed, results, now))
     }
 
-    /// Ends a batch, and returns what is new among its first `processed` deliveries. The next `failed` ones have failed; the consumer has
-    /// not begun the rest. `None`: the lease has ended before.
-    pub fn finish(&mut self, batch: u64, processed: usize, failed: usize, now: Time) -> Option<Vec<T>> {
-        let done = self.take_processed(batch, processed)?;
-        let mut jobs = self.leases.remove(&batch)?.jobs;
-        self.give_back(jobs.split_off(failed.min(jobs.len())));
-        self.fail(jobs, now);
-        Some(done)
+    /// As [`Self::extend`], but ends the batch. Its open deliveries go to the next consumer.
+    pub(crate) fn finish(&mut self, batch: u64, results: &BatchResults, now: Time) -> Option<Vec<T>> {
+        let mut lease = self.leases.remove(&batch)?;
+        let (done, failed) = lease.take_results(results);
+        self.give_back(lease.into_jobs());
+        Some(self.apply(batch, done, failed, results, now))
     }
 
-    fn take_processed(&mut self, batch: u64, processed: usize) -> Option<Vec<T>> {
-        let lease = self.leases.get_mut(&batch)?;
-        let count = processed.saturating_sub(lease.processed).min(lease.jobs.len());
-        lease.processed += count;
-        let done: Vec<Job<T>> = lease.jobs.drain(..count).collect();
+    fn apply(
+        &mut self,
+        batch: u64,
+        done: Vec<Job<T>>,
+        failed: Vec<Job<T>>,
+        results: &BatchResults,
+        now: Time,
+    ) -> Vec<T> {
         if done.iter().any(|job| job.is_transaction) {
             if self.is_outage() {
                 self.retries.iter_mut().for_each(|(due, _)| *due = Time::default());
@@ -190,26 +243,28 @@ impl<T> WorkQueue<T> {
             (self.successes, self.failing) = (self.successes + 1, 0);
             self.last_succeeded_batch = self.last_succeeded_batch.max(batch);
         }
-        Some(done.into_iter().map(|job| job.item).collect())
+        self.fail(failed, matches!(results, BatchResults::Each(_)), now);
+        done.into_iter().map(|job| job.item).collect()
     }
 
     /// Ends the leases whose time is over. Any of their deliveries may have made the consumer fail.
-    pub fn expire(&mut self, now: Time) {
+    pub(crate) fn expire(&mut self, now: Time) {
         let ended: Vec<_> = self.leases.extract_if(.., |_, lease| lease.until <= now).collect();
         // The latest batch first, so that the deliveries of the earliest come first in the end.
         for (_, lease) in ended.into_iter().rev() {
-            self.fail(lease.jobs, now);
+            self.fail(lease.into_jobs(), false, now);
         }
     }
 
     /// Ends all leases, without counting a failure.
-    pub fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         for lease in std::mem::take(&mut self.leases).into_values().rev() {
-            self.give_back(lease.jobs);
+            self.give_back(lease.into_jobs());
         }
     }
 
-    fn fail(&mut self, mut jobs: Vec<Job<T>>, now: Time) {
+    /// `is_each_at_fault`: the consumer has tried each of the deliveries by itself.
+    fn fail(&mut self, mut jobs: Vec<Job<T>>, is_each_at_fault: bool, now: Time) {
         for job in &mut jobs {
             if job.failures == 0 {
                 job.first_failed_after = self.last_batch;
@@ -218,7 +273,8 @@ impl<T> WorkQueue<T> {
             let is_counted = job.failed_after_successes.replace(self.successes) == Some(self.successes);
             self.failing += usize::from(job.is_transaction && !job.was_parked && !is_counted);
         }
-        let (is_alone, RetryPolicy { park_after, backoff }) = (jobs.len() == 1, self.policy);
+        let (is_alone, RetryPolicy { park_after, backoff }) =
+            (is_each_at_fault || jobs.len() == 1, self.policy);
         let (retried, repeated) = jobs.into_iter().partition(|job| job.is_transaction && park_after > 0);
         self.give_back(repeated);
         for job in retried {
@@ -239,24 +295,45 @@ impl<T> WorkQueue<T> {
     }
 
     /// Delivers a transaction alone, from this time on.
-    pub fn retry(&mut self, job: Job<T>, due: Time) {
+    pub(crate) fn retry(&mut self, job: Job<T>, due: Time) {
         self.retries.insert(self.retries.partition_point(|(other, _)| *other <= due), (due, job));
     }
 
-    /// Forgets these deliveries, unless a consumer has them.
-    pub fn cancel(&mut self, is_cancelled: impl Fn(&T) -> bool) {
-        self.returned.retain(|job| !is_cancelled(&job.item));
-        self.retries.retain(|(_, job)| !is_cancelled(&job.item));
+    /// The transactions that have failed before, including those that a consumer is trying again.
+    pub(crate) fn failing(&self) -> impl Iterator<Item = &Job<T>> {
+        let leased = self.leases.values().flat_map(|lease| lease.jobs.iter().map(|(_, job)| job));
+        let all = leased.chain(&self.returned).chain(self.retries.iter().map(|(_, job)| job));
+        all.filter(|job| job.is_transaction && job.failures > 0)
     }
 
-    fn give_back(&mut self, jobs: Vec<Job<T>>) {
+    /// Transactions that have used up their attempts, and are still retried because too many fail to park them.
+    pub(crate) fn exhausted(&self) -> usize {
+        self.retries.iter().filter(|(_, job)| job.failures >= self.policy.park_after.max(1)).count()
+    }
+
+    /// Takes these deliveries out of the queue. If a consumer has one of them, its result is ignored.
+    pub(crate) fn remove(&mut self, mut is_removed: impl FnMut(&Job<T>) -> bool) -> Vec<Job<T>> {
+        let mut removed = Vec::new();
+        for lease in self.leases.values_mut() {
+            removed.extend(lease.jobs.extract_if(.., |(_, job)| is_removed(job)).map(|(_, job)| job));
+        }
+        let (returned, retries): (VecDeque<_>, VecDeque<_>);
+        (returned, self.returned) = self.returned.drain(..).partition(&mut is_removed);
+        (retries, self.retries) = self.retries.drain(..).partition(|(_, job)| is_removed(job));
+        removed.extend(returned.into_iter().chain(retries.into_iter().map(|(_, job)| job)));
+        self.failing = self.failing.min(self.failing().count());
+        removed
+    }
+
+    /// Delivers these before all others, without counting an attempt.
+    pub(crate) fn give_back(&mut self, jobs: Vec<Job<T>>) {
         for job in jobs.into_iter().rev() {
             self.returned.push_front(job);
         }
     }
 
     /// The next batch of deliveries that must be repeated, at most `max`; empty if new ones come next.
-    pub fn take_repeats(&mut self, max: usize, now: Time) -> Vec<Job<T>> {
+    pub(crate) fn take_repeats(&mut self, max: usize, now: Time) -> Vec<Job<T>> {
         if !self.returned.is_empty() {
             self.retries_from.get_or_insert(now);
             return self.returned.drain(..max.min(self.returned.len())).collect();
@@ -267,14 +344,19 @@ impl<T> WorkQueue<T> {
     }
 
     /// The transactions that are to be parked. They are no longer in the queue.
-    pub fn take_parked(&mut self) -> Vec<Job<T>> {
+    pub(crate) fn take_parked(&mut self) -> Vec<Job<T>> {
         std::mem::take(&mut self.parked)
     }
 
+    /// When the next lease ends.
+    pub(crate) fn next_expiry(&self) -> Option<Time> {
+        self.leases.values().map(|lease| lease.until).min()
+    }
+
     /// When the next lease ends or the next retry is due.
-    pub fn deadline(&self) -> Option<Time> {
+    pub(crate) fn deadline(&self) -> Option<Time> {
         let retry = self.retries.front().map(|(due, _)| self.retries_from.unwrap_or_default().max(*due));
-        self.leases.values().map(|lease| lease.until).chain(retry).min()
+        self.next_expiry().into_iter().chain(retry).min()
     }
 }
 

@@ -8,6 +8,10 @@ fn at(seconds: u64) -> Time {
     Time::from_micros(seconds * 1_000_000)
 }
 
+fn counts(processed: usize, failed: usize) -> BatchResults {
+    BatchResults::Counts { processed, failed }
+}
+
 fn grant(queue: &mut WorkQueue<u32>, items: &[u32], seconds: u64) -> u64 {
     queue.grant(items.iter().map(|item| Job::new(*item, true)).collect(), Duration::from_secs(seconds), at(0))
 }
@@ -28,9 +32,9 @@ fn an_expired_lease_is_delivered_again_in_order() {
     queue.expire(at(15));
     assert_eq!(repeats(&mut queue, 2), [(1, 1), (2, 1)]);
     assert_eq!(repeats(&mut queue, 9), [(3, 1), (6, 1)]);
-    assert_eq!(queue.finish(first, 3, 0, at(15)), None, "another consumer has it");
-    assert_eq!(queue.finish(third, 1, 0, at(15)), None);
-    assert_eq!(queue.finish(second, usize::MAX, 0, at(15)), Some(vec![4, 5]));
+    assert_eq!(queue.finish(first, &counts(3, 0), at(15)), None, "another consumer has it");
+    assert_eq!(queue.finish(third, &counts(1, 0), at(15)), None);
+    assert_eq!(queue.finish(second, &counts(usize::MAX, 0), at(15)), Some(vec![4, 5]));
     assert_eq!(queue.unfinished(), 0);
 }
 
@@ -38,8 +42,8 @@ fn an_expired_lease_is_delivered_again_in_order() {
 fn the_rest_of_a_batch_comes_before_anything_else_and_only_a_failure_counts() {
     let mut queue = WorkQueue::default();
     let (early, late) = (grant(&mut queue, &[1, 2, 3], 10), grant(&mut queue, &[4, 5], 10));
-    assert_eq!(queue.finish(late, 0, 0, at(0)), Some(vec![]));
-    assert_eq!(queue.finish(early, 1, 1, at(0)), Some(vec![1]));
+    assert_eq!(queue.finish(late, &counts(0, 0), at(0)), Some(vec![]));
+    assert_eq!(queue.finish(early, &counts(1, 1), at(0)), Some(vec![1]));
     assert_eq!(repeats(&mut queue, 9), [(2, 1), (3, 0), (4, 0), (5, 0)]);
 }
 
@@ -47,12 +51,16 @@ fn the_rest_of_a_batch_comes_before_anything_else_and_only_a_failure_counts() {
 fn an_extended_lease_keeps_its_batch_for_half_a_day_at_most() {
     let mut queue = WorkQueue::default();
     let batch = grant(&mut queue, &[1, 2, 3, 4], 10);
-    assert_eq!(queue.extend(batch, 2, MINUTE, at(9)), Some(vec![1, 2]));
+    assert_eq!(queue.extend(batch, &counts(2, 0), MINUTE, at(9)), Some(vec![1, 2]));
     queue.expire(at(68));
-    assert_eq!(queue.extend(batch, 1, LEASE_MAX, at(68)), Some(vec![]), "a late request takes nothing back");
+    assert_eq!(
+        queue.extend(batch, &counts(1, 0), LEASE_MAX, at(68)),
+        Some(vec![]),
+        "a late request takes nothing back"
+    );
     assert_eq!(queue.deadline(), Some(at(0) + LEASE_MAX));
-    assert_eq!(queue.extend(batch, 3, MINUTE, at(0) + LEASE_MAX), None);
-    assert_eq!(queue.finish(batch, 3, 0, at(70)), Some(vec![3]));
+    assert_eq!(queue.extend(batch, &counts(3, 0), MINUTE, at(0) + LEASE_MAX), None);
+    assert_eq!(queue.finish(batch, &counts(3, 0), at(70)), Some(vec![3]));
     queue.release();
     assert_eq!(repeats(&mut queue, 9), [(4, 0)]);
 }
@@ -74,7 +82,7 @@ fn consume(count: u32, is_atomic: bool, fails: impl Fn(u32, Time) -> bool) -> (V
             Some(first) => (first, 1),
         };
         let batch = queue.grant(jobs, MINUTE, now);
-        done.extend(queue.finish(batch, processed, failed, now).expect("leased"));
+        done.extend(queue.finish(batch, &counts(processed, failed), now).expect("leased"));
         parked.extend(queue.take_parked().into_iter().map(|job| job.item));
     }
     done.sort_unstable();
@@ -102,4 +110,25 @@ fn nothing_is_parked_while_everything_fails() {
     let (done, parked) =
         consume(1_200, false, |item, now| item == 900 || (at(0) + FRESH_TURN..at(1_800)).contains(&now));
     assert_eq!((done.len(), parked), (1_199, vec![900]), "after the outage the bad one is found");
+}
+
+#[test]
+fn each_delivery_of_a_batch_has_its_own_result() {
+    use EventResult::{Failed, Open, Processed};
+    let mut queue = WorkQueue::default();
+    let batch = grant(&mut queue, &[1, 2, 3, 4, 5], 10);
+    let early = BatchResults::Each(vec![Open, Processed]);
+    assert_eq!((queue.extend(batch, &early, MINUTE, at(0)), queue.leased()), (Some(vec![2]), 4));
+    let all = BatchResults::Each(vec![Failed, Processed, Open, Processed]);
+    assert_eq!(queue.finish(batch, &all, at(0)), Some(vec![4]));
+    assert_eq!(repeats(&mut queue, 9), [(1, 1), (3, 0), (5, 0)]);
+}
+
+#[test]
+fn removing_a_leased_delivery_does_not_shift_the_results_of_the_others() {
+    let mut queue = WorkQueue::default();
+    let batch = grant(&mut queue, &[1, 2, 3], 10);
+    assert_eq!(queue.remove(|job| job.item == 1).len(), 1);
+    assert_eq!(queue.finish(batch, &counts(0, 1), at(0)), Some(vec![]));
+    assert_eq!(repeats(&mut queue, 9), [(2, 0), (3, 0)]);
 }

@@ -1,0 +1,86 @@
+//! Brings the cursor service the messages of the other keepers, and the health of this peer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_peer_core::types::PeerId;
+use sorcha_peer_cursors::{CursorService, Input, PeerHealth};
+use sorcha_peer_net::transport::{KeeperMessage, Transport};
+use sorcha_peer_node::handle::{NodeHandle, Stopped, describe_difference};
+use sorcha_peer_wire::exchange_from_proto;
+use tokio::sync::mpsc;
+
+use super::driver::CursorDriver;
+use super::reports::name_keeper;
+
+/// How often the service learns of the peer's health, and how often while it waits for the peer to catch up.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+const STARTING_HEALTH_INTERVAL: Duration = Duration::from_millis(200);
+/// Messages that wait for the service. Each keeper has one with updates under way, and sends two heartbeats a second.
+const MESSAGES_MAX: usize = 256;
+
+/// Runs until the peer stops.
+pub(crate) async fn connect(driver: &Arc<CursorDriver>, transport: Transport) {
+    let (transport, (inbox, messages)) =
+        (driver.transport.get_or_init(|| transport), mpsc::channel(MESSAGES_MAX));
+    tokio::select! {
+        _ = report_health(driver, transport, inbox) => {}
+        () = receive(driver, messages) => {}
+    }
+}
+
+async fn report_health(
+    driver: &Arc<CursorDriver>,
+    transport: &Transport,
+    inbox: mpsc::Sender<KeeperMessage>,
+) -> Result<(), Stopped> {
+    let node = &driver.node;
+    let (mut failover, mut keepers) = (node.serving().failover.subscribe(), Vec::new());
+    loop {
+        let is_shared = failover.borrow_and_update().peers().is_some();
+        let current = driver.inspect(CursorService::other_keepers);
+        if keepers != current {
+            transport.set_cursor_keepers(current.clone(), inbox.clone()).await;
+            keepers = current;
+        }
+        let is_starting = !driver.inspect(CursorService::has_started);
+        if is_shared {
+            let status = node.status().await?;
+            let knows_keeper =
+                is_starting && node.peers().await?.iter().any(|known| keepers.contains(&known.peer.id));
+            driver.handle(Input::Health(PeerHealth {
+                is_caught_up: status.caught_up,
+                knows_keeper,
+                has_links: status.peers_linked > 0,
+                has_store_fault: status.store_fault.is_some(),
+            }));
+        }
+        let interval = if is_starting { STARTING_HEALTH_INTERVAL } else { HEALTH_INTERVAL };
+        let _unchanged = tokio::time::timeout(interval, failover.changed()).await;
+    }
+}
+
+async fn receive(driver: &Arc<CursorDriver>, mut messages: mpsc::Receiver<KeeperMessage>) {
+    let mut last_invalid = None;
+    while let Some((from, message)) = messages.recv().await {
+        compare_settings(&driver.node, &from, message.settings);
+        match exchange_from_proto(message) {
+            Ok(message) => driver.handle(Input::Message(from, message)),
+            Err(error) if last_invalid.replace(from) != Some(from) => tracing::warn!(
+                "the progress of a cursor cannot be shared with the other serving peers: peer {from} sent an invalid message: {error}"
+            ),
+            Err(_) => {}
+        }
+    }
+}
+
+fn compare_settings(node: &NodeHandle, remote: &PeerId, theirs: u64) {
+    let name = name_keeper(node, remote);
+    node.serving().port.send_modify(|port| {
+        if theirs == 0 || theirs == port.settings_hash {
+            port.differing.remove(&name);
+        } else if port.differing.insert(name.clone()) {
+            tracing::warn!("{}", describe_difference(&name));
+        }
+    });
+}

@@ -1,0 +1,57 @@
+//! What a subscriber gets, given its request and its rights.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use sorcha_peer_core::delivery::StoredTransaction;
+use sorcha_peer_core::failover::Selection;
+use sorcha_peer_core::types::WallTime;
+
+/// Decides which registers a subscriber gets. It may exclude more than the [`Selection`], such as an open transaction that has the name of
+/// a private register.
+pub trait RegisterRule: Debug + Send + Sync {
+    /// Whether the subscriber gets a transaction or an erasure of this register that arrived at this time.
+    fn matches(&self, register: &str, is_private: bool, received: WallTime) -> bool;
+
+    /// Whether missing sequence numbers concern the subscriber. `register` is `None` if they may be of any open register.
+    fn matches_gap(&self, register: Option<&str>) -> bool;
+}
+
+/// Selects the transactions of a subscription.
+#[derive(Debug)]
+pub struct Filter {
+    pub selection: Selection,
+    /// `false`: the subscriber has named no register, so its rights have decided the selection.
+    pub names_registers: bool,
+    /// The selection as the store keeps it with the cursor, to count how far that is behind.
+    pub encoded: Bytes,
+    pub registers: Box<dyn RegisterRule>,
+    /// Larger bodies are left out.
+    pub body_bytes_max: u64,
+}
+
+impl Filter {
+    pub(crate) fn matches(&self, stored: &StoredTransaction) -> bool {
+        let header = stored.envelope.header();
+        self.selection.matches_origin(&header.origin)
+            && self.registers.matches(&header.register, header.private.is_some(), stored.received)
+    }
+
+    /// Whether the body of a transaction is delivered with it.
+    pub fn includes_body(&self, stored: &StoredTransaction) -> bool {
+        stored.envelope.header().body_bytes <= self.body_bytes_max
+    }
+
+    /// Whether two consumers get the same events.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        self.body_bytes_max == other.body_bytes_max && self.selection.is_equivalent(&other.selection)
+    }
+
+    /// Whether both subscribers ask for the same, so that only a change of their rights can make the filters differ.
+    pub(crate) fn differs_only_by_rights(&self, other: &Self) -> bool {
+        !self.names_registers
+            && !other.names_registers
+            && self.body_bytes_max == other.body_bytes_max
+            && self.selection.origins == other.selection.origins
+    }
+}

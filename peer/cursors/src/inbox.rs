@@ -1,0 +1,114 @@
+//! Stores the updates that other keepers send. A message is confirmed only when all its updates are durable, because the one that failed
+//! may have had parked transactions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sorcha_peer_core::failover::{CursorChange, CursorIdentity, CursorReplica, ExchangeMessage};
+use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
+use sorcha_peer_core::types::{PeerId, WallTime};
+
+use crate::effects::{Context, ReadPurpose, WritePurpose};
+use crate::keeper::Keeper;
+use crate::limits::fails_over;
+use crate::storage::{LogRead, Start};
+
+/// Messages whose updates are being stored. Further ones are not confirmed, so their senders repeat them.
+const MESSAGES_MAX: usize = 64;
+/// How far the clocks of two keepers may differ. Beyond that they would hold back each other's transactions.
+const CLOCK_SKEW_MS_MAX: u64 = PUBLISHED_AHEAD_MS_MAX;
+
+#[derive(Debug)]
+struct PendingMessage {
+    from: PeerId,
+    message: ExchangeMessage,
+    /// Updates that are still being stored.
+    remaining: usize,
+    has_failed: bool,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Inbox {
+    pending: BTreeMap<u64, PendingMessage>,
+    last_message: u64,
+}
+
+impl Inbox {
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        keeper: &mut Keeper,
+        from: PeerId,
+        mut message: ExchangeMessage,
+    ) {
+        keeper.set_in_use(from, std::mem::take(&mut message.in_use));
+        let Some(exchange) = &mut keeper.exchange else { return };
+        let is_accepted = exchange.accepts(&from, &message) && self.pending.len() < MESSAGES_MAX;
+        self.last_message += 1;
+        let mut remaining = 0;
+        for (name, update) in message.updates.iter().filter(|(name, _)| is_accepted && fails_over(name)) {
+            begin_update(cx, self.last_message, &name.as_str().into(), update.clone());
+            remaining += 1;
+        }
+        // The message counts as a heartbeat at once, however slow this peer's disk is.
+        exchange.receive(&from, &message, is_accepted && remaining == 0, cx.now.time);
+        if remaining > 0 {
+            self.pending
+                .insert(self.last_message, PendingMessage { from, message, remaining, has_failed: false });
+        }
+    }
+
+    /// Takes the result of storing one update. Returns whether that was the last one of its message.
+    pub(crate) fn finish_update(&mut self, keeper: &mut Keeper, number: u64, is_stored: bool) -> bool {
+        let pending = self.pending.get_mut(&number).expect("a message waits for all its updates");
+        pending.has_failed |= !is_stored;
+        pending.remaining -= 1;
+        if pending.remaining > 0 {
+            return false;
+        }
+        if let Some(exchange) = keeper.exchange.as_mut().filter(|_| !pending.has_failed) {
+            exchange.confirm(&pending.from, &pending.message);
+        }
+        self.pending.remove(&number);
+        true
+    }
+}
+
+fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update: CursorReplica) {
+    let known = cx.store.replicated_cursor(name).map(|cursor| cursor.replica);
+    if known.as_ref().is_some_and(|known| known.identity == update.identity) {
+        return write_update(cx, message, name, update, 0);
+    }
+    let mut start = Start::Earliest;
+    if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life) {
+        // Two keepers have created the cursor independently. One replaces the other, but both subscribers' filters still count.
+        update.history.merge(&rival.history);
+        if let Some(identity) = find_common_start(rival.identity, update.identity) {
+            start = Start::Time(WallTime::from_unix_ms(identity.started_unix_ms));
+            update = CursorReplica { history: update.history, ..CursorReplica::empty(identity) };
+        }
+    }
+    cx.read(name, LogRead::Start(start), ReadPurpose::Update { message, update: Box::new(update) });
+}
+
+/// Stores an update. `start` is the position of the cursor if the update creates it.
+pub(crate) fn write_update(
+    cx: &mut Context<'_>,
+    message: u64,
+    name: &Arc<str>,
+    update: CursorReplica,
+    start: u64,
+) {
+    cx.write(name, CursorChange { start, ..update.into() }.into(), WritePurpose::Update { message });
+}
+
+/// Of two cursors that each left out the transactions before their creation, the earlier one replaces the other. If the clocks cannot
+/// tell which that is, this returns the identity of a cursor that starts before both.
+fn find_common_start(one: CursorIdentity, other: CursorIdentity) -> Option<CursorIdentity> {
+    let earlier = one.started_unix_ms.min(other.started_unix_ms);
+    let is_uncertain =
+        earlier > 0 && one.started_unix_ms.abs_diff(other.started_unix_ms) <= CLOCK_SKEW_MS_MAX;
+    is_uncertain
+        .then(|| CursorIdentity { started_unix_ms: earlier.saturating_sub(CLOCK_SKEW_MS_MAX + 1), ..one })
+}

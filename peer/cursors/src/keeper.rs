@@ -1,0 +1,180 @@
+//! This peer as a keeper: whether it serves a cursor or which peer does, and how far it has got in handing its cursors over.
+
+use std::collections::BTreeMap;
+
+use sorcha_peer_core::failover::{Claim, CursorExchange, Route};
+use sorcha_peer_core::sha256::sha256;
+use sorcha_peer_core::types::{PeerId, Time};
+
+use crate::effects::Context;
+use crate::error::CursorError;
+use crate::event::PeerHealth;
+use crate::limits::fails_over;
+use crate::request::Members;
+
+/// Whether this peer serves the cursors that fail over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HandOver {
+    NotBegun,
+    /// The peer gives no new batches, and waits for the last acknowledgements until this time.
+    Closing(Time),
+    /// It takes no acknowledgements either, and sends its progress to the others.
+    Sending,
+    Done,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Keeper {
+    pub(crate) me: PeerId,
+    pub(crate) incarnation: u64,
+    keepers: Vec<PeerId>,
+    /// `None` until the keepers are known, and at a serving peer that is not one of them.
+    pub(crate) exchange: Option<CursorExchange>,
+    pub(crate) hand_over: HandOver,
+    pub(crate) health: Option<PeerHealth>,
+    /// The cursors that have consumers at each other keeper, see [`hash_name`].
+    in_use: BTreeMap<PeerId, Vec<u64>>,
+    /// Rotates the keepers to which this peer sends clients when it cannot tell which one serves.
+    redirects: usize,
+}
+
+/// Stands for the name of a cursor in a heartbeat.
+pub(crate) fn hash_name(name: &str) -> u64 {
+    u64::from_be_bytes(sha256(&[name.as_bytes()]).as_chunks().0[0])
+}
+
+impl Keeper {
+    pub(crate) fn new(me: PeerId, incarnation: u64) -> Self {
+        Self {
+            me,
+            incarnation,
+            keepers: Vec::new(),
+            exchange: None,
+            hand_over: HandOver::NotBegun,
+            health: None,
+            in_use: BTreeMap::new(),
+            redirects: 0,
+        }
+    }
+
+    pub(crate) fn set_keepers(&mut self, keepers: Vec<PeerId>, now: Time) {
+        match &mut self.exchange {
+            _ if !keepers.contains(&self.me) => self.exchange = None,
+            Some(exchange) => exchange.set_keepers(keepers.iter().copied()),
+            None => {
+                self.exchange =
+                    Some(CursorExchange::new(self.me, self.incarnation, keepers.iter().copied(), now));
+            }
+        }
+        self.in_use.clear();
+        self.keepers = keepers;
+    }
+
+    /// The keepers with which this peer exchanges cursors.
+    pub(crate) fn remotes(&self) -> Vec<PeerId> {
+        self.exchange.iter().flat_map(CursorExchange::remotes).collect()
+    }
+
+    pub(crate) fn set_in_use(&mut self, keeper: PeerId, cursors: Vec<u64>) {
+        if self.keepers.contains(&keeper) {
+            self.in_use.insert(keeper, cursors);
+        }
+    }
+
+    pub(crate) fn is_alone(&self, now: Time) -> bool {
+        let has_links = self.health.is_none_or(|health| health.has_links);
+        match &self.exchange {
+            Some(exchange) => exchange.is_alone(has_links, now),
+            None => !has_links && !self.keepers.is_empty(),
+        }
+    }
+
+    /// Whether the subscriptions of cursors that fail over may go on.
+    pub(crate) fn keeps_subscriptions(&self) -> bool {
+        self.accepts_progress() && self.exchange.as_ref().is_some_and(|exchange| !exchange.is_leaving())
+    }
+
+    pub(crate) fn accepts_progress(&self) -> bool {
+        matches!(self.hand_over, HandOver::NotBegun | HandOver::Closing(_))
+    }
+
+    /// Fails at a peer that keeps no cursors, and names one that does.
+    pub(crate) fn check_keeps(&mut self) -> Result<(), CursorError> {
+        if self.exchange.is_some() {
+            return Ok(());
+        }
+        self.redirects += 1;
+        let keeper = self.keepers.get(self.redirects % self.keepers.len().max(1));
+        Err(keeper.map_or(CursorError::NotServed, |&keeper| CursorError::ServedElsewhere {
+            keeper,
+            is_in_use: false,
+        }))
+    }
+
+    /// Fails once the hand-over is so far that no other keeper would learn of a change to this cursor.
+    pub(crate) fn check_accepts_progress(&mut self, cx: &Context<'_>, name: &str) -> Result<(), CursorError> {
+        if self.accepts_progress() { Ok(()) } else { self.check_serves(cx, name) }
+    }
+
+    /// Fails unless this peer is the one to serve the cursor now.
+    pub(crate) fn check_serves(&mut self, cx: &Context<'_>, name: &str) -> Result<(), CursorError> {
+        self.check_serves_subscriber(cx, name, &Members::All, false)
+    }
+
+    /// As [`Self::check_serves`], for a subscriber that only some keepers can serve, or that asks to move the cursor here.
+    pub(crate) fn check_serves_subscriber(
+        &mut self,
+        cx: &Context<'_>,
+        name: &str,
+        members: &Members,
+        takes_over: bool,
+    ) -> Result<(), CursorError> {
+        if !fails_over(name) {
+            return Ok(());
+        }
+        let Some(exchange) = &self.exchange else { return self.check_keeps() };
+        let (claim, now) = (cx.store.replica(name).and_then(|replica| replica.claim), cx.now.time);
+        let route = match members {
+            Members::These(members) => {
+                exchange.route_among(name, claim, takes_over, |peer| members.contains(peer), now)
+            }
+            Members::Unknown if !takes_over => {
+                self.redirects += 1;
+                self.route_to_any_member(exchange, name, claim, now)
+            }
+            Members::All | Members::Unknown => exchange.route(name, claim, takes_over, now),
+        };
+        match (route, self.hand_over) {
+            (Route::Here, HandOver::NotBegun) => Ok(()),
+            (Route::Elsewhere(keeper), HandOver::NotBegun | HandOver::Done) => {
+                let is_in_use =
+                    self.in_use.get(&keeper).is_some_and(|cursors| cursors.contains(&hash_name(name)));
+                Err(CursorError::ServedElsewhere { keeper, is_in_use })
+            }
+            _ => Err(CursorError::NotServed),
+        }
+    }
+
+    /// A peer that is not a member does not know the members. It names the keeper with the last claim, or else each other in turn.
+    fn route_to_any_member(
+        &self,
+        exchange: &CursorExchange,
+        name: &str,
+        claim: Option<Claim>,
+        now: Time,
+    ) -> Route {
+        let route_to =
+            |keeper: PeerId| exchange.route_among(name, None, false, |other| *other == keeper, now);
+        let serving: Vec<PeerId> =
+            exchange.remotes().filter(|keeper| route_to(*keeper) != Route::Nowhere).collect();
+        let next = serving.get(self.redirects % serving.len().max(1)).copied();
+        let server = claim.map(|claim| claim.server).filter(|server| serving.contains(server));
+        route_to(server.or(next).unwrap_or(self.me))
+    }
+
+    /// The error for a subscription that has lost its claim. It says where the client continues.
+    pub(crate) fn explain_lost_claim(&mut self, cx: &Context<'_>, name: &str) -> CursorError {
+        self.check_serves(cx, name).err().unwrap_or_else(|| CursorError::ClaimEnded(name.into()))
+    }
+}

@@ -1,0 +1,53 @@
+//! The cursor service of a peer, as a state machine without I/O (docs/internals/failover.md).
+//!
+//! A *cursor* is a subscriber's stored progress. The peers that store a copy of it (a *replica*) are its *keepers*, and one of them serves
+//! it at a time. A cursor of the local API has a single keeper.
+//!
+//! The caller passes each [`Input`] to [`CursorService::handle`], and then carries out every [`Output`] of
+//! [`CursorService::poll_output`]. The peer's API and the simulator both do that, and decide nothing themselves.
+//!
+//! | module | job |
+//! |---|---|
+//! | `service` | dispatches the inputs |
+//! | `transition` | creates, claims, moves and deletes a cursor |
+//! | `session` | tracks what the current subscriber has acknowledged, and stores it |
+//! | `reader`, `erasures` | turn the log into transactions, gaps and erasures for one subscription |
+//! | `group`, `work_queue`, `parking` | lease batches to the consumers of a cursor, count attempts, and park what keeps failing |
+//! | `keeper` | decides which peer serves a cursor, and hands the cursors over |
+//! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
+
+mod diagnosis;
+mod effects;
+mod erasures;
+mod error;
+mod event;
+mod filter;
+mod group;
+mod inbox;
+mod keeper;
+mod limits;
+mod parking;
+mod queued_event;
+mod reader;
+mod replication;
+mod request;
+mod service;
+mod session;
+mod sessions;
+mod storage;
+mod transition;
+mod translation;
+mod work_queue;
+
+pub use diagnosis::{GroupStatus, LeaseStatus};
+pub use error::CursorError;
+pub use event::{Input, Notice, OperationId, Output, PeerHealth, RequestId};
+pub use filter::{Filter, RegisterRule};
+pub use limits::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_PER_APPLICATION_MAX, fails_over, has_room};
+pub use reader::{Event, GapCause, Mark, OriginGap, Reader, ReaderOutput};
+pub use request::{
+    AfterResults, Batch, BatchId, ClientKind, Members, Reply, Request, SetAside, Subscription, Take,
+};
+pub use service::{CursorService, CursorStatus};
+pub use storage::{CursorWrite, LogData, LogRead, Start, StoreView};
+pub use work_queue::{BatchResults, EventResult, LEASE_MAX, RetryPolicy};

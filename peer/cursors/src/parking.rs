@@ -1,0 +1,134 @@
+//! Connects the queue of a cursor's consumers to its stored list of parked transactions. It adds those that keep failing, and queues those
+//! whose retry a person has asked for, perhaps at another keeper.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_peer_core::delivery::StoredTransaction;
+use sorcha_peer_core::failover::{CursorReplica, PARKED_MAX, ParkedEntry, ParkedState, REASON_CHARS_MAX};
+use sorcha_peer_core::types::{Time, TxId};
+
+use crate::effects::{Context, GroupRead, ReadPurpose};
+use crate::event::Notice;
+use crate::queued_event::QueuedEvent;
+use crate::reader::Event;
+use crate::session::Session;
+use crate::storage::LogRead;
+use crate::work_queue::{Job, WorkQueue};
+
+/// How often the store is asked again for transactions that are to be retried, and that it does not have yet.
+pub(crate) const LOOK_UP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Parking {
+    /// Parked transactions that are in the queue again.
+    queued: BTreeSet<TxId>,
+    /// The replica that was last compared with the queue, and when.
+    compared: Option<(Arc<CursorReplica>, Time)>,
+    is_looking_up: bool,
+}
+
+impl Parking {
+    /// Brings the queue in line with the stored list.
+    pub(crate) fn refresh(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &Session,
+        queue: &mut WorkQueue<QueuedEvent>,
+    ) {
+        let Some(replica) = cx.store.replica(&session.name) else { return };
+        let is_recent =
+            |(last, time): &(_, Time)| Arc::ptr_eq(last, &replica) && cx.now.time < *time + LOOK_UP_INTERVAL;
+        if self.compared.as_ref().is_some_and(is_recent) {
+            return;
+        }
+        let state_of =
+            |id: &TxId| session.parked_entry(&replica, id).map_or(ParkedState::Gone, |entry| entry.state);
+        let dropped: BTreeSet<TxId> =
+            self.queued.extract_if(.., |id| state_of(id) == ParkedState::Gone).collect();
+        if !dropped.is_empty() {
+            queue.remove(|job| job.item.id().is_some_and(|id| dropped.contains(&id)));
+        }
+        let listed = || replica.parked.present().map(|(id, _)| *id);
+        if !session.has_unsaved_changes() {
+            queue.parking_room =
+                PARKED_MAX.saturating_sub(listed().filter(|id| state_of(id) == ParkedState::Parked).count());
+        }
+        let wanted: Vec<TxId> = listed()
+            .filter(|id| state_of(id) == ParkedState::Retrying && !self.queued.contains(id))
+            .collect();
+        if !wanted.is_empty() && !std::mem::replace(&mut self.is_looking_up, true) {
+            let purpose = ReadPurpose::Group { generation: session.generation, read: GroupRead::Unparked };
+            cx.read(&session.name, LogRead::Ids(wanted), purpose);
+        }
+        self.compared = Some((replica, cx.now.time));
+    }
+
+    /// Queues the transactions that [`Self::refresh`] has asked for, unless they were dropped meanwhile.
+    pub(crate) fn queue_retries(
+        &mut self,
+        cx: &Context<'_>,
+        session: &Session,
+        queue: &mut WorkQueue<QueuedEvent>,
+        found: Vec<StoredTransaction>,
+    ) {
+        self.is_looking_up = false;
+        let replica = cx.store.replica(&session.name).unwrap_or_default();
+        for stored in found {
+            let id = stored.envelope.id();
+            let is_wanted =
+                session.parked_entry(&replica, &id).is_some_and(|it| it.state == ParkedState::Retrying);
+            if is_wanted && session.filter.matches(&stored) && self.queued.insert(id) {
+                let event = Event::Transaction { stored, late: true, attempt: 0 };
+                queue.retry(Job::unparked(QueuedEvent::new(&event, &session.filter)), cx.now.time);
+            }
+        }
+    }
+
+    /// Puts transactions on the list, and lets the cursor pass them.
+    pub(crate) fn park(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &mut Session,
+        jobs: Vec<Job<QueuedEvent>>,
+        reason: &str,
+    ) {
+        for job in jobs {
+            let QueuedEvent::Transaction { position, id, private, .. } = job.item else { continue };
+            let reason = reason.chars().take(REASON_CHARS_MAX).collect();
+            let entry = ParkedEntry {
+                changed: cx.now.wall,
+                state: ParkedState::Parked,
+                attempts: job.failures,
+                reason,
+                private,
+            };
+            cx.notify(Notice::Parked(Arc::clone(&session.name), id, entry.clone()));
+            session.set_parked(&cx.store.replica(&session.name).unwrap_or_default(), id, entry);
+            session.acknowledge_each(&[(position, position)]);
+            self.queued.remove(&id);
+        }
+    }
+
+    /// Takes a processed transaction off the list, if it is there.
+    pub(crate) fn unlist(
+        &mut self,
+        cx: &Context<'_>,
+        session: &mut Session,
+        replica: &CursorReplica,
+        id: TxId,
+    ) {
+        if let Some(entry) = session.parked_entry(replica, &id).filter(|it| it.state != ParkedState::Gone) {
+            let gone = ParkedEntry {
+                changed: cx.now.wall,
+                state: ParkedState::Gone,
+                reason: String::new(),
+                ..*entry
+            };
+            session.set_parked(replica, id, gone);
+        }
+        self.queued.remove(&id);
+    }
+}

@@ -1,0 +1,393 @@
+//! Turns the log into the events of one subscription: transactions, gaps and erasures. [`Feed`] decides their order; this module decides
+//! what to read, and whether each position is delivered, skipped or held back.
+//!
+//! A position is a transaction's place in the order of arrival at this peer. The origin is the peer that published the transaction.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use sorcha_peer_core::delivery::{
+    Arrival, CursorState, Feed, FeedItem, FeedStep, FilteredLog, LogItem, Progress, Run, Series,
+    StoredErasure, StoredTransaction, TooManyUnacknowledged,
+};
+use sorcha_peer_core::failover::{CursorReplica, Selection, Stream};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{Now, PeerId, Time};
+
+use crate::erasures::ErasureFeed;
+use crate::filter::Filter;
+use crate::storage::{LogData, LogRead, StoreView, is_erased};
+
+/// Transactions read from the store at a time. With fewer, a subscriber on a busy machine cannot catch up.
+const READ_MAX: usize = 256;
+
+/// Something that a subscriber is sent.
+#[derive(Debug, Clone)]
+pub enum Event {
+    Transaction {
+        stored: StoredTransaction,
+        /// A later transaction of its origin was delivered before.
+        late: bool,
+        /// From 1 in a batch; 0 in a stream.
+        attempt: u32,
+    },
+    Gap(Run, GapCause),
+    OriginGap(OriginGap),
+    Erasure(StoredErasure),
+    /// Everything that the store held at the start is delivered, up to this position.
+    CaughtUp(u64),
+}
+
+impl Event {
+    /// The positions that the subscriber has to acknowledge for this event.
+    pub fn mark(&self) -> Option<Mark> {
+        match self {
+            Self::Transaction { stored, .. } => Some(Mark::Delivered(stored.position)),
+            Self::Gap(run, GapCause::Removed) => Some(Mark::Gap(*run)),
+            _ => None,
+        }
+    }
+}
+
+/// Why a subscriber does not get some positions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GapCause {
+    /// Retention has removed their transactions.
+    Removed,
+    /// The client has named them, and this store never assigned them.
+    Unassigned,
+    /// The cursor has passed some transactions while it was read with another filter. Their positions are not known.
+    OtherFilter,
+}
+
+/// Sequence numbers of an origin that have not arrived.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OriginGap {
+    pub origin: PeerId,
+    pub incarnation: u64,
+    pub numbers: Run,
+    /// The register within which they are numbered; `None`: the series that all open registers share.
+    pub register: Option<String>,
+}
+
+/// What has become of positions that a subscription has read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mark {
+    Delivered(u64),
+    Gap(Run),
+    /// The cursor may pass them without telling the subscriber.
+    Skipped(Run),
+    /// Only an earlier filter of the cursor selects them, so they are neither delivered nor passed.
+    Held(Run),
+}
+
+impl Mark {
+    /// Records this in the progress of its subscription.
+    pub fn apply(self, progress: &mut Progress) -> Result<(), TooManyUnacknowledged> {
+        match self {
+            Self::Delivered(position) => progress.add_delivered(position),
+            Self::Gap(run) => progress.add_gap(run),
+            Self::Skipped(run) => progress.add_skipped(run),
+            Self::Held(_) => Ok(()),
+        }
+    }
+}
+
+/// What the owner of a [`Reader`] does next.
+#[derive(Debug)]
+pub enum ReaderOutput {
+    /// Pass the result to [`Reader::handle`]. If the read fails, the next poll asks for it again.
+    Read(LogRead),
+    Deliver(Event),
+    /// Record positions that are not delivered.
+    Record(Mark),
+    /// Poll again when the log grows, or at this time.
+    Wait(Option<Time>),
+}
+
+/// Something that has been read, and waits for its turn.
+#[derive(Debug)]
+enum Step {
+    Ordered(FeedItem),
+    Ready(ReaderOutput),
+}
+
+/// The reading side of one subscription.
+#[derive(Debug)]
+pub struct Reader {
+    filter: Arc<Filter>,
+    feed: Feed,
+    cursor: Option<Arc<str>>,
+    /// The cursor's replica at the last step of the feed. What was acknowledged at other peers, or before a restore, is skipped.
+    replica: Option<Arc<CursorReplica>>,
+    /// The earlier filters of the cursor whose transactions are held back.
+    protected: Vec<Selection>,
+    /// Covers `filter` and `protected`; `None`: every transaction has to be read.
+    relevant: Option<Arc<Selection>>,
+    /// `None` until the transactions around the start are read.
+    erasures: Option<ErasureFeed>,
+    delivers_erasures: bool,
+    /// The positions that were unread when the last read was requested.
+    unread: Run,
+    steps: VecDeque<Step>,
+    /// The transactions of the last reads; `None`: retention has removed it.
+    cache: BTreeMap<u64, Option<StoredTransaction>>,
+}
+
+impl Reader {
+    /// Starts after what is acknowledged. `unassigned` is reported as a gap before anything else.
+    pub fn new(
+        filter: Arc<Filter>,
+        acknowledged: CursorState,
+        unassigned: Option<Run>,
+        store: &dyn StoreView,
+    ) -> Self {
+        let feed = Feed::new(acknowledged, store.head());
+        let gap =
+            unassigned.map(|run| Step::Ready(ReaderOutput::Deliver(Event::Gap(run, GapCause::Unassigned))));
+        Self {
+            relevant: (!filter.selection.matches_all()).then(|| Arc::new(filter.selection.clone())),
+            filter,
+            feed: if store.is_partial() { feed.by_register() } else { feed },
+            cursor: None,
+            replica: None,
+            protected: Vec::new(),
+            erasures: None,
+            delivers_erasures: false,
+            unread: (0, 0),
+            steps: gap.into_iter().collect(),
+            cache: BTreeMap::new(),
+        }
+    }
+
+    /// Sets whether erasures are delivered between the transactions.
+    #[must_use]
+    pub fn with_erasures(self, delivers_erasures: bool) -> Self {
+        Self { delivers_erasures, ..self }
+    }
+
+    /// Reads for a cursor. `has_missed`: it has passed transactions of this filter while it had another one.
+    pub(crate) fn for_cursor(mut self, name: &Arc<str>, protected: Vec<Selection>, has_missed: bool) -> Self {
+        if has_missed {
+            let position = self.feed.start_window().position;
+            self.push(ReaderOutput::Deliver(Event::Gap((position, position), GapCause::OtherFilter)));
+        }
+        let mut relevant = self.filter.selection.clone();
+        for earlier in &protected {
+            relevant.include(earlier);
+        }
+        let relevant = (!relevant.matches_all()).then(|| Arc::new(relevant));
+        Self { cursor: Some(Arc::clone(name)), protected, relevant, ..self }
+    }
+
+    pub(crate) fn next_erasure(&mut self, store: &dyn StoreView) -> Option<StoredErasure> {
+        self.erasures.as_mut()?.next(store, &self.filter)
+    }
+
+    pub(crate) fn return_erasure(&mut self, erasure: StoredErasure) {
+        self.erasures.as_mut().expect("the erasure came from this feed").give_back(erasure);
+    }
+
+    /// The next thing to do.
+    pub fn poll_output(&mut self, now: Time, store: &dyn StoreView) -> ReaderOutput {
+        if self.erasures.is_none() {
+            return ReaderOutput::Read(LogRead::Window(self.feed.start_window()));
+        }
+        loop {
+            if let Some(Step::Ordered(FeedItem::Transaction { position, .. })) = self.steps.front()
+                && !self.cache.contains_key(position)
+            {
+                return ReaderOutput::Read(LogRead::Positions(self.find_uncached()));
+            }
+            let output = match self.steps.pop_front() {
+                Some(Step::Ready(output)) => Some(output),
+                Some(Step::Ordered(item)) => self.classify(item, store),
+                None => self.advance_feed(now, store),
+            };
+            if let Some(output) = output {
+                return output;
+            }
+        }
+    }
+
+    /// The next transactions that have to be read again, because they had to wait for an earlier one of their origin.
+    fn find_uncached(&self) -> Vec<u64> {
+        let positions = self.steps.iter().take(READ_MAX).filter_map(|step| match step {
+            Step::Ordered(FeedItem::Transaction { position, .. }) => Some(*position),
+            _ => None,
+        });
+        let mut uncached: Vec<u64> =
+            positions.filter(|position| !self.cache.contains_key(position)).collect();
+        uncached.sort_unstable();
+        uncached
+    }
+
+    fn advance_feed(&mut self, now: Time, store: &dyn StoreView) -> Option<ReaderOutput> {
+        self.cache.clear();
+        let head = store.head();
+        if self.delivers_erasures
+            && let Some(erasure) = self.next_erasure(store)
+        {
+            return Some(ReaderOutput::Deliver(Event::Erasure(erasure)));
+        }
+        self.replica = self.cursor.as_ref().and_then(|name| store.replica(name));
+        Some(match self.feed.next_step(head, now) {
+            FeedStep::CaughtUp(position) => ReaderOutput::Deliver(Event::CaughtUp(position)),
+            FeedStep::Wait(until) => ReaderOutput::Wait(until),
+            FeedStep::Read(position) => {
+                self.unread = (position + 1, head);
+                // Far behind the end of the log, a subscription with a filter has the store's index find its transactions.
+                let stretch = self.feed.stretch_end_max(head).zip(self.relevant.clone());
+                ReaderOutput::Read(LogRead::After { position, limit: READ_MAX, stretch })
+            }
+            FeedStep::Deliver(items) => {
+                self.steps.extend(items.into_iter().map(Step::Ordered));
+                return None;
+            }
+        })
+    }
+
+    /// Takes the result of the read that the last poll has asked for.
+    pub fn handle(&mut self, now: Now, data: LogData, store: &dyn StoreView) {
+        match data {
+            // Retention has removed the rest of the log since the read was requested.
+            LogData::Items(items) if items.is_empty() => self.accept_removed(self.unread, store),
+            LogData::Items(items) => self.accept_items(now, items, store),
+            LogData::Stretch(stretch) => self.accept_stretch(now, stretch),
+            window if self.erasures.is_none() => {
+                let (window, start) = (window.into_transactions(), self.feed.start_window().position);
+                self.erasures =
+                    Some(ErasureFeed::after(window.iter().rfind(|stored| stored.position <= start)));
+                self.feed.read_start_window(window.iter().map(to_arrival), now.wall);
+            }
+            found => {
+                self.cache.extend(self.find_uncached().into_iter().map(|position| (position, None)));
+                self.cache.extend(found.into_transactions().into_iter().map(|it| (it.position, Some(it))));
+            }
+        }
+    }
+
+    fn accept_items(&mut self, now: Now, items: Vec<LogItem>, store: &dyn StoreView) {
+        let mut items = items.into_iter();
+        while let Some(item) = items.next() {
+            match item {
+                LogItem::Transaction(stored) => self.accept_transaction(now, stored, items.as_slice()),
+                LogItem::Removed { from, to } => self.accept_removed((from, to), store),
+                LogItem::Unassigned { from, to } => {
+                    self.feed.skip_unassigned((from, to));
+                    self.steps.extend(skip((from, to)));
+                }
+            }
+        }
+    }
+
+    fn accept_stretch(&mut self, now: Now, FilteredLog { to, transactions, skipped }: FilteredLog) {
+        self.feed.begin_stretch(to, transactions.iter().map(|it| it.envelope.header()), skipped, now.time);
+        let mut next = self.unread.0;
+        for stored in transactions {
+            self.steps.extend(skip((next, stored.position - 1)));
+            next = stored.position + 1;
+            self.accept_transaction(now, stored, &[]);
+        }
+        self.steps.extend(skip((next, to)));
+        self.steps.extend(self.feed.end_stretch(now.time).into_iter().map(Step::Ordered));
+    }
+
+    fn accept_transaction(&mut self, now: Now, stored: StoredTransaction, following: &[LogItem]) {
+        if let Some(replica) = &self.replica {
+            let header = stored.envelope.header();
+            self.feed.continue_after(header, |series| replica.acknowledged.last_before(header, series));
+        }
+        let following = following.iter().filter_map(|item| match item {
+            LogItem::Transaction(stored) => Some(stored.envelope.header()),
+            LogItem::Removed { .. } | LogItem::Unassigned { .. } => None,
+        });
+        self.steps
+            .extend(self.feed.accept(to_arrival(&stored), following, now).into_iter().map(Step::Ordered));
+        self.cache.insert(stored.position, Some(stored));
+    }
+
+    fn accept_removed(&mut self, run: Run, store: &dyn StoreView) {
+        self.feed.skip_removed(run);
+        let mut next = run.0;
+        for (from, to) in self.feed.unacknowledged_in(run) {
+            self.steps.extend(skip((next, from - 1)));
+            self.push(self.classify_removed((from, to), store));
+            next = to + 1;
+        }
+        self.steps.extend(skip((next, run.1)));
+    }
+
+    fn push(&mut self, output: ReaderOutput) {
+        self.steps.push_back(Step::Ready(output));
+    }
+
+    fn classify(&mut self, item: FeedItem, store: &dyn StoreView) -> Option<ReaderOutput> {
+        match item {
+            FeedItem::Gap { origin, incarnation, from, to, register } => {
+                let gap = OriginGap { origin, incarnation, numbers: (from, to), register };
+                self.is_reported(&gap, store).then_some(ReaderOutput::Deliver(Event::OriginGap(gap)))
+            }
+            FeedItem::Transaction { position, late } => Some(match self.cache.remove(&position).flatten() {
+                Some(stored) => self.classify_transaction(stored, late, store),
+                None => self.classify_removed((position, position), store),
+            }),
+        }
+    }
+
+    fn classify_transaction(
+        &self,
+        stored: StoredTransaction,
+        late: bool,
+        store: &dyn StoreView,
+    ) -> ReaderOutput {
+        let (header, position) = (stored.envelope.header(), stored.position);
+        let selects = |selection: &Selection| selection.matches(&header.origin, &header.register);
+        // An erased transaction is skipped, because a released client would wait for its body.
+        let is_open = || {
+            !(self.replica.as_ref().is_some_and(|replica| replica.acknowledged.covers(header))
+                || self.cursor.as_ref().is_some_and(|name| store.is_repeat_for(name, position))
+                || is_erased(store, &stored))
+        };
+        if self.filter.matches(&stored) && is_open() {
+            ReaderOutput::Deliver(Event::Transaction { stored, late, attempt: 0 })
+        } else if self.protected.iter().any(selects) && !selects(&self.filter.selection) && is_open() {
+            ReaderOutput::Record(Mark::Held((position, position)))
+        } else {
+            ReaderOutput::Record(Mark::Skipped((position, position)))
+        }
+    }
+
+    fn classify_removed(&self, run: Run, store: &dyn StoreView) -> ReaderOutput {
+        let has_missed =
+            |selection: &Selection| selection.matches_all() || store.may_have_removed(run.0, selection);
+        if has_missed(&self.filter.selection) {
+            ReaderOutput::Deliver(Event::Gap(run, GapCause::Removed))
+        } else if self.protected.iter().any(has_missed) {
+            ReaderOutput::Record(Mark::Held(run))
+        } else {
+            ReaderOutput::Record(Mark::Skipped(run))
+        }
+    }
+
+    /// Missing numbers are reported if they concern the subscriber, and were not processed at another peer.
+    fn is_reported(&self, gap: &OriginGap, store: &dyn StoreView) -> bool {
+        let of_register = |name| {
+            store.private_id(name).map_or_else(|| Series::Open(RegisterId::of_open(name)), Series::Private)
+        };
+        let series = gap.register.as_deref().map_or(Series::AllOpen, of_register);
+        let stream = Stream { incarnation: gap.incarnation, origin: gap.origin, series };
+        self.filter.selection.matches_origin(&gap.origin)
+            && self.filter.registers.matches_gap(gap.register.as_deref())
+            && !self.replica.as_ref().is_some_and(|it| it.acknowledged.covers_range(&stream, gap.numbers))
+    }
+}
+
+/// The step that skips a run, unless the run is empty.
+fn skip(run: Run) -> Option<Step> {
+    (run.0 <= run.1).then_some(Step::Ready(ReaderOutput::Record(Mark::Skipped(run))))
+}
+
+fn to_arrival(stored: &StoredTransaction) -> Arrival<'_> {
+    Arrival { position: stored.position, header: stored.envelope.header(), received: stored.received }
+}

@@ -1,0 +1,216 @@
+//! Sends this peer's progress to the other keepers several times a second, and hands the cursors over before the peer stops serving them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::failover::{ExchangeMessage, Replicas};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{PeerId, Time};
+
+use crate::effects::{Context, WritePurpose};
+use crate::event::{Notice, Output};
+use crate::keeper::{HandOver, Keeper, hash_name};
+use crate::limits::fails_over;
+use crate::sessions::Sessions;
+use crate::storage::{CursorWrite, StoreView};
+use crate::translation::Translation;
+
+/// How often progress is exported and sent. A crash repeats what was acknowledged since.
+const TICK: Duration = Duration::from_millis(200);
+/// The same while there is more to convert, and during a hand-over.
+const BUSY_TICK: Duration = Duration::from_millis(10);
+/// How long a hand-over waits for consumers to finish their batches. Guess: longer pauses are worse than repeated batches.
+const CLOSING_MAX: Duration = Duration::from_millis(400);
+/// A peer whose disk takes longer than this for a write falls silent, so that the others take over if the disk hangs.
+const WRITE_STALL: Duration = Duration::from_secs(1);
+/// How often a refused write is repeated.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How far the last acknowledgements of a hand-over are in the replicas.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum FinalExport {
+    #[default]
+    NotBegun,
+    Running,
+    Done,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Replication {
+    pub(crate) translation: Translation,
+    next_tick: Time,
+    /// A message may be due for another keeper.
+    has_news: bool,
+    /// What is sent once the caller has said which private registers each of these keepers may learn of.
+    disclosing: Option<(Vec<PeerId>, Replicas)>,
+    final_export: FinalExport,
+    /// Whether the disk refuses progress, and the write whose repetition will show that it works again.
+    refuses_progress: bool,
+    probe: Option<(Time, Arc<str>, CursorWrite)>,
+    /// The last fault, which is reported once.
+    fault: Option<StoreFault>,
+}
+
+fn shared_replicas(store: &dyn StoreView) -> Replicas {
+    let mut replicas = store.replicas();
+    replicas.retain(|name, _| fails_over(name));
+    replicas
+}
+
+impl Replication {
+    pub(crate) fn deadline(&self, keeper: &Keeper) -> Option<Time> {
+        keeper.exchange.as_ref().map(|_| self.next_tick)
+    }
+
+    /// Has the other keepers told of a change at once.
+    pub(crate) fn announce(&mut self) {
+        self.has_news = true;
+    }
+
+    pub(crate) fn begin_hand_over(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper) {
+        if keeper.exchange.is_none() || keeper.hand_over == HandOver::Done {
+            keeper.hand_over = HandOver::Done;
+            cx.emit(Output::HandedOver);
+        } else if keeper.hand_over == HandOver::NotBegun {
+            (keeper.hand_over, self.next_tick) = (HandOver::Closing(cx.now.time + CLOSING_MAX), cx.now.time);
+        }
+    }
+
+    pub(crate) fn resume(&mut self, now: Time, keeper: &mut Keeper) {
+        (keeper.hand_over, self.final_export, self.next_tick) =
+            (HandOver::NotBegun, FinalExport::NotBegun, now);
+    }
+
+    pub(crate) fn note_refused_write(&mut self, now: Time, name: &Arc<str>, write: CursorWrite) {
+        self.probe.get_or_insert((now + PROBE_INTERVAL, Arc::clone(name), write));
+    }
+
+    /// The disk counts as failing only if it has refused a write again.
+    pub(crate) fn finish_probe(&mut self) {
+        self.refuses_progress = self.probe.is_some();
+    }
+
+    pub(crate) fn report(&mut self, cx: &mut Context<'_>, fault: StoreFault) {
+        if self.fault.as_ref() != Some(&fault) {
+            cx.notify(Notice::ReplicationFailed(self.fault.insert(fault).clone()));
+        }
+    }
+
+    /// Does whatever is due. Call it after each input.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper, sessions: &mut Sessions) {
+        if self.deadline(keeper).is_some_and(|tick| tick <= cx.now.time) {
+            self.tick(cx, keeper, sessions);
+        }
+        if let Some(pass) = self.translation.advance(cx) {
+            self.has_news = true;
+            if self.final_export == FinalExport::Running {
+                let is_complete = pass.fault.is_none() && !pass.has_more_to_export;
+                self.final_export = if is_complete { FinalExport::Done } else { FinalExport::NotBegun };
+            }
+            if let Some(fault) = pass.fault {
+                self.report(cx, fault);
+                self.next_tick = cx.now.time + TICK;
+            } else if pass.has_more_to_export || pass.has_more_to_import {
+                self.next_tick = self.next_tick.min(cx.now.time + BUSY_TICK);
+            }
+        }
+        if self.disclosing.is_none() && std::mem::take(&mut self.has_news) {
+            self.advance_phase(cx, keeper);
+            sessions.end_lost_claims(cx, keeper);
+            self.prepare_messages(cx, keeper, sessions);
+        }
+    }
+
+    fn tick(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper, sessions: &Sessions) {
+        let now = cx.now.time;
+        if matches!(keeper.hand_over, HandOver::Closing(until) if until <= now || !sessions.has_failover_leases())
+        {
+            keeper.hand_over = HandOver::Sending;
+        }
+        if let Some((_, name, write)) = self.probe.take_if(|(due, ..)| *due <= now) {
+            cx.write(&name, write, WritePurpose::Probe);
+        }
+        if !self.translation.is_running() {
+            let is_sending = keeper.hand_over == HandOver::Sending;
+            if is_sending && self.final_export == FinalExport::NotBegun && !cx.effects.is_writing_progress() {
+                self.final_export = FinalExport::Running;
+            }
+            // A hand-over has no time for imports.
+            self.translation
+                .begin(&shared_replicas(cx.store), |name| !is_sending && !sessions.has_claim(name, cx.store));
+        }
+        let is_handing_over = matches!(keeper.hand_over, HandOver::Closing(_) | HandOver::Sending);
+        (self.next_tick, self.has_news) = (now + if is_handing_over { BUSY_TICK } else { TICK }, true);
+    }
+
+    fn advance_phase(&self, cx: &mut Context<'_>, keeper: &mut Keeper) {
+        let (now, accepts_progress) = (cx.now.time, keeper.accepts_progress());
+        let Some(exchange) = &mut keeper.exchange else { return };
+        if let Some(health) = keeper.health.filter(|_| !exchange.is_settled()) {
+            // A peer with a new disk knows no other peer yet.
+            let is_new = !health.is_caught_up && shared_replicas(cx.store).is_empty();
+            exchange.advance(
+                health.is_caught_up,
+                exchange.has_heard_any() || is_new || health.knows_keeper,
+                now,
+            );
+        }
+        if accepts_progress {
+            let has_store_fault = self.refuses_progress || keeper.health.is_some_and(|it| it.has_store_fault);
+            // If all disks are full, one keeper stays, so that consumers can work off what is there.
+            let steps_back = has_store_fault && exchange.is_another_serving(now);
+            if steps_back && !exchange.is_leaving() {
+                cx.notify(Notice::SteppedBack);
+            }
+            exchange.set_leaving(steps_back);
+        } else if keeper.hand_over == HandOver::Sending && self.final_export == FinalExport::Done {
+            exchange.set_leaving(true);
+            if exchange.has_handed_over(now) {
+                keeper.hand_over = HandOver::Done;
+                cx.emit(Output::HandedOver);
+            }
+        }
+    }
+
+    fn prepare_messages(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper, sessions: &Sessions) {
+        let remotes = keeper.remotes();
+        // The end of a stalled write is the moment to send, before the next one stalls.
+        self.has_news = cx.effects.writing_since().is_some_and(|since| cx.now.time > since + WRITE_STALL);
+        if remotes.is_empty() || self.has_news {
+            return;
+        }
+        let replicas = shared_replicas(cx.store);
+        let private: BTreeSet<_> =
+            replicas.values().flat_map(|replica| replica.private_registers()).collect();
+        self.disclosing = Some((remotes.clone(), replicas));
+        if private.is_empty() {
+            self.send_messages(cx, keeper, sessions, vec![private; remotes.len()]);
+        } else {
+            cx.emit(Output::CheckDisclosure(remotes, private));
+        }
+    }
+
+    /// `disclosable`: the private registers that each keeper may learn of.
+    pub(crate) fn send_messages(
+        &mut self,
+        cx: &mut Context<'_>,
+        keeper: &mut Keeper,
+        sessions: &Sessions,
+        disclosable: Vec<BTreeSet<RegisterId>>,
+    ) {
+        let (Some((remotes, replicas)), Some(exchange)) = (self.disclosing.take(), &mut keeper.exchange)
+        else {
+            return;
+        };
+        for (remote, shared) in remotes.into_iter().zip(disclosable) {
+            exchange.set_shared(&remote, shared);
+            if let Some(message) = exchange.poll_message(&remote, &replicas, cx.now.time) {
+                let in_use = sessions.in_use(cx.now.time).map(hash_name).collect();
+                cx.emit(Output::Send(remote, ExchangeMessage { in_use, ..message }));
+            }
+        }
+    }
+}

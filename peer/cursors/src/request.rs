@@ -1,0 +1,152 @@
+//! What clients ask of a cursor, and what they get in reply.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_peer_core::failover::ParkedEntry;
+use sorcha_peer_core::types::{PeerId, TxId};
+
+use crate::filter::Filter;
+use crate::reader::{Event, Reader};
+use crate::storage::Start;
+use crate::work_queue::{BatchResults, RetryPolicy};
+
+/// A request about one cursor. Unless a variant names another reply, it gets [`Reply::Done`] when its change is durable.
+#[derive(Debug)]
+pub enum Request {
+    /// Makes a stream the cursor's only subscriber. Gets [`Reply::Stream`].
+    OpenStream(Subscription, ClientKind),
+    /// Acknowledges each of these deliveries of a stream, and all that it got before them.
+    Acknowledge {
+        generation: u64,
+        positions: Vec<u64>,
+    },
+    /// Leases the next batch to one of the cursor's consumers. Gets [`Reply::Batch`].
+    Take(Subscription, Take),
+    /// Reports what a consumer has done with a batch. Gets [`Reply::Settled`].
+    Settle {
+        batch: BatchId,
+        results: BatchResults,
+        reason: String,
+        then: AfterResults,
+    },
+    /// Ends all leases, without counting an attempt.
+    Release,
+    /// Parks or drops these transactions, if they are being retried. Gets [`Reply::SetAside`].
+    SetAside(SetAside, BTreeSet<TxId>),
+    /// Replaces entries of the parked list, to retry or drop their transactions. Any keeper can do that.
+    SetParked(Vec<(TxId, ParkedEntry)>),
+    Move(Start),
+    Delete,
+}
+
+/// The successful result of a [`Request`].
+#[derive(Debug)]
+pub enum Reply {
+    Done,
+    Stream {
+        /// Tells this subscription from earlier and later ones of the cursor.
+        generation: u64,
+        /// The first delivery comes after this position.
+        position: u64,
+        /// The caller runs it at the pace of its client, and reports each of its positions with `Input::Streamed`.
+        reader: Box<Reader>,
+    },
+    Batch(Batch),
+    /// `false`: the lease has ended, and the events may go to another consumer.
+    Settled(bool),
+    SetAside {
+        count: usize,
+        remaining: usize,
+    },
+}
+
+/// What a subscriber wants to read.
+#[derive(Debug, Clone)]
+pub struct Subscription {
+    pub filter: Arc<Filter>,
+    /// Applies only if the cursor does not exist.
+    pub start: Start,
+    /// The subscriber cannot reach the keeper that serves the cursor.
+    pub takes_over: bool,
+    pub members: Members,
+    pub wants_erasures: bool,
+}
+
+/// The peers that are members of all private registers that a subscriber names. Only they can serve it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Members {
+    /// It names no private register.
+    All,
+    These(BTreeSet<PeerId>),
+    /// This peer is not a member, so it does not know the members.
+    Unknown,
+}
+
+/// How a consumer wants its next batch.
+#[derive(Debug, Clone, Copy)]
+pub struct Take {
+    /// Events in the batch, at least 1.
+    pub max: usize,
+    pub wait: Duration,
+    pub lease: Duration,
+    pub policy: RetryPolicy,
+    /// The consumer gets no batch while another one is leased.
+    pub is_ordered: bool,
+}
+
+/// Names a leased batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BatchId {
+    /// Differs between peers, and between the subscriptions of a cursor.
+    pub subscription: u64,
+    pub number: u64,
+}
+
+/// Events for one consumer.
+#[derive(Debug, Default)]
+pub struct Batch {
+    /// `None`: nothing came in time.
+    pub id: Option<BatchId>,
+    pub events: Vec<Event>,
+    /// Why transactions wait although the consumer asks for them, or are not parked.
+    pub warning: Option<String>,
+}
+
+/// What a consumer does after it has reported results.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AfterResults {
+    /// It keeps the rest of the batch for so long.
+    Extend(Duration),
+    /// It returns the rest, and asks for another batch.
+    Continue,
+    /// It returns the rest, and stops consuming.
+    Leave,
+}
+
+/// What an administrator does with transactions that keep failing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SetAside {
+    Park,
+    Drop,
+}
+
+/// The kind of client that subscribes, by its headers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientKind {
+    /// No browser.
+    Program,
+    /// A page of this origin, according to the browser.
+    SameOriginPage,
+    /// A page that may be of any site: browsers send no `Sec-Fetch-Site` to plain HTTP addresses other than loopback.
+    UnknownPage,
+}
+
+impl ClientKind {
+    /// Whether this client may take over the cursor of `reader`. A page of another site is indistinguishable from an
+    /// `EventSource` behind a proxy, and must not stop the application that reads the cursor.
+    pub(crate) fn may_take_over(self, reader: Self) -> bool {
+        self != Self::UnknownPage || reader != Self::Program
+    }
+}

@@ -1,0 +1,489 @@
+//! The interface of the cursor service, and the dispatch of each input to the part that handles it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sorcha_peer_core::delivery::AckMode;
+use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::failover::{CursorExchange, CursorReplica, ParkedEntry};
+use sorcha_peer_core::types::{Now, PeerId, Time, TxId};
+
+use crate::diagnosis::GroupStatus;
+use crate::effects::{Context, Effects, PendingWrite, ReadPurpose, WritePurpose};
+use crate::error::CursorError;
+use crate::event::{Input, OperationId, Output, PeerHealth, RequestId};
+use crate::filter::Filter;
+use crate::group::ConsumerGroup;
+use crate::inbox::{Inbox, write_update};
+use crate::keeper::Keeper;
+use crate::limits::{fails_over, owner_of};
+use crate::replication::Replication;
+use crate::request::{ClientKind, Reply, Request, Subscription, Take};
+use crate::session::Session;
+use crate::sessions::{OpenStream, Sessions};
+use crate::storage::{LogData, StoreView};
+use crate::transition::{Goal, Subscriber, Transition};
+
+/// What only the peer that serves a cursor knows about it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CursorStatus {
+    pub is_subscribed: bool,
+    /// Of the current or last subscription; 0: there was none.
+    pub generation: u64,
+    pub consumers: GroupStatus,
+}
+
+/// All cursors of one peer.
+#[derive(Debug)]
+pub struct CursorService {
+    effects: Effects,
+    parts: Parts,
+}
+
+#[derive(Debug)]
+struct Parts {
+    keeper: Keeper,
+    sessions: Sessions,
+    transitions: BTreeMap<Arc<str>, Transition>,
+    replication: Replication,
+    inbox: Inbox,
+}
+
+impl CursorService {
+    /// `incarnation` is the number of this start of the peer.
+    pub fn new(me: PeerId, incarnation: u64) -> Self {
+        let parts = Parts {
+            keeper: Keeper::new(me, incarnation),
+            sessions: Sessions::new(incarnation),
+            transitions: BTreeMap::new(),
+            replication: Replication::default(),
+            inbox: Inbox::default(),
+        };
+        Self { effects: Effects::default(), parts }
+    }
+
+    /// Takes an input. Call [`Self::poll_output`] afterwards until it returns nothing.
+    pub fn handle(&mut self, now: Now, input: Input, store: &dyn StoreView) {
+        let (cx, parts) = (&mut Context { now, store, effects: &mut self.effects }, &mut self.parts);
+        parts.dispatch(cx, input);
+        parts.replication.advance(cx, &mut parts.keeper, &mut parts.sessions);
+        parts.complete_transitions(cx);
+    }
+
+    /// The next thing for the caller to do.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.effects.outputs.pop_front()
+    }
+
+    /// When [`Input::Timeout`] is due.
+    pub fn poll_deadline(&self) -> Option<Time> {
+        let Parts { keeper, sessions, replication, .. } = &self.parts;
+        sessions.deadline().into_iter().chain(replication.deadline(keeper)).min()
+    }
+
+    /// Whether [`Input::LogGrew`] can have an effect.
+    pub fn has_consumers(&self) -> bool {
+        !self.parts.sessions.groups.is_empty()
+    }
+
+    /// Whether this peer has lost contact with all other serving peers. It keeps serving, but clients should prefer another peer.
+    pub fn is_alone(&self, now: Time) -> bool {
+        self.parts.keeper.is_alone(now)
+    }
+
+    /// Whether this peer has heard the other keepers and has caught up, or needs neither.
+    pub fn has_started(&self) -> bool {
+        self.parts.keeper.exchange.as_ref().is_none_or(CursorExchange::is_settled)
+    }
+
+    /// The keepers with which this peer exchanges cursors.
+    pub fn other_keepers(&self) -> Vec<PeerId> {
+        self.parts.keeper.remotes()
+    }
+
+    /// Fails at a serving peer that keeps no cursors, and names one that does.
+    pub fn check_keeps(&mut self) -> Result<(), CursorError> {
+        self.parts.keeper.check_keeps()
+    }
+
+    /// The subscription of a cursor at this peer.
+    pub fn status(&self, name: &str, now: Time, store: &dyn StoreView) -> CursorStatus {
+        let sessions = &self.parts.sessions;
+        let group = sessions.groups.get(name).filter(|group| group.session.is_current(store));
+        CursorStatus {
+            is_subscribed: group.is_some() || sessions.streams.contains_key(name),
+            generation: sessions.get(name).map_or(0, |session| session.generation),
+            consumers: group.map(|group| group.status(now)).unwrap_or_default(),
+        }
+    }
+
+    /// The names of the cursors that have consumers at this peer.
+    pub fn consumed_cursors(&self) -> impl Iterator<Item = &str> {
+        self.parts.sessions.groups.keys().map(|name| &**name)
+    }
+
+    /// The filter of a cursor's consumers.
+    pub fn consumer_filter(&self, name: &str) -> Option<Arc<Filter>> {
+        self.parts.sessions.groups.get(name).map(|group| Arc::clone(&group.session.filter))
+    }
+
+    /// The transactions of a cursor that have failed and are being retried.
+    pub fn failing_transactions(&self, name: &str) -> Vec<TxId> {
+        self.parts.sessions.groups.get(name).into_iter().flat_map(ConsumerGroup::failing_ids).collect()
+    }
+}
+
+impl Parts {
+    fn dispatch(&mut self, cx: &mut Context<'_>, input: Input) {
+        match input {
+            Input::Request { id, cursor, request } => self.accept(cx, &cursor, id, request),
+            Input::Cancel { id, cursor } => self.cancel(cx, &cursor, id),
+            Input::Streamed { cursor, generation, mark } => {
+                if let Ok(Err(error)) = self.sessions.find(&cursor, generation).map(|it| it.record(cx, mark))
+                {
+                    self.sessions.end(cx, &cursor, Some(error));
+                }
+            }
+            Input::Read(operation, result) => self.finish_read(cx, operation, result),
+            Input::Written(operation, result) => self.finish_write(cx, operation, result),
+            Input::LogGrew => {
+                self.sessions.groups.values_mut().filter(|it| it.has_waiters()).for_each(|it| it.advance(cx));
+            }
+            Input::Timeout => self.sessions.handle_timeout(cx, &self.keeper),
+            Input::Keepers(keepers) => {
+                self.keeper.set_keepers(keepers, cx.now.time);
+                self.replication.announce();
+            }
+            Input::Health(health) => {
+                let is_caught_up =
+                    health.is_caught_up || self.keeper.health.is_some_and(|it| it.is_caught_up);
+                if self.keeper.health.replace(PeerHealth { is_caught_up, ..health }) != self.keeper.health {
+                    self.replication.announce();
+                }
+            }
+            Input::Message(from, message) => {
+                self.inbox.receive(cx, &mut self.keeper, from, message);
+                self.replication.announce();
+            }
+            Input::Disclosable(registers) => {
+                self.replication.send_messages(cx, &mut self.keeper, &self.sessions, registers);
+            }
+            Input::HandOver => {
+                self.replication.begin_hand_over(cx, &mut self.keeper);
+                self.sessions.end_lost_claims(cx, &mut self.keeper);
+            }
+            Input::Resume => self.replication.resume(cx.now.time, &mut self.keeper),
+        }
+    }
+
+    fn accept(&mut self, cx: &mut Context<'_>, name: &Arc<str>, id: RequestId, request: Request) {
+        if let Some(transition) = self.transitions.get_mut(name) {
+            transition.queued.push_back((id, request));
+        } else if let Err(error) = self.serve(cx, name, id, request) {
+            cx.reply(id, Err(error));
+        }
+    }
+
+    /// Unless this fails, the request gets its reply now or later.
+    fn serve(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        id: RequestId,
+        request: Request,
+    ) -> Result<(), CursorError> {
+        self.check_route(cx, name, &request)?;
+        let group = self.sessions.groups.get_mut(name);
+        match request {
+            Request::OpenStream(subscription, client) => {
+                let reader = group.map(|_| ClientKind::Program).or(self
+                    .sessions
+                    .streams
+                    .get(name)
+                    .map(|it| it.client));
+                if reader.is_some_and(|reader| !client.may_take_over(reader)) {
+                    return Err(CursorError::ReadByProgram(Arc::clone(name)));
+                }
+                self.begin_transition(
+                    cx,
+                    name,
+                    id,
+                    Goal::Subscribe(subscription, Subscriber::Stream(client)),
+                )?;
+            }
+            Request::Acknowledge { generation, positions } => {
+                let session = self.sessions.find(name, generation);
+                let session =
+                    session.map_err(|error| self.keeper.check_serves(cx, name).err().unwrap_or(error))?;
+                positions.into_iter().try_for_each(|position| session.acknowledge_through(position))?;
+                session.save(cx, Some((id, Reply::Done)));
+            }
+            Request::Take(subscription, take) => self.take(cx, name, id, subscription, take)?,
+            Request::Settle { batch, results, reason, then } => match group {
+                Some(group) => group.settle(cx, id, batch, &results, &reason, then),
+                None => cx.reply(id, Ok(Reply::Settled(false))),
+            },
+            Request::Release => {
+                if let Some(group) = group {
+                    group.release(cx);
+                }
+                cx.reply(id, Ok(Reply::Done));
+            }
+            Request::SetAside(action, ids) => match group {
+                Some(group) => group.set_aside(cx, id, action, &ids),
+                None => cx.reply(id, Ok(Reply::SetAside { count: 0, remaining: 0 })),
+            },
+            Request::SetParked(entries) => set_parked(cx, name, id, entries)?,
+            Request::Move(to) => self.begin_transition(cx, name, id, Goal::Move(to))?,
+            Request::Delete => self.begin_transition(cx, name, id, Goal::Delete)?,
+        }
+        Ok(())
+    }
+
+    /// Fails if the request belongs to another keeper.
+    fn check_route(&mut self, cx: &Context<'_>, name: &str, request: &Request) -> Result<(), CursorError> {
+        match request {
+            _ if !fails_over(name) => Ok(()),
+            Request::OpenStream(subscription, _) | Request::Take(subscription, _) => {
+                self.keeper.check_serves_subscriber(cx, name, &subscription.members, subscription.takes_over)
+            }
+            Request::Release | Request::SetAside(..) | Request::Move(_) => self.keeper.check_serves(cx, name),
+            Request::Delete if cx.store.replicated_cursor(name).is_none() => self.keeper.check_keeps(),
+            Request::Acknowledge { .. }
+            | Request::Settle { .. }
+            | Request::SetParked(_)
+            | Request::Delete => self.keeper.check_accepts_progress(cx, name),
+        }
+    }
+
+    /// Joins the cursor's consumers, or begins a new group if they have gone or cannot go on.
+    fn take(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        id: RequestId,
+        subscription: Subscription,
+        take: Take,
+    ) -> Result<(), CursorError> {
+        if let Some(group) = self.sessions.groups.get_mut(name).filter(|it| it.session.is_current(cx.store)) {
+            if group.session.filter.is_equivalent(&subscription.filter) {
+                group.take(cx, id, take, subscription.wants_erasures);
+                return Ok(());
+            }
+            let has_consumers = group.has_waiters() || group.has_active_consumer(cx.now.time);
+            if has_consumers && !group.session.filter.differs_only_by_rights(&subscription.filter) {
+                return Err(CursorError::OtherFilter(name[owner_of(name).len()..].into()));
+            }
+        }
+        self.sessions.make_room(cx, name)?;
+        self.begin_transition(cx, name, id, Goal::Subscribe(subscription, Subscriber::Consumer(take)))
+    }
+
+    fn cancel(&mut self, cx: &mut Context<'_>, name: &Arc<str>, id: RequestId) {
+        if let Some(transition) = self.transitions.get_mut(name) {
+            transition.id.take_if(|own| *own == id);
+            transition.queued.retain(|(queued, _)| *queued != id);
+        } else if let Some(group) = self.sessions.groups.get_mut(name) {
+            group.cancel(cx, id);
+        } else if self.sessions.streams.get(name).is_some_and(|stream| stream.id == id) {
+            self.sessions.end(cx, name, None);
+        }
+    }
+
+    fn begin_transition(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        id: RequestId,
+        goal: Goal,
+    ) -> Result<(), CursorError> {
+        let error = match goal {
+            Goal::Move(_) => CursorError::Moved,
+            Goal::Subscribe(_, Subscriber::Consumer(_)) if self.sessions.groups.contains_key(name) => {
+                CursorError::ClaimEnded
+            }
+            Goal::Subscribe(..) | Goal::Delete => CursorError::TakenOver,
+        };
+        self.transitions.insert(Arc::clone(name), Transition::begin(cx, &self.keeper, name, id, goal)?);
+        self.sessions.remove(cx, name, error(Arc::clone(name)));
+        Ok(())
+    }
+
+    fn complete_transitions(&mut self, cx: &mut Context<'_>) {
+        while let Some((name, _)) =
+            self.transitions.iter().find(|(_, it)| it.is_complete(&self.keeper, cx.now.time))
+        {
+            self.end_transition(cx, &Arc::clone(name), Ok(()));
+        }
+    }
+
+    fn end_transition(&mut self, cx: &mut Context<'_>, name: &Arc<str>, result: Result<(), CursorError>) {
+        let transition = self.transitions.remove(name).expect("a transition ends once");
+        if let Some(id) = transition.id
+            && let Err(error) = result.and_then(|()| self.reach_goal(cx, name, id, &transition))
+        {
+            cx.reply(id, Err(error));
+        }
+        for (id, request) in transition.queued {
+            self.accept(cx, name, id, request);
+        }
+    }
+
+    fn reach_goal(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        id: RequestId,
+        transition: &Transition,
+    ) -> Result<(), CursorError> {
+        let Goal::Subscribe(subscription, subscriber) = &transition.goal else {
+            cx.reply(id, Ok(Reply::Done));
+            return Ok(());
+        };
+        // The state is read first. If the cursor is replaced in between, the replica shows that.
+        let (state, replica) = (cx.store.cursor_state(name)?, cx.store.replica(name).unwrap_or_default());
+        let is_adopted = replica
+            .history
+            .current()
+            .is_none_or(|it| it.selection.is_equivalent(&subscription.filter.selection));
+        let Some(state) = state.filter(|_| transition.has_prevailed(&replica) && is_adopted) else {
+            return Err(self.keeper.explain_lost_claim(cx, name));
+        };
+        self.keeper.check_serves(cx, name)?;
+        let (generation, position) = (self.sessions.next_generation(), state.position);
+        let mode = if matches!(subscriber, Subscriber::Stream(_)) {
+            AckMode::Cumulative
+        } else {
+            AckMode::Individual
+        };
+        let session = Session::new(
+            Arc::clone(name),
+            generation,
+            Arc::clone(&subscription.filter),
+            &replica,
+            state,
+            mode,
+        );
+        let reader = session.start_reader(transition.unassigned, cx.store);
+        match *subscriber {
+            Subscriber::Stream(client) => {
+                self.sessions.streams.insert(Arc::clone(name), OpenStream { session, id, client });
+                let reader = Box::new(reader.with_erasures(subscription.wants_erasures));
+                cx.reply(id, Ok(Reply::Stream { generation, position, reader }));
+            }
+            Subscriber::Consumer(take) => {
+                self.sessions.make_room(cx, name)?;
+                // Two peers that start together have similar generations, and must not take each other's batches for their own.
+                let peer = if fails_over(name) { self.keeper.me.prefix() } else { 0 };
+                let mut group = ConsumerGroup::new(session, reader, generation ^ peer, cx.now.time);
+                group.take(cx, id, take, subscription.wants_erasures);
+                self.sessions.groups.insert(Arc::clone(name), group);
+            }
+        }
+        Ok(())
+    }
+
+    fn finish_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        operation: OperationId,
+        result: Result<LogData, StoreFault>,
+    ) {
+        let (name, purpose) = cx.effects.reads.remove(&operation).expect("each read has one result");
+        match purpose {
+            ReadPurpose::Transition => {
+                let transition = self.transitions.get_mut(&name).expect("a transition waits for its read");
+                let written = result.map_err(CursorError::from).and_then(|start| {
+                    let (position, unassigned) = start.into_start();
+                    transition.unassigned = unassigned;
+                    self.keeper.check_accepts_progress(cx, &name)?;
+                    transition.write(cx, &self.keeper, Some(position))
+                });
+                if written.is_err() {
+                    self.end_transition(cx, &name, written);
+                }
+            }
+            ReadPurpose::Group { generation, read } => {
+                if let Some(group) =
+                    self.sessions.groups.get_mut(&name).filter(|it| it.session.generation == generation)
+                {
+                    group.finish_read(cx, read, result);
+                }
+            }
+            ReadPurpose::Translation => self.replication.translation.resume(cx, name, result.map(Some)),
+            ReadPurpose::Update { message, update } => match result {
+                Ok(start) => write_update(cx, message, &name, *update, start.into_start().0),
+                Err(fault) => self.finish_update(cx, message, Some(fault)),
+            },
+        }
+    }
+
+    fn finish_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        operation: OperationId,
+        result: Result<bool, StoreFault>,
+    ) {
+        let PendingWrite { cursor: name, purpose, replicated, .. } =
+            cx.effects.writes.remove(&operation).expect("each write has one result");
+        let is_disk_fault = matches!(result, Err(StoreFault::Full(_) | StoreFault::Failed(_)));
+        let refused = replicated.filter(|_| is_disk_fault && !self.keeper.remotes().is_empty());
+        let to_error = if refused.is_some() { CursorError::KeeperStore } else { CursorError::Store };
+        if let Some(write) = refused {
+            self.replication.note_refused_write(cx.now.time, &name, write);
+        }
+        match purpose {
+            WritePurpose::Transition => match result {
+                Ok(true) => {
+                    self.transitions.get_mut(&name).expect("a transition waits for its write").write_next(cx);
+                    self.replication.announce();
+                }
+                Ok(false) => self.end_transition(cx, &name, Err(CursorError::ClaimEnded(Arc::clone(&name)))),
+                Err(fault) => self.end_transition(cx, &name, Err(to_error(fault))),
+            },
+            WritePurpose::Progress(reply) => {
+                if let Some(session) = self.sessions.get_mut(&name) {
+                    session.finish_write(operation, result.is_ok());
+                    if result.is_err() && session.has_unsaved_changes() {
+                        // Only a new subscription delivers the transactions again that could not be parked.
+                        self.sessions.end(cx, &name, result.clone().err().map(to_error));
+                    }
+                }
+                let result = result.map_err(to_error);
+                match (reply, result) {
+                    (None, _) => {}
+                    (Some((id, reply)), Ok(true)) => cx.reply(id, Ok(reply)),
+                    (Some((id, Reply::Settled(_))), Ok(false)) => cx.reply(id, Ok(Reply::Settled(false))),
+                    (Some((id, _)), Ok(false)) => cx.reply(id, Err(CursorError::Deleted(name))),
+                    (Some((id, _)), Err(error)) => cx.reply(id, Err(error)),
+                }
+            }
+            WritePurpose::Translation => self.replication.translation.resume(cx, name, result.map(|_| None)),
+            WritePurpose::Update { message } => self.finish_update(cx, message, result.err()),
+            WritePurpose::Probe => self.replication.finish_probe(),
+        }
+    }
+
+    fn finish_update(&mut self, cx: &mut Context<'_>, message: u64, fault: Option<StoreFault>) {
+        if self.inbox.finish_update(&mut self.keeper, message, fault.is_none()) {
+            self.replication.announce();
+        }
+        if let Some(fault) = fault {
+            self.replication.report(cx, fault);
+        }
+    }
+}
+
+fn set_parked(
+    cx: &mut Context<'_>,
+    name: &Arc<str>,
+    id: RequestId,
+    entries: Vec<(TxId, ParkedEntry)>,
+) -> Result<(), CursorError> {
+    cx.store.cursor_state(name)?.ok_or_else(|| CursorError::NotFound(Arc::clone(name)))?;
+    let stored = cx.store.replica(name).unwrap_or_default();
+    let parked = entries.into_iter().map(|(id, entry)| (id, stored.parked.succeed(&id, entry))).collect();
+    let update = CursorReplica { parked, ..CursorReplica::empty(stored.identity) };
+    cx.write(name, update.into(), WritePurpose::Progress(Some((id, Reply::Done))));
+    Ok(())
+}

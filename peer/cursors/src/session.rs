@@ -1,0 +1,183 @@
+//! One subscription's hold on a cursor: what it has delivered, what is acknowledged, and the writes that make that durable.
+//!
+//! A position may count as acknowledged because its transaction was parked, or passed under a changed filter. Every write carries the
+//! record of that until it is durable, so the store never has such a position without its record.
+
+use std::sync::Arc;
+
+use sorcha_peer_core::delivery::{AckMode, CursorState, Progress, Run};
+use sorcha_peer_core::failover::{
+    Claim, CursorChange, CursorIdentity, CursorReplica, FilterHistory, ParkedEntry,
+};
+use sorcha_peer_core::types::TxId;
+
+use crate::effects::{Context, WritePurpose};
+use crate::error::CursorError;
+use crate::event::{Notice, OperationId, RequestId};
+use crate::filter::Filter;
+use crate::limits::fails_over;
+use crate::reader::{Mark, Reader};
+use crate::request::Reply;
+use crate::storage::{CursorWrite, StoreView};
+
+/// Runs of positions that a cursor holds back for an earlier filter. Each splits its progress, of which a replica keeps 1,024 ranges.
+const HELD_RUNS_MAX: usize = 512;
+/// How long after a change of its filter a cursor holds transactions back. Guess: a mistake is noticed within a day.
+const HOLD_MS: u64 = 24 * 3_600_000;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) name: Arc<str>,
+    pub(crate) generation: u64,
+    pub(crate) filter: Arc<Filter>,
+    identity: CursorIdentity,
+    claim: Option<Claim>,
+    progress: Progress,
+    history: FilterHistory,
+    held: Vec<Run>,
+    /// Changes of the replica that are not durable yet, and the write that has all of them.
+    unsaved: Option<CursorReplica>,
+    saving: Option<OperationId>,
+}
+
+impl Session {
+    pub(crate) fn new(
+        name: Arc<str>,
+        generation: u64,
+        filter: Arc<Filter>,
+        replica: &CursorReplica,
+        state: CursorState,
+        mode: AckMode,
+    ) -> Self {
+        Self {
+            name,
+            generation,
+            filter,
+            identity: replica.identity,
+            claim: replica.claim,
+            progress: Progress::new(state, mode),
+            history: replica.history.clone(),
+            held: Vec::new(),
+            unsaved: None,
+            saving: None,
+        }
+    }
+
+    pub(crate) fn start_reader(&self, unassigned: Option<Run>, store: &dyn StoreView) -> Reader {
+        let has_missed = self.history.has_missed(&self.filter.selection);
+        Reader::new(Arc::clone(&self.filter), self.acknowledged().clone(), unassigned, store).for_cursor(
+            &self.name,
+            self.history.protected(),
+            has_missed,
+        )
+    }
+
+    pub(crate) fn acknowledged(&self) -> &CursorState {
+        self.progress.acknowledged()
+    }
+
+    pub(crate) fn held_runs(&self) -> usize {
+        self.held.len()
+    }
+
+    /// `false`: the cursor was claimed again or replaced, or another keeper has told of filters that this session does not know.
+    pub(crate) fn is_current(&self, store: &dyn StoreView) -> bool {
+        let Some(replica) = store.replica(&self.name) else { return !fails_over(&self.name) };
+        let knows_history = || {
+            let mut merged = self.history.clone();
+            merged.merge(&replica.history);
+            merged == self.history
+        };
+        (replica.identity, replica.claim) == (self.identity, self.claim)
+            && (replica.history == self.history || knows_history())
+    }
+
+    /// Records what has become of positions that the reader has read.
+    pub(crate) fn record(&mut self, cx: &mut Context<'_>, mark: Mark) -> Result<(), CursorError> {
+        let Mark::Held(run) = mark else { return Ok(mark.apply(&mut self.progress)?) };
+        let Some(current) = self.history.current().filter(|it| it.passed < it.adopted) else {
+            return Ok(self.progress.add_skipped(run)?);
+        };
+        let is_overdue = cx.now.wall.as_unix_ms().saturating_sub(current.adopted) > HOLD_MS;
+        if self.held.is_empty() && !is_overdue {
+            cx.notify(Notice::HoldsBack(Arc::clone(&self.name)));
+        }
+        match self.held.last_mut() {
+            Some((_, last)) if *last + 1 == run.0 => *last = run.1,
+            _ => self.held.push(run),
+        }
+        if is_overdue || self.held.len() > HELD_RUNS_MAX {
+            cx.notify(Notice::Passes(Arc::clone(&self.name)));
+            self.history.mark_passed(cx.now.wall);
+            self.change_replica().history = self.history.clone();
+            self.held.drain(..).try_for_each(|run| self.progress.add_skipped(run))?;
+        }
+        Ok(())
+    }
+
+    /// Acknowledges a delivery of a stream, and everything that the stream has sent before it.
+    pub(crate) fn acknowledge_through(&mut self, position: u64) -> Result<(), CursorError> {
+        let last = self.progress.last_delivered();
+        self.progress.acknowledge(position).ok_or(CursorError::NotDelivered { position, last })?;
+        self.acknowledge_filter_gap();
+        Ok(())
+    }
+
+    pub(crate) fn acknowledge_each(&mut self, runs: &[Run]) {
+        self.progress.acknowledge_each(runs);
+    }
+
+    /// Records that the subscriber knows of the transactions that the cursor has passed under other filters.
+    pub(crate) fn acknowledge_filter_gap(&mut self) {
+        if self.history.has_missed(&self.filter.selection) {
+            self.history.mark_reported();
+            self.change_replica().history = self.history.clone();
+        }
+    }
+
+    /// The entry of a transaction in the parked list, even if it is not durable yet.
+    pub(crate) fn parked_entry<'a>(
+        &'a self,
+        stored: &'a CursorReplica,
+        id: &TxId,
+    ) -> Option<&'a ParkedEntry> {
+        self.unsaved.as_ref().and_then(|unsaved| unsaved.parked.get(id)).max(stored.parked.get(id))
+    }
+
+    pub(crate) fn set_parked(&mut self, stored: &CursorReplica, id: TxId, entry: ParkedEntry) {
+        let parked = &mut self.change_replica().parked;
+        parked.extend([(id, parked.succeed(&id, stored.parked.succeed(&id, entry)))]);
+    }
+
+    fn change_replica(&mut self) -> &mut CursorReplica {
+        self.saving = None;
+        self.unsaved.get_or_insert_with(|| CursorReplica::empty(self.identity))
+    }
+
+    pub(crate) fn has_unsaved_changes(&self) -> bool {
+        self.unsaved.is_some()
+    }
+
+    /// Stores everything that is acknowledged, and then sends the reply.
+    pub(crate) fn save(&mut self, cx: &mut Context<'_>, reply: Option<(RequestId, Reply)>) {
+        let positions = self.acknowledged().clone();
+        let update = self
+            .unsaved
+            .clone()
+            .or_else(|| fails_over(&self.name).then(|| CursorReplica::empty(self.identity)));
+        let write = match update {
+            Some(update) => CursorChange { positions, ..update.into() }.into(),
+            None => CursorWrite::Acknowledge(positions),
+        };
+        let operation = cx.write(&self.name, write, WritePurpose::Progress(reply));
+        self.saving.get_or_insert(operation);
+    }
+
+    /// Takes the result of a write. After a failure, the next write carries its changes.
+    pub(crate) fn finish_write(&mut self, operation: OperationId, is_durable: bool) {
+        if self.saving.take_if(|saving| *saving == operation).is_some() && is_durable {
+            self.unsaved = None;
+        }
+    }
+}

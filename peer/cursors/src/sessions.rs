@@ -1,0 +1,202 @@
+//! The subscriptions of all cursors. A cursor has one at a time: either a stream, or a group of consumers that take batches.
+//!
+//! A new subscription gets a higher generation, and ends the previous one. A stream can still be acknowledged after it has ended, until
+//! another subscription replaces it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_peer_core::types::Time;
+
+use crate::effects::Context;
+use crate::error::CursorError;
+use crate::event::{Output, RequestId};
+use crate::group::ConsumerGroup;
+use crate::keeper::{HandOver, Keeper};
+use crate::limits::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_PER_APPLICATION_MAX, fails_over, has_room, owner_of};
+use crate::request::ClientKind;
+use crate::session::Session;
+use crate::storage::StoreView;
+
+/// Ended sessions that are remembered: twice as many as can be open.
+const ENDED_MAX: usize = 8 * SUBSCRIPTIONS_MAX;
+/// Generations reserved for each incarnation (the start time of the peer in ms), because the next incarnation may be only 1 higher.
+const GENERATIONS_PER_INCARNATION: u64 = 1 << 10;
+/// How often groups are checked for expired leases and idleness while no consumer waits.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(15);
+
+#[derive(Debug)]
+pub(crate) struct OpenStream {
+    pub(crate) session: Session,
+    /// The request that has opened it.
+    pub(crate) id: RequestId,
+    pub(crate) client: ClientKind,
+}
+
+/// Each cursor is in at most one of the maps.
+#[derive(Debug)]
+pub(crate) struct Sessions {
+    pub(crate) groups: BTreeMap<Arc<str>, ConsumerGroup>,
+    pub(crate) streams: BTreeMap<Arc<str>, OpenStream>,
+    /// Each with the time of its end.
+    ended: BTreeMap<Arc<str>, (Time, Session)>,
+    last_generation: u64,
+    next_sweep: Time,
+}
+
+impl Sessions {
+    /// Generations grow with the incarnation, which is a time in Unix ms. They stay below 2^53 until the year 2248, as numbers in JSON
+    /// must for most parsers (RFC 8259 § 6).
+    pub(crate) fn new(incarnation: u64) -> Self {
+        Self {
+            groups: BTreeMap::new(),
+            streams: BTreeMap::new(),
+            ended: BTreeMap::new(),
+            last_generation: incarnation.saturating_mul(GENERATIONS_PER_INCARNATION),
+            next_sweep: Time::ZERO + SWEEP_INTERVAL,
+        }
+    }
+
+    pub(crate) fn next_generation(&mut self) -> u64 {
+        self.last_generation += 1;
+        self.last_generation
+    }
+
+    /// The current or last session of a cursor.
+    pub(crate) fn get(&self, name: &str) -> Option<&Session> {
+        let of_stream = self.streams.get(name).map(|stream| &stream.session);
+        let open = of_stream.or_else(|| self.groups.get(name).map(|group| &group.session));
+        open.or_else(|| self.ended.get(name).map(|(_, session)| session))
+    }
+
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Session> {
+        let of_stream = self.streams.get_mut(name).map(|stream| &mut stream.session);
+        let open = of_stream.or_else(|| self.groups.get_mut(name).map(|group| &mut group.session));
+        open.or_else(|| self.ended.get_mut(name).map(|(_, session)| session))
+    }
+
+    /// The current or last session of a cursor, which must be of this generation.
+    pub(crate) fn find(&mut self, name: &Arc<str>, generation: u64) -> Result<&mut Session, CursorError> {
+        match self.get_mut(name) {
+            Some(session) if session.generation == generation => Ok(session),
+            Some(session) => Err(CursorError::GenerationEnded {
+                cursor: Arc::clone(name),
+                ended: generation,
+                current: session.generation,
+            }),
+            None => Err(CursorError::GenerationUnknown { cursor: Arc::clone(name), generation }),
+        }
+    }
+
+    /// Ends the subscription of a cursor. Its clients get the error, if there is one.
+    pub(crate) fn end(&mut self, cx: &mut Context<'_>, name: &Arc<str>, error: Option<CursorError>) {
+        let session = if let Some(mut group) = self.groups.remove(name) {
+            group.refuse_waiters(cx, &error.unwrap_or_else(|| CursorError::ClaimEnded(Arc::clone(name))));
+            group.session
+        } else if let Some(stream) = self.streams.remove(name) {
+            cx.effects.outputs.extend(error.map(|error| Output::EndStream(stream.id, error)));
+            stream.session
+        } else {
+            return;
+        };
+        self.ended.insert(Arc::clone(name), (cx.now.time, session));
+        if self.ended.len() > ENDED_MAX
+            && let Some((oldest, _)) =
+                self.ended.iter().min_by_key(|(_, (time, session))| (*time, session.generation))
+        {
+            self.ended.remove(&Arc::clone(oldest));
+        }
+    }
+
+    /// As [`Self::end`], and accepts no more acknowledgements for it.
+    pub(crate) fn remove(&mut self, cx: &mut Context<'_>, name: &Arc<str>, error: CursorError) {
+        self.end(cx, name, Some(error));
+        self.ended.remove(name);
+    }
+
+    /// Sends the clients of cursors that this peer no longer serves to the keeper that does.
+    pub(crate) fn end_lost_claims(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper) {
+        let (store, goes_on) = (cx.store, keeper.keeps_subscriptions());
+        let has_lost = |session: &Session| !goes_on || !session.is_current(store);
+        for (name, group) in
+            self.groups.iter_mut().filter(|(name, group)| fails_over(name) && group.has_waiters())
+        {
+            if keeper.hand_over != HandOver::NotBegun || has_lost(&group.session) {
+                let error = keeper.explain_lost_claim(cx, name);
+                group.refuse_waiters(cx, &error);
+            }
+        }
+        let lost = self.streams.iter().filter(|(name, stream)| fails_over(name) && has_lost(&stream.session));
+        for name in lost.map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>() {
+            let error = keeper.explain_lost_claim(cx, &name);
+            self.end(cx, &name, Some(error));
+        }
+    }
+
+    /// While the owner of a cursor has its share of groups, ends the one that has been idle for longest. The owner's own go first.
+    pub(crate) fn make_room(&mut self, cx: &mut Context<'_>, name: &str) -> Result<(), CursorError> {
+        let own_max = if fails_over(name) { SUBSCRIPTIONS_PER_APPLICATION_MAX } else { SUBSCRIPTIONS_MAX };
+        let is_own = |other: &str| owner_of(other) == owner_of(name);
+        loop {
+            let others = || self.groups.iter().filter(|(other, _)| &***other != name);
+            let own = others().filter(|(other, _)| is_own(other)).count();
+            if own < own_max && has_room(own, others().count(), SUBSCRIPTIONS_MAX) {
+                return Ok(());
+            }
+            let candidates = others().filter(|(other, _)| own < own_max || is_own(other));
+            let idle =
+                candidates.filter_map(|(other, group)| Some((!is_own(other), group.idle_until()?, other)));
+            let (.., idle) = idle.min().ok_or(CursorError::TooManyInUse(own))?;
+            self.end(cx, &Arc::clone(idle), None);
+        }
+    }
+
+    /// Does what is due by the clock.
+    pub(crate) fn handle_timeout(&mut self, cx: &mut Context<'_>, keeper: &Keeper) {
+        let now = cx.now.time;
+        for group in self.groups.values_mut().filter(|group| group.deadline().is_some_and(|due| due <= now)) {
+            group.advance(cx);
+        }
+        if now < self.next_sweep {
+            return;
+        }
+        self.next_sweep = now + SWEEP_INTERVAL;
+        let mut idle = Vec::new();
+        for (name, group) in &mut self.groups {
+            if keeper.accepts_progress() || !fails_over(name) {
+                group.expire(cx);
+            }
+            idle.extend(group.idle_until().filter(|until| *until <= now).map(|_| Arc::clone(name)));
+        }
+        for name in idle {
+            self.end(cx, &name, None);
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.groups
+            .values()
+            .map(|group| group.deadline().unwrap_or(self.next_sweep).min(self.next_sweep))
+            .min()
+    }
+
+    /// Whether a consumer works on a batch of a cursor that fails over.
+    pub(crate) fn has_failover_leases(&self) -> bool {
+        self.groups.iter().any(|(name, group)| fails_over(name) && group.has_leases())
+    }
+
+    /// Whether the cursor's last claim was made in this run of the peer.
+    pub(crate) fn has_claim(&self, name: &str, store: &dyn StoreView) -> bool {
+        self.get(name).is_some_and(|session| session.is_current(store))
+    }
+
+    /// The cursors that fail over and have active consumers.
+    pub(crate) fn in_use(&self, now: Time) -> impl Iterator<Item = &str> {
+        let active = self
+            .groups
+            .iter()
+            .filter(move |(name, group)| fails_over(name) && group.has_active_consumer(now));
+        active.map(|(name, _)| &**name)
+    }
+}

@@ -1,0 +1,130 @@
+//! What the service needs from the store. It looks up what the store has in memory directly, and requests all disk access as effects.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sorcha_peer_core::delivery::{
+    CursorState, FilteredLog, LogItem, Run, StartWindow, StoredErasure, StoredTransaction,
+};
+use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::failover::{
+    CursorChange, CursorReplica, Numbered, Replicas, ReplicatedCursor, Selection,
+};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{TxId, WallTime};
+
+/// The durable state that a store has in memory. No method blocks.
+pub trait StoreView {
+    /// The last position of the log.
+    fn head(&self) -> u64;
+    /// Whether the peer holds only some open registers, so that it never sees all numbers of an origin.
+    fn is_partial(&self) -> bool;
+    /// How many cursors the store can have.
+    fn cursors_max(&self) -> usize;
+    fn cursor_names(&self) -> Result<Vec<String>, StoreFault>;
+    fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault>;
+    /// The filter of a cursor's last subscriber, also in the store's encoding.
+    fn cursor_filter(&self, name: &str) -> Option<(Selection, Bytes)>;
+    /// The replica of a cursor, also of a deleted one. Each change makes a new allocation.
+    fn replica(&self, name: &str) -> Option<Arc<CursorReplica>>;
+    fn replicas(&self) -> Replicas;
+    fn replicated_cursor(&self, name: &str) -> Option<ReplicatedCursor>;
+    /// Whether a transaction that the disk had lost has returned to this position, and the cursor had acknowledged it.
+    fn is_repeat_for(&self, cursor: &str, position: u64) -> bool;
+    /// Whether retention may have removed a selected transaction at or after this position.
+    fn may_have_removed(&self, from: u64, selection: &Selection) -> bool;
+    fn private_id(&self, register: &str) -> Option<RegisterId>;
+    fn is_erased(&self, register: RegisterId, id: &TxId) -> bool;
+    /// At most `limit` erasures in their order of arrival, after the first `skip`.
+    fn erasures_after(&self, skip: usize, limit: usize) -> Vec<StoredErasure>;
+}
+
+/// Whether an erasure names a transaction, also one that has come since the transaction was read.
+pub(crate) fn is_erased(store: &dyn StoreView, stored: &StoredTransaction) -> bool {
+    let private = stored.envelope.header().private;
+    stored.is_erased || private.is_some_and(|register| store.is_erased(register, &stored.envelope.id()))
+}
+
+/// Where a cursor starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    Earliest,
+    Latest,
+    /// With the transactions that this peer received at this time or later.
+    Time(WallTime),
+    /// After this position.
+    Position(u64),
+}
+
+/// A read of the log.
+#[derive(Debug, Clone)]
+pub enum LogRead {
+    /// Returns [`LogData::Start`].
+    Start(Start),
+    /// Returns [`LogData::Transactions`].
+    Window(StartWindow),
+    /// Returns up to `limit` [`LogData::Items`] after a position. With `stretch`, the store may return a [`LogData::Stretch`] instead,
+    /// which has only the selected transactions and ends at the given position or earlier.
+    After { position: u64, limit: usize, stretch: Option<(u64, Arc<Selection>)> },
+    /// Returns the [`LogData::Transactions`] that are still at these ascending positions.
+    Positions(Vec<u64>),
+    /// Returns the [`LogData::Transactions`] with these ids that the store has.
+    Ids(Vec<TxId>),
+    /// Returns the [`LogData::Numbers`] of the first `limit` transactions in these ascending runs.
+    Numbers { runs: Vec<Run>, limit: usize },
+}
+
+/// The result of a [`LogRead`].
+#[derive(Debug)]
+pub enum LogData {
+    /// The position after which to start, and the positions that the client has named although this store never assigned them.
+    Start(u64, Option<Run>),
+    Transactions(Vec<StoredTransaction>),
+    Items(Vec<LogItem>),
+    Stretch(FilteredLog),
+    Numbers(Vec<Numbered>),
+}
+
+impl LogData {
+    pub(crate) fn into_start(self) -> (u64, Option<Run>) {
+        let Self::Start(position, unknown) = self else { panic!("a start was requested") };
+        (position, unknown)
+    }
+
+    pub(crate) fn into_transactions(self) -> Vec<StoredTransaction> {
+        let Self::Transactions(transactions) = self else { panic!("transactions were requested") };
+        transactions
+    }
+
+    pub(crate) fn into_numbers(self) -> Vec<Numbered> {
+        let Self::Numbers(numbers) = self else { panic!("numbers were requested") };
+        numbers
+    }
+}
+
+/// A write to a cursor. The store applies writes in the order in which they are requested. A cursor with a single keeper gets a replica
+/// only when it needs one, so all variants but `Change` are for such cursors.
+#[derive(Debug, Clone)]
+pub enum CursorWrite {
+    /// Its result is `false` if another cursor has taken the name.
+    Change(Box<CursorChange>),
+    /// Creates the cursor at this position unless it exists, and stores its filter.
+    Open {
+        position: u64,
+        filter: Bytes,
+    },
+    Acknowledge(CursorState),
+    Delete,
+}
+
+impl From<CursorChange> for CursorWrite {
+    fn from(change: CursorChange) -> Self {
+        Self::Change(Box::new(change))
+    }
+}
+
+impl From<CursorReplica> for CursorWrite {
+    fn from(update: CursorReplica) -> Self {
+        CursorChange::from(update).into()
+    }
+}

@@ -1,0 +1,265 @@
+//! Creates, claims, moves or deletes one cursor. Other requests for that cursor wait meanwhile.
+//!
+//! A transition has up to three steps: it finds the start position, writes the change, and waits until another keeper has stored it.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sorcha_peer_core::delivery::Run;
+use sorcha_peer_core::failover::{
+    CursorChange, CursorIdentity, CursorReplica, FilterHistory, SILENCE_MAX, Selection, SharedFilter,
+};
+use sorcha_peer_core::types::{Time, WallTime};
+
+use crate::effects::{Context, ReadPurpose, WritePurpose};
+use crate::error::CursorError;
+use crate::event::{Notice, RequestId};
+use crate::filter::Filter;
+use crate::keeper::Keeper;
+use crate::limits::{CURSORS_PER_APPLICATION_MAX, fails_over, has_room, owner_of};
+use crate::request::{ClientKind, Request, Subscription, Take};
+use crate::storage::{CursorWrite, LogRead, Start};
+
+/// What a transition is for.
+#[derive(Debug)]
+pub(crate) enum Goal {
+    Subscribe(Subscription, Subscriber),
+    Move(Start),
+    Delete,
+}
+
+/// The client for which a cursor is claimed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Subscriber {
+    Stream(ClientKind),
+    Consumer(Take),
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Transition {
+    name: Arc<str>,
+    /// `None`: the client has gone.
+    pub(crate) id: Option<RequestId>,
+    pub(crate) goal: Goal,
+    /// The requests that wait for the end of the transition.
+    pub(crate) queued: VecDeque<(RequestId, Request)>,
+    /// Positions that the client has named as its start, and that this store never assigned.
+    pub(crate) unassigned: Option<Run>,
+    began: WallTime,
+    /// Each is requested when the previous one has succeeded.
+    writes: VecDeque<CursorWrite>,
+    /// The identity and the claim that the cursor has afterwards.
+    result: CursorReplica,
+    /// A keeper that did not know of this start would create the cursor again with a later one.
+    needs_confirmation: bool,
+    /// Set when all is written: until when the confirmation may take.
+    confirm_until: Option<Time>,
+}
+
+impl Transition {
+    /// Fails without any effect if the goal cannot be reached.
+    pub(crate) fn begin(
+        cx: &mut Context<'_>,
+        keeper: &Keeper,
+        name: &Arc<str>,
+        id: RequestId,
+        goal: Goal,
+    ) -> Result<Self, CursorError> {
+        let exists = cx.store.cursor_state(name)?.is_some();
+        let start = match &goal {
+            Goal::Subscribe(Subscription { start: Start::Position(_), .. }, _)
+            | Goal::Move(Start::Position(_))
+                if fails_over(name) =>
+            {
+                return Err(CursorError::PositionAsStart);
+            }
+            Goal::Subscribe(subscription, _) if !exists => {
+                check_room(cx, name).map(|()| Some(subscription.start))?
+            }
+            _ if !exists => return Err(CursorError::NotFound(Arc::clone(name))),
+            Goal::Move(start) => Some(*start),
+            Goal::Subscribe(..) | Goal::Delete => None,
+        };
+        let mut transition = Self {
+            name: Arc::clone(name),
+            id: Some(id),
+            goal,
+            queued: VecDeque::new(),
+            unassigned: None,
+            began: cx.now.wall,
+            writes: VecDeque::new(),
+            result: CursorReplica::default(),
+            needs_confirmation: false,
+            confirm_until: None,
+        };
+        match start {
+            Some(start) => cx.read(name, LogRead::Start(start), ReadPurpose::Transition),
+            None => transition.write(cx, keeper, None)?,
+        }
+        Ok(transition)
+    }
+
+    /// Plans the writes, and requests the first. `position` is where the cursor starts if it is created or moved.
+    pub(crate) fn write(
+        &mut self,
+        cx: &mut Context<'_>,
+        keeper: &Keeper,
+        position: Option<u64>,
+    ) -> Result<(), CursorError> {
+        let known = cx.store.replica(&self.name);
+        match &self.goal {
+            Goal::Subscribe(Subscription { filter, start, .. }, _) => {
+                let (filter, start) = (Arc::clone(filter), *start);
+                if fails_over(&self.name) {
+                    self.plan_claim(cx, keeper, &filter, position.map(|position| (start, position)))?;
+                } else {
+                    self.plan_local_open(cx, keeper, &filter, position.unwrap_or(0));
+                }
+            }
+            Goal::Move(start) => self.plan_move(cx, keeper, *start, position.unwrap_or(0)),
+            Goal::Delete if fails_over(&self.name) => {
+                self.writes
+                    .push_back(CursorReplica::empty(known.unwrap_or_default().identity.deleted()).into());
+            }
+            Goal::Delete => self.writes.push_back(CursorWrite::Delete),
+        }
+        self.write_next(cx);
+        Ok(())
+    }
+
+    fn plan_claim(
+        &mut self,
+        cx: &mut Context<'_>,
+        keeper: &Keeper,
+        filter: &Filter,
+        new: Option<(Start, u64)>,
+    ) -> Result<(), CursorError> {
+        let (replica, start) = match (cx.store.replica(&self.name), new) {
+            // Another keeper may have sent the cursor while its start was looked up.
+            (Some(known), _) if !known.identity.is_deleted() => (known, 0),
+            (known, Some((start, position))) => {
+                self.needs_confirmation = start != Start::Earliest;
+                let identity =
+                    CursorIdentity::created(known.map(|it| it.identity), self.started_unix_ms(start));
+                (Arc::new(CursorReplica::empty(identity)), position)
+            }
+            (_, None) => return Err(CursorError::ClaimEnded(Arc::clone(&self.name))),
+        };
+        if replica.claim.is_some_and(|claim| claim.server != keeper.me) {
+            cx.notify(Notice::TookOver(Arc::clone(&self.name)));
+        }
+        self.result =
+            replica.claimed_by(keeper.me, Some(share_filter(&filter.selection, filter.encoded.clone())));
+        let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);
+        let update = CursorReplica { history, ..self.result.clone() };
+        self.writes.push_back(CursorChange { start, ..update.into() }.into());
+        Ok(())
+    }
+
+    fn plan_local_open(&mut self, cx: &Context<'_>, keeper: &Keeper, filter: &Filter, position: u64) {
+        let replica = cx.store.replica(&self.name).unwrap_or_default();
+        self.result = CursorReplica::empty(replica.identity);
+        let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);
+        // The store has the first filter anyway, so a cursor whose filter never changes needs no history.
+        if history.uses.len() + replica.history.uses.len() > 1 && history != replica.history {
+            self.writes.push_back(CursorReplica { history, ..self.result.clone() }.into());
+        }
+        self.writes.push_back(CursorWrite::Open { position, filter: filter.encoded.clone() });
+    }
+
+    fn adopt_filter(
+        &self,
+        cx: &Context<'_>,
+        keeper: &Keeper,
+        replica: &CursorReplica,
+        selection: &Selection,
+    ) -> FilterHistory {
+        let (mut history, author) =
+            (replica.history.clone(), keeper.me.prefix() ^ keeper.incarnation.rotate_left(32));
+        if history.uses.is_empty()
+            && let Some((stored, _)) = cx.store.cursor_filter(&self.name)
+        {
+            history.adopt(&stored, author, cx.now.wall);
+        }
+        history.adopt(selection, author, cx.now.wall);
+        history
+    }
+
+    /// Progress only grows, so a new cursor takes the place of the old one. It keeps the filter and the parked transactions.
+    fn plan_move(&mut self, cx: &Context<'_>, keeper: &Keeper, to: Start, start: u64) {
+        let (old, filter) =
+            (cx.store.replica(&self.name).unwrap_or_default(), cx.store.cursor_filter(&self.name));
+        self.result = CursorReplica::empty(CursorIdentity::created(
+            Some(old.identity.deleted()),
+            self.started_unix_ms(to),
+        ));
+        if fails_over(&self.name) {
+            let filter = filter.map(|(selection, encoded)| share_filter(&selection, encoded));
+            (self.result, self.needs_confirmation) = (self.result.claimed_by(keeper.me, filter), true);
+            let update = CursorReplica { parked: old.parked.clone(), ..self.result.clone() };
+            self.writes.push_back(CursorChange { start, ..update.into() }.into());
+        } else {
+            // The store replaces only a cursor that has a replica.
+            self.writes.push_back(CursorReplica::empty(old.identity).into());
+            let update = CursorReplica { parked: old.parked.clone(), ..self.result.clone() };
+            self.writes.push_back(CursorChange { start, ..update.into() }.into());
+            self.writes.extend(filter.map(|(_, filter)| CursorWrite::Open { position: 0, filter }));
+        }
+    }
+
+    /// See [`CursorIdentity::started_unix_ms`].
+    fn started_unix_ms(&self, start: Start) -> u64 {
+        match start {
+            Start::Earliest => 0,
+            Start::Time(time) => time.min(self.began).as_unix_ms(),
+            Start::Latest | Start::Position(_) => self.began.as_unix_ms(),
+        }
+    }
+
+    /// Goes on after a successful write.
+    pub(crate) fn write_next(&mut self, cx: &mut Context<'_>) {
+        if let Some(write) = self.writes.pop_front() {
+            cx.write(&self.name, write, WritePurpose::Transition);
+        } else {
+            self.confirm_until = Some(cx.now.time + SILENCE_MAX);
+        }
+    }
+
+    pub(crate) fn is_complete(&self, keeper: &Keeper, now: Time) -> bool {
+        let is_confirmed = || {
+            keeper
+                .exchange
+                .as_ref()
+                .is_none_or(|it| it.is_known_elsewhere(&self.name, self.result.identity, now))
+        };
+        self.confirm_until.is_some_and(|until| !self.needs_confirmation || until <= now || is_confirmed())
+    }
+
+    /// `false`: another keeper has claimed or replaced the cursor meanwhile.
+    pub(crate) fn has_prevailed(&self, stored: &CursorReplica) -> bool {
+        (stored.identity, stored.claim) == (self.result.identity, self.result.claim)
+    }
+}
+
+fn share_filter(selection: &Selection, encoded: Bytes) -> SharedFilter {
+    SharedFilter { encoded, private: selection.labels.values().flatten().copied().collect() }
+}
+
+/// Fails if the owner of a new cursor has its share of the store's cursors. Half of them are the reserve for other owners.
+fn check_room(cx: &Context<'_>, name: &Arc<str>) -> Result<(), CursorError> {
+    let mut names = cx.store.cursor_names()?;
+    names.extend(cx.effects.cursors_in_transition().map(str::to_owned));
+    names.sort_unstable();
+    names.dedup();
+    let (own, cursor) =
+        (names.iter().filter(|other| owner_of(other) == owner_of(name)).count(), Arc::clone(name));
+    if fails_over(name) && own >= CURSORS_PER_APPLICATION_MAX {
+        Err(CursorError::TooManyApplicationCursors { cursor, limit: CURSORS_PER_APPLICATION_MAX })
+    } else if !fails_over(name) && !has_room(own, names.len(), cx.store.cursors_max() / 2) {
+        Err(CursorError::TooManyCursors { cursor, limit: own })
+    } else {
+        Ok(())
+    }
+}
