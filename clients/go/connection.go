@@ -11,9 +11,11 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"regexp"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -59,6 +61,8 @@ type connection struct {
 	silence   time.Duration
 	// isEstablished says that a peer has served this consumer, so its settings are right, and it waits for such a peer to return.
 	isEstablished bool
+	// hasLostAnswer says that a request was sent in full and not answered. A submission resets it when it begins.
+	hasLostAnswer bool
 	// lacking says when the peer refused a parameter or route as unknown.
 	lacking map[string]time.Time
 	last    attemptResult
@@ -160,6 +164,10 @@ func (connection *connection) send(ctx context.Context, what request) (io.ReadCl
 	}
 	connection.last.token = token
 	watched, watchdog := watch(ctx, connection.silence+what.wait)
+	var isWritten atomic.Bool
+	watched = httptrace.WithClientTrace(watched, &httptrace.ClientTrace{WroteRequest: func(wrote httptrace.WroteRequestInfo) {
+		isWritten.CompareAndSwap(false, wrote.Err == nil)
+	}})
 	outgoing, err := http.NewRequestWithContext(watched, what.method, connection.address()+what.path, watchdog.upload(what.body))
 	if err != nil {
 		watchdog.stop()
@@ -177,6 +185,7 @@ func (connection *connection) send(ctx context.Context, what request) (io.ReadCl
 	answer, err := connection.http.Do(outgoing)
 	if err != nil {
 		watchdog.stop()
+		connection.hasLostAnswer = connection.hasLostAnswer || isWritten.Load()
 		return nil, cmp.Or(contextError(ctx), connection.explain(err))
 	}
 	body := watchdog.download(answer.Body)
@@ -238,6 +247,7 @@ func (connection *connection) call(ctx context.Context, what request, parsed any
 	}
 	defer body.Close()
 	if err := readJSON(body, parsed); err != nil {
+		connection.hasLostAnswer = true
 		return cmp.Or[error](contextError(ctx), &UnavailableError{Reason: fmt.Sprintf("the peer's answer cannot be read: %v", err)})
 	}
 	return nil
@@ -312,7 +322,7 @@ func (connection *connection) prepareRetry(err error) (time.Duration, bool) {
 		connection.reset()
 		return 0, connection.hasNewToken()
 	}
-	if connection.last.isInUse && connection.isMisdirectedFor(standbyPause) {
+	if connection.isStandby() {
 		if connection.isMisdirectedFor(takeOverAfter) {
 			connection.client.warnRarely("the cursor is in use at a peer that this consumer cannot reach, so it waits as a standby",
 				"peer", connection.last.servedBy)
@@ -340,6 +350,11 @@ func (connection *connection) prepareRetry(err error) (time.Duration, bool) {
 		return connection.backOff(40*time.Millisecond, 250*time.Millisecond), true
 	}
 	return connection.backOff(250*time.Millisecond, 5*time.Second), true
+}
+
+// isStandby says that the cursor is in use at a peer which this connection has failed to reach.
+func (connection *connection) isStandby() bool {
+	return connection.last.isInUse && connection.isMisdirectedFor(standbyPause)
 }
 
 // isMisdirectedFor says that redirects have not helped for so long. A peer that is named for the first time may just have taken over.

@@ -15,6 +15,9 @@ const consumeTakeGrace = time.Second
 
 var errNoHandler = errors.New("the handler is nil: give the function that processes a transaction")
 
+// postponedError says that the database has failed before the handler began, which does not count as an attempt.
+type postponedError struct{ error }
+
 // Handler processes a transaction. Returning nil acknowledges it, and an error or a panic fails it. The context has the values of
 // the one that Consume was given, but is not cancelled with it, so that the handler can finish.
 type Handler func(ctx context.Context, transaction *Transaction) error
@@ -95,6 +98,10 @@ func handleInOrder(ctx context.Context, consumer *consumer, handler Handler, ans
 		}
 		lease.results.beginRun(index, 1)
 		result, reason := handler.call(ctx, event.transaction(consumer.newDelivery(answer, lease), index))
+		if result == unsettled {
+			lease.results.endRun(unsettled)
+			return sleep(ctx, consumer.options.Backoff)
+		}
 		if lease.results.settleInRun(index, result, reason); result == failed {
 			return consumer.backOff(ctx)
 		}
@@ -102,7 +109,7 @@ func handleInOrder(ctx context.Context, consumer *consumer, handler Handler, ans
 	return nil
 }
 
-// call runs the handler, and logs its failure.
+// call runs the handler, and logs its failure. A postponed transaction stays unsettled.
 func (handler Handler) call(ctx context.Context, transaction *Transaction) (result outcome, reason string) {
 	run := transaction.delivery
 	defer func() {
@@ -117,7 +124,10 @@ func (handler Handler) call(ctx context.Context, transaction *Transaction) (resu
 			logFailure(run.cursor, Batch{transaction}, reason)
 		}
 	}()
-	if err := handler(context.WithoutCancel(ctx), transaction); err != nil {
+	if err := handler(context.WithoutCancel(ctx), transaction); errors.As(err, &postponedError{}) {
+		run.client.warnRarely("the database cannot be used, so transactions wait: "+err.Error(), "cursor", run.cursor)
+		return unsettled, ""
+	} else if err != nil {
 		return failed, err.Error()
 	}
 	if reason := run.failure.Load(); reason != nil {

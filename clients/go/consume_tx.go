@@ -13,33 +13,62 @@ type TxHandler func(ctx context.Context, transaction *Transaction, tx *sql.Tx) e
 
 // ConsumeTx is like Consume, and processes each transaction once with a SQLite or PostgreSQL database. For each, it begins a
 // database transaction, records the id as Batch.Once does, calls the handler unless the id was recorded before, commits, and
-// only then acknowledges. A failure rolls back. The database must answer when ConsumeTx starts.
+// only then acknowledges. A failure rolls back. While the database is away, transactions wait, and no attempt is counted.
 func (client *Client) ConsumeTx(ctx context.Context, cursor string, database *sql.DB, handler TxHandler, options ConsumeOptions) error {
 	if handler == nil {
 		return errNoHandler
 	}
-	ctx, end := client.calls.begin(ctx)
-	defer end()
-	if err := prepareTables(ctx, database, idsTable, cursorsTable); err != nil {
-		return ignoreCancellation(ctx, err)
+	if database == nil {
+		return errNoDatabase
 	}
-	var hasKeysTable atomic.Bool
-	return client.Consume(ctx, cursor, func(ctx context.Context, transaction *Transaction) error {
-		if transaction.idempotencyHash != "" && !hasKeysTable.Load() {
-			if err := prepareTables(ctx, database, keysTable); err != nil {
-				return err
-			}
-			hasKeysTable.Store(true)
-		}
-		return transact(ctx, database, func(tx *sql.Tx) error { return handler.callOnce(ctx, transaction, tx) })
-	}, options)
+	runner := &txRunner{database: database, handler: handler}
+	return client.Consume(ctx, cursor, runner.handle, options)
 }
 
-func (handler TxHandler) callOnce(ctx context.Context, transaction *Transaction, tx *sql.Tx) error {
-	fresh, err := recorder{tx: tx, placeholder: commonPlaceholder}.record(ctx, Batch{transaction})
-	if err != nil || len(fresh) == 0 {
+// txRunner calls a handler within database transactions.
+type txRunner struct {
+	database                *sql.DB
+	handler                 TxHandler
+	hasTables, hasKeysTable atomic.Bool
+}
+
+func (runner *txRunner) handle(ctx context.Context, transaction *Transaction) error {
+	if err := runner.prepare(ctx, &runner.hasTables, idsTable, cursorsTable); err != nil {
 		return err
 	}
+	if transaction.idempotencyHash != "" {
+		if err := runner.prepare(ctx, &runner.hasKeysTable, keysTable); err != nil {
+			return err
+		}
+	}
+	hasBegun := false
+	err := transact(ctx, runner.database, func(tx *sql.Tx) error {
+		fresh, err := recorder{tx: tx, placeholder: commonPlaceholder}.record(ctx, Batch{transaction})
+		if err != nil || len(fresh) == 0 {
+			return err
+		}
+		hasBegun = true
+		return runner.handler.call(ctx, transaction, tx)
+	})
+	if err != nil && !hasBegun {
+		return postponedError{err}
+	}
+	return err
+}
+
+func (runner *txRunner) prepare(ctx context.Context, isPrepared *atomic.Bool, tables ...table) error {
+	if isPrepared.Load() {
+		return nil
+	}
+	if err := prepareTables(ctx, runner.database, tables...); err != nil {
+		return postponedError{err}
+	}
+	isPrepared.Store(true)
+	return nil
+}
+
+// call returns nil if the work of the handler can be committed.
+func (handler TxHandler) call(ctx context.Context, transaction *Transaction, tx *sql.Tx) error {
 	if err := handler(ctx, transaction, tx); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package peer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -25,6 +26,9 @@ const (
 	conflictPatience = 10 * time.Second
 	conflictPause    = 500 * time.Millisecond
 )
+
+// errStandby ends a take whose time is over while the cursor is in use at a peer that the consumer cannot reach.
+var errStandby = errors.New("the cursor is in use at a peer that this consumer cannot reach")
 
 // consumer takes the batches of a cursor and reports their results. It uses one connection, because behind a Service a second
 // one may lead to a peer that does not know the leases.
@@ -112,6 +116,10 @@ func (consumer *consumer) take(ctx context.Context, what takeRequest) (answer *t
 	connection := consumer.connection
 	attempt := func() (err error) {
 		if answer, err = consumer.sendTake(ctx, what); err != nil {
+			if !what.until.IsZero() && time.Now().After(what.until) && connection.isStandby() {
+				connection.client.warnRarely(errStandby.Error(), "peer", connection.last.servedBy)
+				return errStandby
+			}
 			return err
 		}
 		if what.patience == forever {

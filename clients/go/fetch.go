@@ -74,10 +74,13 @@ func (client *Client) Fetch(ctx context.Context, cursor string, options FetchOpt
 	what := takeRequest{size: cmp.Or(options.Size, defaultSize), until: time.Now().Add(cmp.Or(options.Timeout, defaultFetchTimeout))}
 	for {
 		if what.patience = time.Until(what.until); client.tls != nil {
-			what.patience = max(what.patience, failoverPeriod)
+			what.patience = max(what.patience, 0) + failoverPeriod
 		}
 		consumer.connection.leaveLonePeer(ctx, nil)
 		answer, lease, err := consumer.take(ctx, what)
+		if err == errStandby {
+			return &FetchedBatch{}, nil
+		}
 		if lease != nil {
 			fetched, err = openBatch(ctx, consumer, answer, lease)
 		}
@@ -120,6 +123,7 @@ func newFetchedBatch(ctx context.Context, consumer *consumer, answer *taken, lea
 		return consumer.finish(ctx, lease)
 	})
 	run := consumer.newDelivery(answer, lease)
+	run.isFetched = true
 	batch := answer.transactions(run, first, len(answer.Events))
 	left.Store(int64(len(batch)))
 	run.settle = func(index int, result outcome, reason string) {

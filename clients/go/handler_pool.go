@@ -107,7 +107,10 @@ func (pool *handlerPool) handle(ctx context.Context, transaction *Transaction, l
 		}
 		lease.results.settle(transaction.index, result, reason)
 	}()
-	result, reason = pool.handler.call(ctx, transaction)
+	if result, reason = pool.handler.call(ctx, transaction); result == unsettled {
+		// The slot stays taken, which spares a database that is away.
+		_ = sleep(ctx, pool.consumer.options.Backoff)
+	}
 }
 
 func (pool *handlerPool) report(ctx context.Context, lease *lease, unfinished *sync.WaitGroup) {

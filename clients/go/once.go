@@ -2,6 +2,8 @@ package peer
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"slices"
 	"sync"
 )
@@ -31,6 +33,12 @@ func followOnce(ctx context.Context, records recorder, fresh Batch) {
 			transaction.onces = append(transaction.onces, call)
 		}
 	}
+}
+
+// isOpen says that the database transaction can still be rolled back.
+func (call *once) isOpen() bool {
+	_, err := call.records.tx.ExecContext(call.ctx, "SELECT 1")
+	return !errors.Is(err, sql.ErrTxDone)
 }
 
 func (call *once) noteRead(transaction *Transaction) {

@@ -26,8 +26,8 @@ const (
 	forgetOldKey = "DELETE FROM sorcha_processed_keys WHERE key_hash = %s AND cursor_name = %s AND published_ms < %s"
 )
 
-// Prune deletes the old records that ConsumeTx and Batch.Once have written for a cursor, and returns how many ids and keys it has
-// deleted. The age of an id counts from the first call of Prune that sees it, so call Prune daily. Choose olderThan above the
+// Prune deletes the old records that ConsumeTx and Batch.Once have written for a cursor, and returns the number of their
+// transactions. The age of an id counts from the first call of Prune that sees it, so call Prune daily. Choose olderThan above the
 // peers' retention.age: a transaction that is delivered again after its record is gone is processed again.
 func (client *Client) Prune(ctx context.Context, database *sql.DB, cursor string, olderThan time.Duration) (int, error) {
 	ctx, end := client.calls.begin(ctx)
@@ -96,11 +96,9 @@ func (pruner *pruner) deleteIDs(ctx context.Context, records *recorder, ids []st
 
 func (pruner *pruner) deleteKeys(ctx context.Context, records *recorder, hashes []string) (deleted int) {
 	for _, hash := range slices.Sorted(slices.Values(hashes)) {
-		if records.changesRows(ctx, forgetOldKey, hash, pruner.cursor, pruner.cutoffMs) {
-			deleted++
-		}
+		records.changesRows(ctx, forgetOldKey, hash, pruner.cursor, pruner.cutoffMs)
 	}
-	return deleted
+	return 0
 }
 
 // changePages passes each page of a query to change, in a database transaction of its own. $1 is the last value of the previous page.

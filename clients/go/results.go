@@ -3,6 +3,7 @@ package peer
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -121,6 +122,15 @@ func (results *batchResults) report(isFinal bool) resultsReport {
 	report.processed, report.failed = len(report.outcomes)-len(unprocessed), len(unprocessed)-len(rest)
 	// To the peer, a count of several failures means that any one of them may be at fault.
 	report.needsOutcomes = rest != "" || hasSent || failures > 1 || failures == 1 && !isFinal
+	// An outcome blames its own event, so it spares the rest of the run if the program has named those that failed.
+	if run := results.events[results.runStart:results.runEnd]; slices.ContainsFunc(run, func(each eventResult) bool { return each.hasFailedInRun }) {
+		for offset, event := range run {
+			if event.outcome == unsettled && !event.hasFailedInRun {
+				outcomes[results.runStart+offset] = byte(unsettled)
+			}
+		}
+		report.outcomes = string(outcomes[:len(report.outcomes)])
+	}
 	return report
 }
 

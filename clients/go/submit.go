@@ -166,7 +166,11 @@ func (connection *connection) submitBody(ctx context.Context, body io.Reader, op
 	if err != nil {
 		return Receipt{}, err
 	}
-	var receipt Receipt
+	var (
+		receipt Receipt
+		pending error
+	)
+	connection.hasLostAnswer = false
 	for left := cmp.Or(max(options.Wait, 0), defaultWait); ; {
 		wait := left
 		if connection.client.tls != nil && source.canRepeat() {
@@ -177,6 +181,11 @@ func (connection *connection) submitBody(ctx context.Context, body io.Reader, op
 		answer, err := connection.submit(ctx, source, options, wait)
 		if err == nil {
 			receipt, err = answer.result(receipt, options)
+			pending = err
+		} else if pending != nil && (isUnfit(err) || refusalOf(err).Status != 0) {
+			err, left = pending, 0
+		} else {
+			err = connection.qualifyRefusal(err)
 		}
 		if left -= wait; left > 0 && isPending(err) {
 			continue
@@ -186,6 +195,14 @@ func (connection *connection) submitBody(ctx context.Context, body io.Reader, op
 		}
 		return receipt, err
 	}
+}
+
+// qualifyRefusal keeps a refusal, which promises that nothing is stored, from hiding an attempt whose answer was lost.
+func (connection *connection) qualifyRefusal(err error) error {
+	if connection.client.tls == nil || !connection.hasLostAnswer || !isUnfit(err) && !isUnknownParameter(err, "header") {
+		return err
+	}
+	return &UnavailableError{Reason: fmt.Sprintf("a peer may have stored the transaction without answering, and the retry was refused: %v", err)}
 }
 
 // submit sends the submission until a peer answers.
@@ -214,7 +231,7 @@ func (connection *connection) submit(ctx context.Context, source *source, option
 			err = &UnavailableError{Reason: "the answer has no id: check that the address is that of a peer"}
 		}
 		if isUnknownParameter(err, "header") {
-			refusalOf(err).Reason = "this peer is of version 0.2.0 or older and cannot publish headers: upgrade the peer"
+			refusalOf(err).Reason = "this peer is of version 0.2.0 or older and cannot publish headers (parameter 'header'): upgrade the peer"
 		}
 		// Every peer with TLS has the route.
 		if options.Private && err != nil && connection.client.tls == nil {

@@ -145,11 +145,18 @@ func (sender *groupSender) noteError(err error) {
 // flush gives each submission of the group its result. It repeats the pending ones until the wait is over.
 func (sender *groupSender) flush(ctx context.Context) {
 	connection := sender.connection
+	connection.hasLostAnswer = false
 	defer func() { sender.group, sender.groupBytes = nil, 0 }()
 	for left := cmp.Or(max(sender.options.Wait, 0), defaultWait); left > 0 && len(sender.group) > 0; {
 		if sender.outage != nil || connection.lacks(submissionsRoute) {
+			hasLostAnswer := connection.hasLostAnswer
 			for _, item := range sender.group {
-				sender.sendAlone(ctx, item)
+				earlier := *item.result
+				if sender.sendAlone(ctx, item); item.result.ID == "" && isPending(earlier.Err) {
+					*item.result = earlier
+				}
+				connection.hasLostAnswer = hasLostAnswer
+				item.result.Err = connection.qualifyRefusal(item.result.Err)
 			}
 			return
 		}
@@ -183,6 +190,7 @@ func (sender *groupSender) giveUp(err error) {
 		if sender.outage != nil || item.result.Err == nil {
 			item.result.Err = err
 		}
+		item.result.Err = sender.connection.qualifyRefusal(item.result.Err)
 		return true
 	})
 }

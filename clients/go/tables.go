@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -9,6 +10,13 @@ import (
 
 // commonPlaceholder is understood by both SQLite and PostgreSQL.
 const commonPlaceholder = "$1"
+
+// findForeignTable gives a row in PostgreSQL if a table lies later in the search path, and the role may create its own.
+// Such a table may be another tenant's. In SQLite the statement fails.
+const findForeignTable = "SELECT 1 FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace " +
+	"WHERE pg_class.oid = to_regclass('%s') AND nspname <> current_schema() AND has_schema_privilege(current_schema(), 'CREATE')"
+
+var errNoDatabase = errors.New("the database is nil: give the result of sql.Open")
 
 type table struct{ name, columns string }
 
@@ -23,7 +31,11 @@ var (
 
 // exists asks with a write that changes nothing. After a read, SQLite would refuse to wait for another writer.
 func (table table) exists(ctx context.Context, tx *sql.Tx) bool {
-	return tryStatement(ctx, tx, fmt.Sprintf("INSERT INTO %[1]s SELECT * FROM %[1]s WHERE 1 = 0", table.name)) == nil
+	if _, err := tryStatement(ctx, tx, fmt.Sprintf("INSERT INTO %[1]s SELECT * FROM %[1]s WHERE 1 = 0", table.name)); err != nil {
+		return false
+	}
+	foreign, _ := tryStatement(ctx, tx, fmt.Sprintf(findForeignTable, table.name))
+	return foreign <= 0
 }
 
 // ensureTables needs the right to create tables only if one is missing.
@@ -33,7 +45,7 @@ func ensureTables(ctx context.Context, tx *sql.Tx, tables ...table) error {
 			continue
 		}
 		// In PostgreSQL the statement fails if another worker creates the table at the same time.
-		err := tryStatement(ctx, tx, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (%s)", table.name, table.columns))
+		_, err := tryStatement(ctx, tx, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (%s)", table.name, table.columns))
 		if err != nil && !table.exists(ctx, tx) {
 			return err
 		}
@@ -49,25 +61,25 @@ func prepareTables(ctx context.Context, database *sql.DB, tables ...table) error
 	return nil
 }
 
-// tryStatement leaves the database transaction usable if the statement fails.
-func tryStatement(ctx context.Context, tx *sql.Tx, statement string) error {
+// tryStatement returns the number of rows, and leaves the database transaction usable if the statement fails.
+func tryStatement(ctx context.Context, tx *sql.Tx, statement string) (rows int64, err error) {
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT sorcha"); err != nil {
-		return err
+		return 0, err
 	}
-	_, failure := tx.ExecContext(ctx, statement)
-	if failure != nil {
+	result, failure := tx.ExecContext(ctx, statement)
+	if failure == nil {
+		rows, _ = result.RowsAffected()
+	} else {
 		_, _ = tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT sorcha")
 	}
-	if _, err := tx.ExecContext(ctx, "RELEASE SAVEPOINT sorcha"); failure == nil {
-		return err
-	}
-	return failure
+	_, err = tx.ExecContext(ctx, "RELEASE SAVEPOINT sorcha")
+	return rows, cmp.Or(failure, err)
 }
 
 // transact commits the work, or rolls it back after an error or a panic.
 func transact(ctx context.Context, database *sql.DB, work func(*sql.Tx) error) error {
 	if database == nil {
-		return errors.New("the database is nil: give the result of sql.Open")
+		return errNoDatabase
 	}
 	tx, err := database.BeginTx(ctx, nil)
 	if err != nil {

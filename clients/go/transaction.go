@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -58,14 +59,21 @@ type delivery struct {
 	failure           atomic.Pointer[string]
 	// isErased says that the peer has answered that one of the bodies is erased.
 	isErased atomic.Bool
+	// isFetched says that only Ack acknowledges.
+	isFetched bool
 	// settle takes the result of Ack or Fail. It is nil in Consume, where the handler's return decides.
 	settle func(index int, result outcome, reason string)
 }
 
-// Ack marks the transaction as processed, whatever happens to the rest of its batch. With a database, call it after the commit.
-// The first call of Ack or Fail counts. In a handler of Consume it has no effect: return nil instead.
+// Ack marks the transaction as processed, whatever happens to the rest of its batch. The first call of Ack or Fail counts.
+// It has no effect in a handler of Consume, or in a loop that uses Once. With Fetch and Once, call it after the commit.
 func (transaction *Transaction) Ack() {
-	if run := transaction.delivery; run != nil && run.settle != nil {
+	run := transaction.delivery
+	switch {
+	case run == nil || run.settle == nil || len(transaction.onces) > 0 && !run.isFetched:
+	case slices.ContainsFunc(transaction.onces, (*once).isOpen):
+		run.client.warnRarely("Ack is ignored while the database transaction of Once is open: commit, and then call Ack on all fetched transactions")
+	default:
 		run.settle(transaction.index, acknowledged, "")
 	}
 }
