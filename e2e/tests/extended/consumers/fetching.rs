@@ -32,8 +32,8 @@ pub(crate) fn each_fetched_transaction_has_its_own_result(client: &Client) -> an
     assert_eq!(fetch(client, &peer, &json!({"rounds": [""], "size": 4, "timeout": 0.2}))?, "batch\n");
     submit_events(&peer, 0..5)?;
     assert_eq!(
-        fetch(client, &peer, &json!({"rounds": ["af-a", "aaa"], "size": 4, "timeout": 20}))?,
-        "batch event-0:1 event-1:1 event-2:1 event-3:1\nbatch event-1:2 event-2:1 event-4:1\n"
+        fetch(client, &peer, &json!({"rounds": ["af-a", "aa", "a"], "size": 4, "timeout": 20}))?,
+        "batch event-0:1 event-1:1 event-2:1 event-3:1\nbatch event-1:2 event-2:1\nbatch event-4:1\n"
     );
     assert_eq!(read_cursor(&peer)["behind"], 0);
     Ok(())
