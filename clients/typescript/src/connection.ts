@@ -52,6 +52,8 @@ export interface Patience {
   canRepeat?: () => boolean;
   /** No other peer could accept the request if this one refuses it. */
   needsThisPeer?: boolean;
+  /** A refusal promises that nothing is stored, so it must not hide an attempt whose answer was lost. */
+  isSubmission?: boolean;
 }
 
 /** Sends one request at a time. It has an agent of its own, because each socket to one address may lead to another peer. */
@@ -69,8 +71,8 @@ export class Connection {
   #index: number;
   /** The peer that serves the cursor, if another one has named it. */
   #redirect: string | undefined;
-  /** Of the last request: the token, the status or 0, and what a 421 has said. */
-  #last = { token: "", status: 0, servedBy: "", inUse: false };
+  /** Of the last request: the token, the status or 0, what a 421 has said, and whether it went out. */
+  #last = { token: "", status: 0, servedBy: "", inUse: false, isSent: false };
   #silenceMs = 0;
   #failingSinceMs = 0;
   #misdirectedSinceMs = 0;
@@ -143,12 +145,21 @@ export class Connection {
     const token = this.endpoint.readToken();
     const credentials = token ? { Authorization: `Bearer ${token}` } : {};
     const headers = { ...request.headers, ...credentials };
-    this.#last = { token, status: 0, servedBy: "", inUse: false };
+    this.#last = { token, status: 0, servedBy: "", inUse: false, isSent: false };
     let answer: Answer;
     let problem: Problem;
     try {
       const silenceMs = this.#silenceMs + (request.waitMs ?? 0);
-      answer = await exchange(this.endpoint, this.#agent, this.address, { ...request, headers }, silenceMs);
+      const onSend = () => {
+        this.#last.isSent = true;
+      };
+      answer = await exchange(
+        this.endpoint,
+        this.#agent,
+        this.address,
+        { ...request, headers, onSend },
+        silenceMs,
+      );
       this.#last.status = answer.message.statusCode ?? 0;
       this.#isAlone = !!this.endpoint.tls && saysAlone(answer.message);
       if (this.#isAlone) {
@@ -199,6 +210,7 @@ export class Connection {
   /** Repeats an attempt while its error is temporary, or while another peer may accept what this one refuses. */
   async retry<T>(patience: Patience, attempt: () => Promise<T>): Promise<T> {
     const { patienceMs, signal, canRepeat, needsThisPeer } = patience;
+    let lostAnswer: Unavailable | undefined;
     let unfit: UnfitPeers | undefined;
     for (const untilMs = performance.now() + patienceMs; ; ) {
       signal?.throwIfAborted();
@@ -219,6 +231,7 @@ export class Connection {
         let pauseMs = 0;
         const index = this.#redirect ? undefined : this.#index;
         if (error instanceof Unavailable) {
+          lostAnswer ??= patience.isSubmission && this.#mayHaveTakenEffect() ? error : undefined;
           pauseMs = this.#prepareRetry(error);
         } else if (isUnfit(error) && this.endpoint.tls && !needsThisPeer) {
           unfit ??= new UnfitPeers(this.endpoint.addresses.length, error);
@@ -235,7 +248,9 @@ export class Connection {
           // A consumer that has worked waits for its peer to return.
           if (!(unfit.hasOutage && this.#hasSucceeded && patienceMs === Infinity)) {
             this.#endOutage();
-            throw unfit.error;
+            throw lostAnswer
+              ? new Unavailable(`${lostAnswer.message}; a further attempt failed: ${unfit.error.message}`, 0)
+              : unfit.error;
           }
           unfit = undefined;
         }
@@ -247,6 +262,12 @@ export class Connection {
         await pause(leftMs > 0 ? Math.min(pauseMs, leftMs) : pauseMs, signal);
       }
     }
+  }
+
+  /** Whether the last request went out, and its answer was lost on the way or at a proxy. */
+  #mayHaveTakenEffect(): boolean {
+    const { isSent, status } = this.#last;
+    return isSent && (status < 400 || status === 502 || status === 504);
   }
 
   /** Whether the same peer may accept the next attempt, which has a new token or lacks a parameter. */

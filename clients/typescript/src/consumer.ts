@@ -62,6 +62,15 @@ interface TakeAnswer {
   events: EventFields[];
 }
 
+/** Peers before 0.3.0 name no field. */
+function isFilterConflict(error: unknown): error is Refused {
+  return (
+    error instanceof Refused &&
+    error.status === 409 &&
+    (error.field === "cursor" || error.message.startsWith("the other consumers"))
+  );
+}
+
 /** One of the consumers of a cursor. It holds one batch at a time, because only its connection leads to that batch's peer. */
 export class Consumer {
   readonly #takePath: string;
@@ -92,15 +101,14 @@ export class Consumer {
     patience: Patience = { patienceMs: Infinity },
   ): Promise<Lease | undefined> {
     const { signal, conflictPatienceMs = CONFLICT_PATIENCE_MS } = this.options;
-    await this.#lease?.stop();
+    await this.#lease?.finish();
     await this.connection.preferLinkedPeer(() => this.finishBatch());
     for (let conflictSinceMs = 0; !signal?.aborted; await pause(CONFLICT_PAUSE_MS, signal)) {
       try {
         return this.#startLease(await this.#request(size, untilMs, { ...patience, signal }));
       } catch (error) {
         conflictSinceMs ||= performance.now();
-        const isConflict = error instanceof Refused && error.status === 409 && error.field === "cursor";
-        if (isConflict && performance.now() - conflictSinceMs < conflictPatienceMs) {
+        if (isFilterConflict(error) && performance.now() - conflictSinceMs < conflictPatienceMs) {
           this.connection.endpoint.warnRarely(`waiting for cursor ${this.cursor}`, `: ${error.message}`);
         } else if (!signal?.aborted) {
           throw refusesParameter(error, "erasures") ? new Refused(400, TOO_OLD) : error;
@@ -118,7 +126,7 @@ export class Consumer {
   async finishBatch(): Promise<void> {
     const lease = this.#lease;
     if (lease) {
-      await lease.stop();
+      await lease.finish();
       await this.#request(0, 0, { patienceMs: LEAVE_PATIENCE_MS }).catch(() => lease.reportLoss());
       this.#lease = undefined;
     }

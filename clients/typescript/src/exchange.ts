@@ -23,6 +23,8 @@ export interface Request {
   /** How long the peer may take on purpose. */
   waitMs?: number;
   signal?: AbortSignal | undefined;
+  /** Is called when the connection stands, so that the peer may get the request. */
+  onSend?: () => void;
   /** How many have led to it. */
   redirects?: number;
 }
@@ -131,7 +133,7 @@ function exchangeOnce(
   endpoint: Endpoint,
   agent: http.Agent,
   address: string,
-  { method, path, headers, body, signal }: Request,
+  { method, path, headers, body, signal, onSend }: Request,
   silenceMs: number,
 ): Promise<Answer> {
   return new Promise((resolve, reject) => {
@@ -166,6 +168,7 @@ function exchangeOnce(
       resolve(new Answer(message, silenceMs));
     });
     const send = () => {
+      onSend?.();
       watchdog.start(silenceMs);
       if (body === undefined || (body instanceof Uint8Array && body.length <= PART_BYTES)) {
         outgoing.end(body);

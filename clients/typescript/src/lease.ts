@@ -17,7 +17,7 @@ export interface Terms {
   workMaxMs: number;
 }
 
-/** Is extended in the background, which has the connection until `stop` resolves. */
+/** Is extended in the background, which has the connection until `finish` resolves. */
 export class Lease {
   readonly results: Results;
   isReported = false;
@@ -49,14 +49,22 @@ export class Lease {
   /** Whether the peer can acknowledge events that follow a failed one. The first call asks it, with an extension. */
   async acceptsResults(): Promise<boolean> {
     if (!this.connection.parameters.has("results")) {
-      await this.stop();
+      await this.#stop();
       this.#prefersCharacters = true;
       await this.#extendNow();
     }
     return this.connection.parameters.get("results") === true;
   }
 
-  async stop(): Promise<void> {
+  /** Ends the extensions. A take carries only one reason, so failures with different reasons are sent first. */
+  async finish(): Promise<void> {
+    await this.#stop();
+    if (this.results.unsentReasons.length > 1 && this.connection.mayUse("results")) {
+      await this.#extend();
+    }
+  }
+
+  async #stop(): Promise<void> {
     await this.#extending;
     clearTimeout(this.#timer);
   }
@@ -132,13 +140,16 @@ export class Lease {
     const { connection, results, terms } = this;
     this.#prefersCharacters ||= !results.isPrefix;
     const usesCharacters = this.#prefersCharacters && connection.mayUse("results");
-    const progress = usesCharacters ? results.toCharacters() : { processed: `${results.processed}` };
+    const [reason, ...otherReasons] = results.unsentReasons;
+    const progress = usesCharacters ? results.toCharacters(reason) : { processed: `${results.processed}` };
     const query = new URLSearchParams({ batch: terms.batch, lease: `${terms.leaseMs}`, ...progress });
     const path = `${cursorPath(terms.cursor)}/extend?${query}`;
     const { extended } = await connection.json<{ extended: boolean }>("extended", { method: "POST", path });
-    if (usesCharacters) {
-      connection.parameters.set("results", true);
+    if (!("results" in progress)) {
+      return extended;
     }
-    return extended;
+    connection.parameters.set("results", true);
+    results.noteSent(progress.results);
+    return extended && otherReasons.length > 0 ? this.#sendExtension() : extended;
   }
 }

@@ -4,10 +4,11 @@
 const REASON_CHARS_MAX = 200;
 
 export class Results {
-  reason = "";
   changedAtMs = performance.now();
   /** The peer's characters `a`, `f` and `-`, and `g` for an event that has failed as one of a group. */
   readonly #marks: string[];
+  /** The reason of each failed event that the peer has not got yet. A request can carry only one reason. */
+  readonly #reasons = new Map<number, string>();
 
   constructor(events: number) {
     this.#marks = Array(events).fill("-");
@@ -33,40 +34,54 @@ export class Results {
     return this.#marks.includes("a", this.processed);
   }
 
+  get unsentReasons(): string[] {
+    return [...new Set(this.#reasons.values())];
+  }
+
   acknowledge(first: number, count = 1): void {
     this.#mark(first, count, "a");
   }
 
   fail(index: number, reason: string): void {
-    this.reason = reason;
-    this.#mark(index, 1, "f");
+    this.#mark(index, 1, "f", reason);
   }
 
   /** Fails the events that have no result yet. */
   failGroup(first: number, count: number, reason: string): void {
-    this.reason = reason;
-    this.#mark(first, count, "g");
+    this.#mark(first, count, "g", reason);
   }
 
-  toCharacters(): Record<string, string> {
-    const results = this.#marks.join("").replaceAll("g", "f");
-    return { results, ...this.#toReason(results.includes("f")) };
+  /** With `only`, the failures that have another reason are left out. */
+  toCharacters(only?: string): { results: string; reason?: string } {
+    const isLeftOut = (index: number) => only !== undefined && (this.#reasons.get(index) ?? only) !== only;
+    const results = this.#marks
+      .map((mark, index) => (isLeftOut(index) ? "-" : mark.replace("g", "f")))
+      .join("");
+    const [first, second] = this.unsentReasons;
+    const reason = only ?? (second === undefined ? first : "several transactions have failed");
+    return { results, ...(reason ? { reason } : {}) };
   }
 
   toCounts(): Record<string, string> {
-    const failed = /^a*([fg]*)/.exec(this.#marks.join(""))?.[1]?.length ?? 0;
-    return { processed: `${this.processed}`, failed: `${failed}`, ...this.#toReason(failed > 0) };
+    const failed = /^a*(f|g*)/.exec(this.#marks.join(""))?.[1]?.length ?? 0;
+    const reason = this.#reasons.get(this.processed);
+    return { processed: `${this.processed}`, failed: `${failed}`, ...(reason ? { reason } : {}) };
   }
 
-  #toReason(hasFailures: boolean): Record<string, string> {
-    return hasFailures ? { reason: this.reason.slice(0, REASON_CHARS_MAX) } : {};
+  noteSent(characters: string): void {
+    for (const { index } of characters.matchAll(/f/g)) {
+      this.#reasons.delete(index);
+    }
   }
 
   /** An event keeps its first result, which the peer may have got already. */
-  #mark(first: number, count: number, mark: string): void {
+  #mark(first: number, count: number, mark: string, reason?: string): void {
     for (let index = first; index < first + count; index++) {
       if (this.#marks[index] === "-") {
         this.#marks[index] = mark;
+        if (reason !== undefined) {
+          this.#reasons.set(index, reason.slice(0, REASON_CHARS_MAX));
+        }
       }
     }
     this.changedAtMs = performance.now();

@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { type CallOptions, type Connection, FAILOVER_WAIT_MS, PATIENCE_MS } from "./connection.js";
 import { type Content, toBody } from "./content.js";
 import { isHeaderValue } from "./endpoint.js";
-import { Refused, refusesParameter, Unavailable } from "./errors.js";
+import { CertificateError, Refused, refusesParameter, Unavailable } from "./errors.js";
 import type { Request } from "./exchange.js";
 import { Pending, type Receipt } from "./receipt.js";
 
@@ -135,6 +135,12 @@ export function readAnswer(
   return answer.pending ? new Pending(draft.receipt, ack ?? 1, key) : draft.receipt;
 }
 
+/** A transaction that one peer has stored is still pending if a later attempt is refused. */
+export function keepPending<T>({ receipt, key }: Draft, error: T, { ack }: AckOptions): T | Pending {
+  const isRefusal = error instanceof Refused || error instanceof CertificateError;
+  return receipt && isRefusal ? new Pending(receipt, ack ?? 1, key) : error;
+}
+
 /** Whether the peer has closed the connection. If it does so during a large body, its refusal is lost. */
 export function isReset(error: unknown): boolean {
   return error instanceof Unavailable && ["EPIPE", "ECONNRESET"].includes(Object(error.cause).code);
@@ -156,9 +162,9 @@ export async function submit(connection: Connection, draft: Draft, options: AckO
     const path = `${draft.isPrivate ? PRIVATE_ROUTE : "/v1/transactions"}?${query}`;
     const request: Request = { method: "POST", path, headers, body, waitMs, signal };
     await connection.preferLinkedPeer();
-    const answer = await connection.retry({ patienceMs, signal, canRepeat }, () =>
-      post(connection, draft, request),
-    );
+    const answer = await connection
+      .retry({ patienceMs, signal, canRepeat, isSubmission: true }, () => post(connection, draft, request))
+      .catch((error: unknown) => Promise.reject(keepPending(draft, error, options)));
     result = readAnswer(draft, answer, options);
     if (!(result instanceof Error)) {
       return result;

@@ -10,6 +10,7 @@ import {
   chooseKey,
   type Draft,
   isReset,
+  keepPending,
   MANY_ROUTE,
   readAnswer,
   type SubmitAnswer,
@@ -151,10 +152,16 @@ class GroupSender {
     while (open.size > 0) {
       await this.connection.preferLinkedPeer();
       try {
-        await this.connection.retry({ patienceMs, signal }, () => this.#attempt(open, waitMs));
+        await this.connection.retry({ patienceMs, signal, isSubmission: true }, () =>
+          this.#attempt(open, waitMs),
+        );
       } catch (error) {
         if (isUnfit(error) && [...open].every(({ item }) => item.result)) {
           return;
+        }
+        // A peer whose answer is lost may have stored what another peer has refused.
+        for (const { item } of [...open].filter((each) => isUnfit(each.item.result))) {
+          item.result = undefined;
         }
         throw error;
       }
@@ -184,7 +191,7 @@ class GroupSender {
         }
         throw result;
       }
-      encoded.item.result = result;
+      encoded.item.result = keepPending(encoded.draft, result, this.options);
       if (isUnfit(result)) {
         refusal = result;
       } else {
