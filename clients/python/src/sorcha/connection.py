@@ -41,6 +41,8 @@ class Connection:
         self.route = Route(endpoint, host)
         #: The peer has said in its last answer that it reaches no other serving peer.
         self.is_alone = False
+        #: The last request may have reached the peer, and was not refused.
+        self.may_have_arrived = False
         self._channel: Channel | None = None
         # Of the last request.
         self._token = ""
@@ -63,16 +65,20 @@ class Connection:
         is_long_poll: bool = False,
     ) -> Channel:
         """Makes one attempt at `METHOD /path`. Returns the channel from which to read the body of the answer."""
+        self.may_have_arrived = False
         self._token, self._rejection, tls = self.endpoint.read_token(), None, self.endpoint.tls
         silence = min(SILENCE_MIN * 2**self._timeouts, SILENCE_MAX) if tls else SILENCE_MAX
         try:
             if (channel := self._channel) is None or not channel.is_reusable():
                 channel = await self._connect()
+            self.may_have_arrived = True
             channel.set_limits(silence + wait, self.stop, is_long_poll)
             await channel.request(target, self._token, headers, body)
             self.is_alone = tls is not None and channel.is_alone
             if channel.status < 400:
                 return channel
+            # A proxy sends these when it has lost the answer.
+            self.may_have_arrived = channel.status in (502, 504)
             problem = _parse_problem(await channel.read())
         except OSError as error:
             self.close()

@@ -31,7 +31,7 @@ class _ReportedFailure(Exception):
 
 
 class _NotBegun(Exception):
-    """The consumer has stopped while a worker was waiting for the database or for a body."""
+    """Returns a transaction without an attempt, because the database has failed or the consumer has stopped."""
 
 
 class WorkerGroup:
@@ -47,7 +47,7 @@ class WorkerGroup:
         database: object,
         preloads: bool,
     ) -> None:
-        self._runtime, self._is_async = pool.runtime, pool.runtime.is_async
+        self._endpoint, self._runtime, self._is_async = pool.endpoint, pool.runtime, pool.runtime.is_async
         parameters = ("transaction",) if database is None else ("transaction", "database")
         check_callback("the handler", handler, parameters, self._is_async)
         if options.on_missed is not None:
@@ -164,14 +164,27 @@ class WorkerGroup:
     async def _handle_once(
         self, transaction: Transaction, session: DatabaseSession, has_failed: Callable[[], bool]
     ) -> None:
+        has_begun = False
+
         async def work(connection: object) -> None:
+            nonlocal has_begun
             if self._stop.is_set():
                 raise _NotBegun
+            has_begun = True
             await complete("the handler", self._handler(transaction, connection), self._is_async)
             if has_failed():
                 raise _ReportedFailure
 
-        await session.process_once(transaction._identify(), work)
+        try:
+            await session.process_once(transaction._identify(), work)
+        except Exception as error:
+            if has_begun or isinstance(error, UsageError | _NotBegun):
+                raise
+            # An outage of the database says nothing about this transaction, and must not park it.
+            self._endpoint.warn_rarely(f"the database fails, so cursor {self._options.cursor} waits", f": {error!r}")
+            self._dispatcher.queue.drop_waiting()
+            await self._back_off()
+            raise _NotBegun from error
 
     async def _fail(self, batch: QueuedBatch, index: int, reason: str, error: BaseException | None) -> None:
         if index in batch.delivery.erased:
@@ -179,10 +192,13 @@ class WorkerGroup:
             batch.lease.acknowledge(index)
             return
         log_failure(self._options.cursor, [batch.lease.events[index]], reason, error)
+        if not self._options.park_after:
+            await self._back_off()
+        batch.lease.fail(index, reason)
+
+    async def _back_off(self) -> None:
+        """Keeps the lease meanwhile, because the peer would give the transaction to another consumer at once."""
         if self._dispatcher.is_ordered:
             self._dispatcher.queue.drop_waiting()
-        elif not self._options.park_after:
-            # Without parking the peer repeats a failure at once. Waiting here also slows the workers in an outage.
-            with contextlib.suppress(Closed):
-                await pause(self._runtime, self._options.backoff, self._stop)
-        batch.lease.fail(index, reason)
+        with contextlib.suppress(Closed):
+            await pause(self._runtime, self._options.backoff, self._stop)

@@ -10,7 +10,7 @@ from sorcha.body import BodySource
 from sorcha.consumer import LEAVE_PATIENCE, Consumer, Options
 from sorcha.delivery import Delivery
 from sorcha.errors import Unavailable
-from sorcha.lease import FAILED, Lease
+from sorcha.lease import Lease
 from sorcha.pool import Pool
 from sorcha.runtime import TICK, Stop
 from sorcha.work_queue import QueuedBatch, WorkQueue
@@ -38,7 +38,6 @@ class Dispatcher:
         #: The first error that has ended the consumer.
         self.error: BaseException | None = None
         self._is_ended = False
-        self._backoff_until = 0.0
         self._size = max(FIRST_SIZE, 2 * concurrency)
         #: When the last batch came, and the events that were finished by then.
         self._measurement: tuple[float, int] | None = None
@@ -75,21 +74,18 @@ class Dispatcher:
             self.queue.drop_waiting()
         finished, held, needs_batch = self.queue.collect()
         consumer.finished += finished
-        if self.is_ordered and any(FAILED in lease.results for lease in finished):
-            self._backoff_until = time.monotonic() + self._options.backoff
         for lease in held:
             # A failure beside a slow handler is sent early, so that its retry does not wait for that handler.
             has_news = needs_batch and lease.reasons and lease.extend_at != math.inf and consumer.supports("results")
             if (has_news or time.monotonic() >= lease.extend_at) and not self._is_ended:
                 await consumer.extend(lease)
-        backoff = self._backoff_until - time.monotonic()
         with contextlib.suppress(Unavailable):
-            if needs_batch and backoff <= 0 and not self._stop.is_set():
+            if needs_batch and not self._stop.is_set():
                 await self._take(has_leases=bool(held))
             elif consumer.finished and (held or not self._stop.is_set()):
                 await consumer.report(LEAVE_PATIENCE)
             else:
-                await self._signal.wait(backoff if 0 < backoff < TICK else TICK)
+                await self._signal.wait(TICK)
 
     async def _take(self, has_leases: bool) -> None:
         patience, wait = (LEAVE_PATIENCE, BUSY_WAIT) if has_leases else (math.inf, math.inf)

@@ -6,7 +6,8 @@ The tables are the same in all client libraries; clients/README.md describes the
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from sorcha.statements import Statements, is_sqlite
@@ -47,6 +48,17 @@ _LOCK_IDS = (
     " DELETE FROM sorcha_processed WHERE id = ANY (locked);"
     f" EXCEPTION WHEN insufficient_privilege THEN PERFORM {ADVISORY_LOCK}; END $$"
 )
+# The same for keys, which two workers of one cursor may get in different orders. The update only locks a row.
+_LOCK_KEYS = (
+    "DO $$ DECLARE locked TEXT[]; BEGIN"
+    " WITH added AS (INSERT INTO sorcha_processed_keys (key_hash, cursor_name, published_ms)"
+    " SELECT unnest(ARRAY[{keys}]), {cursor}, 0"
+    " ON CONFLICT (key_hash, cursor_name) DO UPDATE SET published_ms = 0 WHERE false RETURNING key_hash)"
+    " SELECT array_agg(key_hash) INTO locked FROM added;"
+    " DELETE FROM sorcha_processed_keys WHERE key_hash = ANY (locked) AND cursor_name = {cursor};"
+    f" EXCEPTION WHEN insufficient_privilege THEN PERFORM {ADVISORY_LOCK}; END $$"
+)
+_PLAIN = re.compile(r"[0-9A-Za-z._:-]+")
 
 
 class Identity(NamedTuple):
@@ -99,9 +111,10 @@ class Tables:
     async def lock_ids(self, identities: Sequence[Identity]) -> None:
         """Prevents a deadlock with another cursor that gets the same transactions in another order."""
         if len(identities) > 1 and not is_sqlite(self.statements.connection):
-            # A block of code takes no parameters.
-            ids = sorted(f"'{each.id}'" for each in identities if each.id.isascii() and each.id.isalnum())
-            await self.statements.try_guarded(_LOCK_IDS.format(",".join(ids)))
+            await self.statements.try_guarded(_LOCK_IDS.format(_list_literals(each.id for each in identities)))
+            if keys := _list_literals(each.key_hash or "" for each in identities):
+                cursor = _list_literals([identities[0].cursor])
+                await self.statements.try_guarded(_LOCK_KEYS.format(keys=keys, cursor=cursor))
 
     async def record_if_new(self, identity: Identity) -> bool:
         """Records a transaction, and returns whether its cursor has still to process it."""
@@ -158,3 +171,8 @@ class Tables:
     async def _add_key(self, identity: Identity) -> bool:
         _, cursor, key_hash, published_ms, window_ms = identity
         return not key_hash or await self.statements.change(_ADD_KEY, key_hash, cursor, published_ms, window_ms) > 0
+
+
+def _list_literals(values: Iterable[str]) -> str:
+    """Sorted, for a block of code, which takes no parameters. A peer sends no value that would need escaping."""
+    return ",".join(sorted({f"'{each}'" for each in values if _PLAIN.fullmatch(each)}))

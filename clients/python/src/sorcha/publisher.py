@@ -9,7 +9,15 @@ from typing import Any, NamedTuple
 from urllib.parse import quote_plus
 
 from sorcha.connection import FAILOVER_WAIT, Connection
-from sorcha.errors import REQUEST_ERRORS, Closed, Refused, Unavailable, is_unknown_parameter, is_unknown_route
+from sorcha.errors import (
+    REQUEST_ERRORS,
+    CertificateError,
+    Closed,
+    Refused,
+    Unavailable,
+    is_unknown_parameter,
+    is_unknown_route,
+)
 from sorcha.pool import Pool
 from sorcha.receipt import Pending, Receipt
 from sorcha.route import is_unfit
@@ -107,6 +115,10 @@ class Publisher:
         if upload.pending is not None and not isinstance(error, Unavailable):
             # A refusal would say that the transaction is not stored.
             error = Pending(upload.pending, self._options.ack or 1, upload.key)
+        elif upload.is_answer_lost and isinstance(error, Refused | CertificateError) and is_unfit(error):
+            error = Unavailable(
+                f"a peer may have stored the transaction without answering, and the retry has failed: {error}"
+            )
         if upload.result is None:
             fail_upload(upload, error)
 
@@ -139,6 +151,9 @@ class Publisher:
         try:
             target, headers = f"POST {SHARED_ROUTE}?{query}", "Content-Type: application/json\r\n"
             results = (await connection.json(target, "results", headers, body, wait))["results"]
+        except Unavailable:
+            self._note_lost_answer(uploads)
+            raise
         except Refused as refused:
             if is_unknown_route(refused):
                 connection.endpoint.note_unsupported(connection.route.host, SHARED_ROUTE)
@@ -186,10 +201,17 @@ class Publisher:
                 raise Refused(refused.status, _NO_HEADERS, "header") from None
             raise
         except Unavailable as error:
+            self._note_lost_answer([upload])
             # Every peer with TLS has the route.
             if upload.private and not self.connection.endpoint.tls and not isinstance(error, Closed):
                 await self._check_private_route()
             raise
+
+    def _note_lost_answer(self, uploads: list[Upload]) -> None:
+        # Without TLS the retry goes to the same peer.
+        if self.connection.may_have_arrived and self.connection.endpoint.tls:
+            for upload in uploads:
+                upload.is_answer_lost = True
 
     async def _check_private_route(self) -> None:
         """Raises the refusal that is lost when an old peer closes the connection during a large body."""

@@ -65,7 +65,9 @@ class Statements:
 
     async def select_column(self, name: str, statement: str, *parameters: str | int) -> list[str]:
         await self.execute(statement, *parameters)
-        return [row[name] if isinstance(row, Mapping) else row[0] for row in await resolve(self._cursor.fetchall())]
+        values = [row[name] if isinstance(row, Mapping) else row[0] for row in await resolve(self._cursor.fetchall())]
+        # psycopg returns text as bytes if the encoding of the database is SQL_ASCII.
+        return [each.decode() if isinstance(each, bytes) else each for each in values]
 
     async def succeeds(self, statement: str) -> bool:
         with contextlib.suppress(Exception):
@@ -86,10 +88,14 @@ class Statements:
         return is_done
 
     async def create_table(self, name: str, columns: str) -> None:
-        """Looks first, because PostgreSQL demands the right CREATE even for a table that exists."""
         create = f"CREATE TABLE IF NOT EXISTS {name} ({columns})"
-        # In SQLite a read before the first write would make that write fail at once while another program writes.
-        if not is_sqlite(self.connection) and await self.try_guarded(f"SELECT 1 FROM {name} WHERE 1 = 0"):
+        # PostgreSQL demands the right CREATE even for a table that exists. A table later in the search path may be
+        # another tenant's, so it counts only if the role cannot create its own.
+        tolerant = (
+            f"DO $$ BEGIN {create}; EXCEPTION WHEN insufficient_privilege THEN"
+            f" IF to_regclass('{name}') IS NULL THEN RAISE; END IF; END $$"
+        )
+        if not is_sqlite(self.connection) and await self.try_guarded(tolerant):
             return
         # In PostgreSQL the first attempt fails if another worker creates the table at the same time.
         if not await self.try_guarded(create):

@@ -59,6 +59,8 @@ class Upload:
     size = 0
     #: Set while the transaction is stored but lacks holders.
     pending: Receipt | None = None
+    #: A peer may have stored it without its answer arriving.
+    is_answer_lost = False
     result: Receipt | Exception | None = None
 
     def __init__(
