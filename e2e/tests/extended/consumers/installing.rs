@@ -76,13 +76,6 @@ pub(crate) fn the_unit_test_of_the_readme_passes(client: &Client) -> anyhow::Res
     Ok(())
 }
 
-pub(crate) fn the_unit_tests_of_the_python_library_pass(client: &Client) -> anyhow::Result<()> {
-    let path = format!("{}:{}", programs::directory().display(), std::env::var("PATH")?);
-    let script = r#""$PROGRAM" -S -B -m unittest test_library"#;
-    client.with("PATH", &path).run_script(script, &repository().join("clients/python/tests"))?.ok()?;
-    Ok(())
-}
-
 pub(crate) fn the_tests_of_the_python_library_pass(client: &Client) -> anyhow::Result<()> {
     client.run_script(r#""$PROGRAM" -B -S -m unittest"#, &repository().join("clients/python/tests"))?.ok()?;
     Ok(())

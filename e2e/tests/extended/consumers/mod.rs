@@ -193,7 +193,6 @@ suite! { [asyncio: Python] {
 suite! { [only_python: Python] {
     installing::the_tests_of_the_python_library_pass,
     handlers::a_handler_that_cannot_run_acknowledges_nothing,
-    installing::the_unit_tests_of_the_python_library_pass,
     mistakes::a_key_or_register_that_is_no_text_is_converted_or_refused,
 }}
 
