@@ -78,7 +78,8 @@ fn allow_only(caller: &Caller, register: &str) -> anyhow::Result<()> {
     std::fs::rename(file.with_extension("new"), &file)?;
     for peer in (0..caller.running.len()).filter(|peer| caller.running[*peer].is_some()) {
         let code = |register: &str| {
-            let answer = caller.send(peer, &Method::GET, &format!("/v1/transactions?register={register}"));
+            let answer =
+                caller.send(peer, &Method::GET, &format!("/v1/transactions?latest=1&register={register}"));
             answer.map_or(0, |answer| answer.code)
         };
         wait::until("the right has changed", STEP_MAX, || {
