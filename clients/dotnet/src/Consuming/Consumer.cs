@@ -47,7 +47,9 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
     {
         while (true)
         {
-            if (await PollAsync(size, TimeSpan.MaxValue, TimeSpan.MaxValue, cancellation).ConfigureAwait(false) is { } next)
+            var next = await PollAsync(size, TimeSpan.MaxValue, TimeSpan.MaxValue, cancellation).ConfigureAwait(false);
+            connection.IsEstablished = true;
+            if (next is not null)
             {
                 return next;
             }

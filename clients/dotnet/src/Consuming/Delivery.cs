@@ -32,6 +32,9 @@ internal sealed class HandlerDelivery(Lease lease) : Delivery(lease)
     /// <summary>No attempt can succeed, so the exception ends the consumer.</summary>
     public bool IsFatal { get; set; }
 
+    /// <summary>The program's handler has not begun, so an exception is the database's and counts as no attempt.</summary>
+    public bool IsPreparing { get; set; }
+
     public override void Ack(Transaction transaction)
     {
         // The handler may still throw, or its commit may fail.

@@ -84,7 +84,7 @@ internal sealed class Dispatcher(Endpoint endpoint, string cursor, Handler handl
     {
         if (batches.Count <= options.Concurrency && !batches.Exists(batch => batch.Reporting.IsCompleted))
         {
-            batches.Add(new OpenBatch(new Consumer(new Connection(endpoint, address), cursor, subscription)
+            batches.Add(new OpenBatch(new Consumer(new Connection(endpoint, address) { IsEstablished = address is not null }, cursor, subscription)
             {
                 IsOrdered = IsOrdered,
                 ConflictPatience = TimeSpan.MaxValue,
@@ -156,6 +156,12 @@ internal sealed class Dispatcher(Endpoint endpoint, string cursor, Handler handl
         // A handler that gives up because the consumer stops has made no attempt.
         catch (Exception error) when (!delivery.IsFatal && !(error is OperationCanceledException && stopping.IsCancellationRequested))
         {
+            if (delivery.IsPreparing)
+            {
+                endpoint.WarnRarely($"transactions wait, because the database fails: cursor {cursor}", $", reason: {error.Message}");
+                await Task.Delay(options.Backoff, stopping.Token).ConfigureAwait(false);
+                return;
+            }
             transaction.Fail($"{error.GetType().Name}: {error.Message}");
         }
         finally

@@ -10,6 +10,7 @@ internal sealed class DatabaseHandler(ApplicationDatabase database, Func<Transac
 
     public async Task HandleAsync(Transaction transaction, HandlerDelivery delivery, CancellationToken stopping)
     {
+        delivery.IsPreparing = true;
         // New tables are committed first, because all other handlers would wait for the transaction that creates them.
         var tables = Table.ListFor([transaction]);
         if (tables.Except(existing).Any())
@@ -36,6 +37,7 @@ internal sealed class DatabaseHandler(ApplicationDatabase database, Func<Transac
         var records = new Processed(open, delivery, CancellationToken.None);
         if (fresh.Count > 0)
         {
+            delivery.IsPreparing = false;
             await handler(transaction, open).ConfigureAwait(false);
         }
         if (delivery.Failure is not null)

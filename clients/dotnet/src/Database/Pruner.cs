@@ -37,7 +37,8 @@ internal sealed class Pruner(ApplicationDatabase database, string cursor, Cancel
         }
         var nowMs = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
         var (limitMs, deleted) = (nowMs - (long)olderThan.TotalMilliseconds, 0L);
-        await database.CommitAsync(statements => statements.EnsureTablesAsync(Table.Stamps), cancellation).ConfigureAwait(false);
+        await database.CommitAsync(statements => statements.EnsureTablesAsync(Table.Ids, Table.Cursors, Table.Keys, Table.Stamps), cancellation)
+            .ConfigureAwait(false);
         await VisitPagesAsync(Table.Cursors, FindIdPage, async (statements, after, last) =>
         {
             await statements.ExecuteAsync(Stamp, cursor, after, last, nowMs).ConfigureAwait(false);
@@ -60,9 +61,9 @@ internal sealed class Pruner(ApplicationDatabase database, string cursor, Cancel
             await database.CommitAsync(
                 async statements =>
                 {
-                    last = await statements.HasTableAsync(table).ConfigureAwait(false)
-                        ? await statements.ReadTextAsync(findPage, cursor, after).ConfigureAwait(false)
-                        : null;
+                    // An empty write, because SQLite does not wait for its lock in a transaction that began with a read.
+                    await statements.ExecuteAsync($"DELETE FROM {table.Name} WHERE 1 = 0").ConfigureAwait(false);
+                    last = await statements.ReadTextAsync(findPage, cursor, after).ConfigureAwait(false);
                     if (last is not null)
                     {
                         await visit(statements, after, last).ConfigureAwait(false);

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Data.Common;
 
 namespace Sorcha.PeerNetwork;
@@ -5,8 +6,11 @@ namespace Sorcha.PeerNetwork;
 /// <summary>Runs SQL in a transaction of SQLite or PostgreSQL. Parameters are named @p1, @p2 and so on.</summary>
 internal sealed class Statements(DbTransaction database, CancellationToken cancellation)
 {
-    /// <summary>The SQLSTATE of PostgreSQL for a missing table. SQLite has none.</summary>
-    private const string UndefinedTable = "42P01";
+    /// <summary>A SQLSTATE of PostgreSQL, which demands the right to create tables even with IF NOT EXISTS.</summary>
+    private const string InsufficientPrivilege = "42501";
+
+    /// <summary>The drivers that have reported it. Their refusals are then caught in the server, which would log each one.</summary>
+    private static readonly ConcurrentDictionary<Type, bool> RefusedDrivers = new();
 
     public DbConnection Connection { get; } =
         database.Connection ?? throw new InvalidOperationException("the database transaction has ended: begin a new one");
@@ -41,29 +45,26 @@ internal sealed class Statements(DbTransaction database, CancellationToken cance
         return await command.ExecuteScalarAsync(cancellation).ConfigureAwait(false) as string;
     }
 
-    /// <summary>Creates only missing tables, because PostgreSQL demands the right to create even with IF NOT EXISTS.</summary>
+    /// <summary>A table later in the search path may be another tenant's. It counts only if the role cannot create its own.</summary>
     public async Task EnsureTablesAsync(params Table[] tables)
     {
         foreach (var table in tables)
         {
-            // In PostgreSQL the creation fails if another worker creates the table at the same time.
-            if (!await HasTableAsync(table).ConfigureAwait(false)
-                && await TryAsync($"CREATE TABLE IF NOT EXISTS {table.Name} ({table.Columns})").ConfigureAwait(false) is { } error
-                && !await HasTableAsync(table).ConfigureAwait(false))
+            var create = $"CREATE TABLE IF NOT EXISTS {table.Name} ({table.Columns})";
+            var tolerant = $"DO $$ BEGIN {create}; EXCEPTION WHEN insufficient_privilege THEN"
+                + $" IF to_regclass('{table.Name}') IS NULL THEN RAISE; END IF; END $$";
+            // The first attempt also fails if another worker creates the table at the same time.
+            if (await TryAsync(RefusedDrivers.ContainsKey(Connection.GetType()) ? tolerant : create).ConfigureAwait(false) is { } error)
             {
-                throw error;
+                var isRefused = error.SqlState == InsufficientPrivilege;
+                if (isRefused)
+                {
+                    RefusedDrivers[Connection.GetType()] = true;
+                }
+                await ExecuteAsync(isRefused ? tolerant : create).ConfigureAwait(false);
             }
         }
     }
-
-    /// <summary>Asks with an empty write, because SQLite does not wait for its lock in a transaction that began with a read.</summary>
-    public async Task<bool> HasTableAsync(Table table) =>
-        await TryAsync($"INSERT INTO {table.Name} SELECT * FROM {table.Name} WHERE 1 = 0").ConfigureAwait(false) switch
-        {
-            null => true,
-            { SqlState: null or UndefinedTable } => false,
-            var error => throw error,
-        };
 
     /// <summary>Returns the error of a statement, and keeps the transaction usable.</summary>
     private async Task<DbException?> TryAsync(string statement)

@@ -18,6 +18,9 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
 
     public Route Route { get; private set; } = new(endpoint, address);
 
+    /// <summary>A peer has served this consumer, so its settings are right, and it waits for such a peer to return.</summary>
+    public bool IsEstablished { get; set; }
+
     public PeerLink Link => link ??= new PeerLink(endpoint, Route.Address);
 
     /// <summary>The next request connects again.</summary>
@@ -64,7 +67,7 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
     /// <summary>Repeats an attempt while its error is temporary, for at most <paramref name="patience"/>, or while a fit peer may be left.</summary>
     public async Task<T> RetryAsync<T>(TimeSpan patience, Func<Task<T>> attempt, CancellationToken cancellation, Func<bool>? canRepeat = null)
     {
-        var unfit = new UnfitPeers(endpoint, reportsLostAnswers: patience != TimeSpan.MaxValue);
+        var unfit = new UnfitPeers(endpoint, IsEstablished, reportsLostAnswers: patience != TimeSpan.MaxValue);
         for (var first = Stopwatch.GetTimestamp(); ; cancellation.ThrowIfCancellationRequested())
         {
             try

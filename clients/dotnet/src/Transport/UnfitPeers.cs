@@ -5,7 +5,7 @@ namespace Sorcha.PeerNetwork;
 /// <summary>
 /// Tracks the peers that have refused one call although others may accept it, as with an expired certificate or a stale token list.
 /// </summary>
-internal sealed class UnfitPeers(Endpoint endpoint, bool reportsLostAnswers)
+internal sealed class UnfitPeers(Endpoint endpoint, bool isEstablished, bool reportsLostAnswers)
 {
     /// <summary>How long after a refusal the addresses that do not answer are tried. It leaves time to take a cursor over.</summary>
     private static readonly TimeSpan Grace = TimeSpan.FromSeconds(6);
@@ -51,9 +51,10 @@ internal sealed class UnfitPeers(Endpoint endpoint, bool reportsLostAnswers)
         {
             lostAnswer = (error, address);
         }
-        // A peer that is only busy is worth waiting for.
-        if (error.Status != 0 && !hasServingPeerRefused)
+        // A peer that is only busy is worth waiting for, and so is one that may have served this consumer before.
+        if (refusal is not null && (error.Status == 0 ? isEstablished : !hasServingPeerRefused))
         {
+            endpoint.WarnRarely("a peer refuses, so the client waits for another", $": {refusal.Message}");
             refusing.Clear();
             refusal = null;
         }
