@@ -16,9 +16,9 @@ public sealed class PeerClient : IDisposable
     /// <summary>The connections of fetches by cursor, because different peers may serve the cursors.</summary>
     private readonly ConcurrentDictionary<string, Pool> fetchPools = new();
 
-    /// <summary>Dispose replaces it, because programs for version 0.2.0 may submit and subscribe afterwards.</summary>
+    /// <summary>Shutdown replaces it, so that running handlers can still submit.</summary>
     private CancellationTokenSource closing = new();
-    private volatile bool isDisposed;
+    private volatile bool isShutDown;
 
     /// <summary>A client of the peer at <c>HOST:PORT</c>, or of the peers at one or more <c>https://HOST:PORT</c> with commas between them.</summary>
     /// <exception cref="ArgumentException">The address, the roots or the token cannot be used.</exception>
@@ -92,7 +92,7 @@ public sealed class PeerClient : IDisposable
 
     /// <summary>
     /// Calls the handler for every transaction of the cursor. Returning acknowledges the transaction, and throwing makes it come again.
-    /// After cancellation or <see cref="Dispose"/>, it waits for the running handlers, reports their results, and returns normally.
+    /// After cancellation or <see cref="Shutdown"/>, it waits for the running handlers, reports their results, and returns normally.
     /// </summary>
     /// <exception cref="RefusedException">No peer accepts the token or the options.</exception>
     /// <exception cref="MissedException">Transactions were removed, and <see cref="CursorOptions.OnMissed"/> is not set.</exception>
@@ -180,12 +180,19 @@ public sealed class PeerClient : IDisposable
 
     /// <summary>
     /// Cancels the running calls, sends the results of open fetched batches, and closes the connections. It does not wait for handlers:
-    /// await the task of <c>ConsumeAsync</c> for that.
+    /// await the task of <c>ConsumeAsync</c> for that. Later calls throw <see cref="ObjectDisposedException"/>, except for
+    /// <c>SubmitAsync</c> and subscriptions.
     /// </summary>
+    public void Shutdown()
+    {
+        isShutDown = true;
+        Interlocked.Exchange(ref closing, new()).Cancel();
+        Dispose();
+    }
+
+    /// <summary>Closes the connections that are kept for later calls. Running calls go on: to end them, use <see cref="Shutdown"/>.</summary>
     public void Dispose()
     {
-        isDisposed = true;
-        Interlocked.Exchange(ref closing, new()).Cancel();
         pool.Dispose();
         foreach (var connections in fetchPools.Values)
         {
@@ -207,9 +214,9 @@ public sealed class PeerClient : IDisposable
 
     private CancellationTokenSource BeginCall(CancellationToken cancellation)
     {
-        // The token is read first, so that a concurrent Dispose either cancels it or is noticed.
+        // The token is read first, so that a concurrent Shutdown either cancels it or is noticed.
         var closed = Volatile.Read(ref closing).Token;
-        ObjectDisposedException.ThrowIf(isDisposed, this);
+        ObjectDisposedException.ThrowIf(isShutDown, this);
         return CancellationTokenSource.CreateLinkedTokenSource(cancellation, closed);
     }
 

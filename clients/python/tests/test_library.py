@@ -15,10 +15,11 @@ import signal
 import sqlite3
 import subprocess
 import tempfile
+import threading
 import unittest
 import uuid
 
-from sorcha import AsyncPeer, Peer, Pending, Refused, Unavailable, UsageError
+from sorcha import AsyncPeer, Closed, Peer, Pending, Refused, Unavailable, UsageError
 
 FILM = bytes(range(256)) * 8192
 
@@ -115,6 +116,33 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             with self.assertRaisesRegex(Refused, text):
                 await peer.submit("x", private=True)
 
+    async def test_valid_http_is_read_and_malformed_http_counts_as_no_answer(self):
+        ok, interim, body = b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 103 Early Hints\r\n\r\n", b'\r\n{"id":"x"}'
+        chunked = ok + b"Transfer-Encoding: Chunked\r\n\r\n"
+
+        async def submit(answer):
+            return await (await self.connect_to_mock(lambda _: answer)).submit("x", patience=0)
+
+        for answer in [
+            interim * 2 + ok + b"Content-Length:\t10\t\r\n" + body,
+            chunked + b"1;name=value\r\n \r\nA" + body + b"\r\n0\r\nTrailer: 1\r\n\r\n",
+        ]:
+            self.assertEqual(await submit(answer), "x")
+        for answer in [
+            b"HTTP/1.1 2000 OK\r\n" + body,
+            interim * 200 + ok + body,
+            ok + b"Header: 1\r\n" * 200 + body,
+            ok + b"Header: " + b"1" * 70_000 + b"\r\n" + body,
+            ok + b"Content-Length: 20\r\nContent-Length: 10\r\n" + body,
+            ok + b"Transfer-Encoding: gzip\r\n" + body,
+            chunked + b"Az" + body + b"\r\n0\r\n\r\n",
+            chunked + b"A" + body + b"0\r\n\r\n",
+            chunked + b"A" + body + b"\r\n",
+            chunked + b"A" + body + b"\r\n0\r\n" + b"Trailer: 1\r\n" * 200 + b"\r\n",
+        ]:
+            with self.assertRaises(Unavailable, msg=answer[:80]):
+                await submit(answer)
+
     async def test_a_second_cancellation_ends_a_handler_and_returns_its_transaction(self):
         begun = asyncio.Event()
 
@@ -170,6 +198,13 @@ class BlockingTest(unittest.TestCase):
         self.addCleanup(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, lambda *_: self.peer.close()))
         self.peer.consume(self.name, self.name, handler=lambda _: signal.raise_signal(signal.SIGTERM))
         self.assertEqual(self.peer.cursor(self.name).behind, 1)
+
+    def test_close_ends_a_subscription_and_a_waiting_fetch(self):
+        waiting = self.peer.subscribe(self.name, "empty")
+        threading.Timer(0.3, self.peer.close).start()
+        with self.assertRaises(Closed):
+            self.peer.fetch(self.name, "empty", timeout=3000)
+        self.assertEqual(list(waiting), [])
 
     def test_a_handler_that_has_not_run_acknowledges_nothing(self):
         for handler in (lambda _: asyncio.sleep(0), lambda _: (yield), lambda: None, None):

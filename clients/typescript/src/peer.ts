@@ -18,8 +18,8 @@ import { type Submission, type SubmissionResult, submitMany } from "./submit-man
 import { readRuns, restartable } from "./subscription.js";
 import type { Batch, Transaction } from "./transaction.js";
 
-/** How long a submission that is under way may still take after `close`. Guess. */
-const CLOSE_GRACE_MS = 2_000;
+/** How long a submission that is under way may still take after `shutdown`. Guess. */
+const SHUTDOWN_GRACE_MS = 2_000;
 
 /** The peer at `HOST:PORT`, or the peers at one or more `https://HOST:PORT` with commas between them. */
 export class Peer {
@@ -27,8 +27,8 @@ export class Peer {
   readonly #pool: Pool;
   /** Apart from the submissions, because these connections follow a cursor to the peer that serves it. */
   readonly #cursorPool: Pool;
-  #closed = new LinkedController();
-  #graceEnded = new LinkedController([this.#closed.signal], CLOSE_GRACE_MS);
+  #stop = new LinkedController();
+  #graceEnded = new LinkedController([this.#stop.signal], SHUTDOWN_GRACE_MS);
 
   constructor(address = "127.0.0.1:7451", options: PeerOptions = {}) {
     this.#endpoint = new Endpoint(address, options);
@@ -52,10 +52,15 @@ export class Peer {
    * Ends the calls that are running, and closes idle connections. `consume` and subscriptions end as with their signal.
    * Other calls fail with `Unavailable`, unless they finish within two seconds. The `Peer` stays usable for new calls.
    */
+  shutdown(): void {
+    this.#stop.abort(new Unavailable("the client was shut down", 0));
+    this.#stop = new LinkedController();
+    this.#graceEnded = new LinkedController([this.#stop.signal], SHUTDOWN_GRACE_MS);
+    this.close();
+  }
+
+  /** Closes the connections that are kept for later calls. Running calls go on: to end them, use `shutdown`. */
   close(): void {
-    this.#closed.abort(new Unavailable("the client was closed", 0));
-    this.#closed = new LinkedController();
-    this.#graceEnded = new LinkedController([this.#closed.signal], CLOSE_GRACE_MS);
     this.#endpoint.search.close();
     this.#cursorPool.close();
     this.#pool.close();
@@ -88,18 +93,18 @@ export class Peer {
 
   /**
    * Calls the handler for every transaction. Returning acknowledges it, and throwing makes it come again. The peer keeps
-   * the place under the name `cursor`. After the signal or `close`, this resolves once the running handlers have ended.
+   * the place under the name `cursor`. After the signal or `shutdown`, this resolves once the running handlers have ended.
    */
   async consume<Source extends DatabaseSource | undefined = undefined>(
     cursor: string,
     options: ConsumeOptions<Source>,
   ): Promise<void> {
-    await new Dispatcher(this.#endpoint, cursor, options, this.#closed.signal).run();
+    await new Dispatcher(this.#endpoint, cursor, options, this.#stop.signal).run();
   }
 
   /** Takes one batch, which is empty if nothing comes in time. Call `ack` or `fail` on its transactions, and close it. */
   fetch(cursor: string, options: FetchOptions = {}): Promise<FetchedBatch> {
-    return withEitherSignal(this.#closed.signal, options.signal, (signal) =>
+    return withEitherSignal(this.#stop.signal, options.signal, (signal) =>
       fetchBatch(this.#cursorPool, cursor, { ...options, signal }),
     );
   }
@@ -164,11 +169,11 @@ export class Peer {
     return restartable(this.#prepareLoop(cursor, options, size, size));
   }
 
-  /** A subscription that `close` has ended stays ended when the program enters its loop again. */
+  /** A subscription that `shutdown` has ended stays ended when the program enters its loop again. */
   #prepareLoop(cursor: string, options: SubscribeOptions, size: number, runMax: number) {
     let closed: AbortSignal | undefined;
     const start = () => {
-      closed ??= this.#closed.signal;
+      closed ??= this.#stop.signal;
       return readRuns(this.#endpoint, cursor, options, { size, runMax, closed });
     };
     return async function* (): AsyncGenerator<Batch, void, undefined> {
@@ -176,7 +181,7 @@ export class Peer {
     };
   }
 
-  /** Runs `work` with a connection, and with a signal in its options that also follows `close`. */
+  /** Runs `work` with a connection, and with a signal in its options that also follows `shutdown`. */
   #call<Options extends CallOptions, T>(
     pool: Pool,
     options: Options,

@@ -1,5 +1,5 @@
-// The jobs for `consume`, `fetch`, `submitMany`, cursors and `close`. Each export is a job.
-import { existsSync, readFileSync } from "node:fs";
+// The jobs for `consume`, `fetch`, `submitMany`, cursors, `shutdown` and `close`. Each export is a job.
+import { existsSync, readFileSync, rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { open } from "./worker-sqlite.mjs";
 
@@ -46,7 +46,7 @@ export async function handle(peer, cursor, json) {
   const database = await openDatabase(options);
   const controller = new AbortController();
   awaitFile(stop).then(() => {
-    if (options.close) peer.close();
+    if (options.close) peer.shutdown();
     else controller.abort();
     console.log("stopping");
   });
@@ -120,7 +120,15 @@ export async function closing(peer, _, file) {
     peer.submit("x", { register: "news", ack: 1, waitMs: longMs, patienceMs: longMs }),
   ]);
   await awaitFile(file);
-  peer.close();
+  peer.shutdown();
   await waits;
   console.log("closed");
+}
+
+export async function surviving(peer, _, file) {
+  const submission = peer.submit("x", { patienceMs: 3_000_000 });
+  await awaitFile(file);
+  peer.close();
+  rmSync(file);
+  console.log(await submission);
 }

@@ -20,7 +20,8 @@ The ADDRESS `env` stands for the library's variables.
     worker.py many ADDRESS OPTIONS FILE        # submits the JSON list in FILE with one call, and prints the results as JSON
     worker.py cursor ADDRESS CURSOR TO         # moves the cursor unless TO is `-`, and prints its state; a time is in Unix milliseconds
     worker.py prune ADDRESS CURSOR OPTIONS     # prints the number of deleted records
-    worker.py closing ADDRESS - FILE           # waits in four calls, and closes the client once FILE exists
+    worker.py closing ADDRESS - FILE           # waits in four calls, and shuts the client down once FILE exists
+    worker.py surviving ADDRESS - FILE         # submits, closes the client once FILE exists, deletes FILE, prints the id
     worker.py keys ADDRESS - -                 # submits with keys that are not text, and prints each result
 
 With ASYNC=1, the jobs in worker_handlers.py use `AsyncPeer`.

@@ -201,9 +201,18 @@ async def closing(peer: AnyPeer, _: str, path: str) -> None:
     waits = asyncio.gather(*(call(peer, each) for each in calls), return_exceptions=True)
     while not os.path.exists(path):
         await asyncio.sleep(0.05)
-    await resolve(peer.close())
+    await resolve(peer.shutdown())
     await waits
     say("closed")
+
+
+async def surviving(peer: AnyPeer, _: str, path: str) -> None:
+    submission = asyncio.ensure_future(call(peer, lambda: peer.submit("x", patience=3000)))
+    while not os.path.exists(path):
+        await asyncio.sleep(0.05)
+    await resolve(peer.close())
+    os.remove(path)
+    say(await submission)
 
 
 async def keys(peer: AnyPeer, *_: str) -> None:
@@ -214,7 +223,7 @@ async def keys(peer: AnyPeer, *_: str) -> None:
             say("error", error)
 
 
-JOBS = {job.__name__: job for job in (handle, fetch, publish, stream, submit, many, cursor, prune, closing, keys)}
+JOBS = {job.__name__: job for job in (handle, fetch, publish, stream, submit, many, cursor, prune, closing, surviving, keys)}
 
 
 def run(job: str, address: str, first: str, second: str) -> None:

@@ -4,7 +4,8 @@ namespace Sorcha.PeerNetwork;
 
 /// <summary>
 /// The transactions of one fetch. Their results are sent when the last one has got <see cref="Transaction.Ack"/> or
-/// <see cref="Transaction.Fail"/>, or when the batch or its client is disposed of. Transactions without a result come again.
+/// <see cref="Transaction.Fail"/>, when the batch is disposed of, or when its client is shut down.
+/// Transactions without a result come again.
 /// </summary>
 public sealed class FetchedBatch : IReadOnlyList<Transaction>, IAsyncDisposable, IDisposable
 {
@@ -43,7 +44,7 @@ internal sealed class FetchDelivery : Delivery
     public FetchDelivery(Lease lease, int start, Func<Task> close, CancellationToken clientClosed) : base(lease)
     {
         (this.close, Transactions) = (close, CreateRun(start, int.MaxValue));
-        // It blocks, because the process may end right after the client's Dispose.
+        // It blocks, because the process may end right after the client's Shutdown.
         registration = clientClosed.Register(() => CloseAsync().GetAwaiter().GetResult());
     }
 
@@ -76,7 +77,7 @@ internal sealed class FetchDelivery : Delivery
             if (closing is not null)
             {
                 throw new InvalidOperationException(
-                    $"transaction {transaction.Id} was returned to the peer: call Ack or Fail before you dispose of its batch or client");
+                    $"transaction {transaction.Id} was returned to the peer: call Ack or Fail before you dispose of its batch or call Shutdown");
             }
             Lease.Results.Settle(transaction.Index, failure);
             if (++settled == Transactions.Length)

@@ -51,8 +51,13 @@ class AsyncPeer(Client):
         await self.close()
 
     async def close(self) -> None:
-        """Like `Peer.close`, and waits until the running handlers have ended and the peer has their results."""
-        self._close_pool()
+        """The same as `shutdown`. Unlike `Peer.close`, it also ends submissions."""
+        await self.shutdown()
+
+    async def shutdown(self) -> None:
+        """Like `Peer.shutdown`, and waits until the running handlers have ended and the peer has their results."""
+        self._is_closed = True
+        self._pool.shutdown()
         if not _is_in_consume.get():
             await self._runtime.join_all()
             self._pool.close_idle()
@@ -141,7 +146,7 @@ class AsyncPeer(Client):
         """
         registers = list_registers(register)
         options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
-        stop = Stop(self._pool.stop)
+        stop = Stop(self._pool.consumer_stop)
         group = WorkerGroup(self._pool, options, stop, handler, concurrency, database, preloads=not stream_bodies)
         if self._may_consume():
             previous = _is_in_consume.set(True)

@@ -7,6 +7,7 @@ import io
 import types
 from collections.abc import AsyncGenerator
 from typing import Any, NamedTuple
+from urllib.parse import quote
 
 from sorcha.channel import Channel
 from sorcha.errors import Refused, Unavailable
@@ -47,7 +48,7 @@ class BodySource(NamedTuple):
 
         async def attempt() -> Channel:
             try:
-                target = f"GET /v1/transactions/{transaction}/body"
+                target = f"GET /v1/transactions/{quote(transaction, safe='')}/body"
                 return await connection.send(target, "Connection: close\r\n", wait=BODY_WAIT)
             except Refused as refused:
                 if refused.status == 404:

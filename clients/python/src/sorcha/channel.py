@@ -14,15 +14,17 @@ from sorcha.runtime import TICK, Runtime, Stop, Stream
 PART_BYTES = 256 * 1024
 # As for one line in `http.client`.
 HEAD_BYTES_MAX = 64 * 1024
+# As in `http.client`, which counts the empty line too. It also limits trailers and interim answers.
+LINES_MAX = 100
 # Seconds in which a request may still get its answer after a stop, so that closing rarely leaves a result unknown.
 STOP_GRACE = 1.5
 # Seconds after a stop at which a long poll is withdrawn. By then the peer has stored the results that it carries.
 WITHDRAW_AFTER = 0.15
 
 _HOST = re.compile(r"\[?(.*?)\]?(?::(\d{1,5}))?")
-_STATUS = re.compile(rb"HTTP/1\.([01]) (\d{3})")
-_FIELD = re.compile(rb"\n(content-length|transfer-encoding|connection|retry-after|sorcha-alone):[ \t]*([^\r ]*)")
-_CHUNK = re.compile(rb"[0-9a-fA-F]{1,15}")
+_STATUS = re.compile(rb"HTTP/1\.([01]) ([1-9]\d\d)(?!\S)")
+_FIELD = re.compile(rb"\n(content-length|transfer-encoding|connection|retry-after|sorcha-alone):([^\r\n]*)")
+_CHUNK = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;.*)?")
 # The record type and major version of an alert (RFC 8446, section 5.1).
 _TLS_ALERT = b"\x15\x03"
 
@@ -38,7 +40,7 @@ class Channel:
         self._buffer = b""
         #: Bytes that are left of the body or of its current chunk; `None` if the body ends with the connection.
         self._left: int | None = 0
-        self._has_chunks = self._keeps_alive = self._is_long_poll = False
+        self._has_chunks = self._is_in_chunk = self._keeps_alive = self._is_long_poll = False
         self._stop, self._silence, self._stopped_at = Stop(), 0.0, 0.0
 
     @classmethod
@@ -96,9 +98,11 @@ class Channel:
         if self._buffer.startswith(_TLS_ALERT):
             advice = f"write https://{self.host} if it is the port for applications, or use the port of listen.api"
             raise WrongPort(400, f"{self.host} expects TLS: {advice}")
-        self._parse_head(await self._read_until(b"\r\n\r\n"))
-        while self.status < 200:
+        for _ in range(LINES_MAX):
             self._parse_head(await self._read_until(b"\r\n\r\n"))
+            if self.status >= 200:
+                return
+        raise ConnectionError("the server sends only interim answers")
 
     async def read(self) -> bytes:
         """The rest of the body."""
@@ -125,32 +129,44 @@ class Channel:
         return part
 
     def _parse_head(self, head: bytes) -> None:
-        fields = dict(_FIELD.findall(head.lower()))
+        if head.count(b"\n") >= LINES_MAX:
+            raise ConnectionError("the answer has too many headers")
+        fields: dict[bytes, bytes] = {}
+        for name, value in _FIELD.findall(head.lower()):
+            # Different values make a list (RFC 9110, section 5.3), which is not valid as a length.
+            if fields.setdefault(name, value.strip()) != value.strip():
+                fields[name] += b"," + value
         length = fields.get(b"content-length")
         if not (status := _STATUS.match(head)) or not (length is None or (length.isdigit() and len(length) < 20)):
             raise ConnectionError(f"the answer is not HTTP: {head[:40]!r}")
         self.status, self.head, self.fields = int(status[2]), head, fields
-        self._has_chunks = fields.get(b"transfer-encoding") == b"chunked"
-        if self._has_chunks or self.status in (204, 304):
+        encoding, is_empty = fields.get(b"transfer-encoding", b"identity"), self.status in (204, 304)
+        if encoding not in (b"chunked", b"identity"):
+            raise ConnectionError(f"the answer has an unknown transfer encoding: {encoding[:40]!r}")
+        self._has_chunks, self._is_in_chunk = encoding == b"chunked" and not is_empty, False
+        if self._has_chunks or is_empty:
             self._left = 0
         else:
             self._left = None if length is None else int(length)
-        if status[1] == b"0" or fields.get(b"connection") == b"close":
+        if status[1] == b"0" or b"close" in fields.get(b"connection", b""):
             self._keeps_alive = False
 
     async def _begin_chunk(self) -> None:
-        # The empty line ends the previous chunk.
-        line = await self._read_until(b"\r\n") or await self._read_until(b"\r\n")
-        if not (size := _CHUNK.match(line)):
+        if self._is_in_chunk and await self._read_until(b"\r\n"):
+            raise ConnectionError("the answer has a chunk that is longer than it says")
+        line = await self._read_until(b"\r\n")
+        if not (size := _CHUNK.fullmatch(line)):
             raise ConnectionError(f"the answer has a malformed chunk: {line[:40]!r}")
-        self._left = int(size[0], 16)
+        self._left, self._is_in_chunk = int(size[1], 16), True
         if self._left == 0:
-            while await self._read_until(b"\r\n"):
-                pass
-            self._has_chunks = False
+            for _ in range(LINES_MAX):
+                if not await self._read_until(b"\r\n"):
+                    self._has_chunks = False
+                    return
+            raise ConnectionError("the answer has too many trailers")
 
     async def _read_until(self, separator: bytes) -> bytes:
-        while separator not in self._buffer:
+        while self._buffer.find(separator, 0, HEAD_BYTES_MAX) < 0:
             if len(self._buffer) > HEAD_BYTES_MAX:
                 raise ConnectionError(f"the answer is not HTTP: {self._buffer[:40]!r}")
             if not (part := await self._receive()):

@@ -43,10 +43,6 @@ class Client:
     def _configure(self, settings: Settings) -> None:
         raise NotImplementedError
 
-    def _close_pool(self) -> None:
-        self._is_closed = True
-        self._pool.close()
-
     def _check_open(self) -> None:
         if self._is_closed:
             raise Closed

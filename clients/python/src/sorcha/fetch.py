@@ -166,7 +166,7 @@ async def fetch(
     """Returns the transactions up to the next gap or erasure, which must wait until they are settled."""
     if options.size < 1 or not timeout >= 0:
         raise ValueError(f"size is {options.size} and timeout is {timeout}: give at least 1, and at least 0")
-    until, stop = time.monotonic() + timeout, pool.stop
+    until, stop = time.monotonic() + timeout, pool.consumer_stop
     while True:
         consumer, lease = Consumer(pool.acquire(options.cursor), options, stop), None
         try:

@@ -14,7 +14,7 @@ from sorcha.client import Client
 from sorcha.consume import WorkerGroup
 from sorcha.consumer import Options, list_registers
 from sorcha.cursor import CursorInfo, move_cursor, read_cursor
-from sorcha.endpoint import Settings
+from sorcha.endpoint import DEFAULT_ADDRESS, Settings
 from sorcha.fetch import FetchedBatch, fetch
 from sorcha.loops import read_runs
 from sorcha.notices import Erasure, Gap
@@ -27,6 +27,8 @@ from sorcha.runtime_blocking import BlockingRuntime
 from sorcha.submission import Content, Key, Submission, Upload
 from sorcha.subscription import Subscription
 from sorcha.transaction import Batch, Transaction
+
+__all__ = ["DEFAULT_ADDRESS", "Peer"]
 
 
 class Peer(Client):
@@ -45,8 +47,8 @@ class Peer(Client):
     def address(self, address: str) -> None:
         previous = self._pool
         self._configure(dataclasses.replace(self._settings, address=address))
-        # `close` also ends the calls that use the previous address.
-        self._pool.stop = previous.stop
+        # `close` and `shutdown` also end the calls that use the previous address.
+        self._pool.stop, self._pool.consumer_stop = previous.stop, previous.consumer_stop
 
     def _configure(self, settings: Settings) -> None:
         self._settings, self._pool = settings, Pool(settings, BlockingRuntime())
@@ -68,12 +70,18 @@ class Peer(Client):
         self.close()
 
     def close(self) -> None:
-        """Ends all waits, and closes the connections. It returns at once; any thread or signal handler may call it.
+        """Ends consumers, and closes idle connections. It returns at once; any thread or signal handler may call it.
 
-        `consume` returns after its running handlers, subscriptions end, and other calls raise `Closed` unless their
-        answer is about to come. Later calls work, except for `consume` and `fetch`.
+        `consume` returns after its running handlers, subscriptions end, and `fetch` raises `Closed`. Submissions and
+        other running calls go on. Later calls work, except for `consume` and `fetch`.
         """
-        self._close_pool()
+        self._is_closed = True
+        self._pool.close()
+
+    def shutdown(self) -> None:
+        """Like `close`, and all other waiting calls raise `Closed` unless their answer is about to come."""
+        self._is_closed = True
+        self._pool.shutdown()
 
     def submit(
         self,
@@ -165,7 +173,7 @@ class Peer(Client):
         registers = list_registers(register)
         options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
         group = WorkerGroup(
-            self._pool, options, Stop(self._pool.stop, stop), handler, concurrency, database, preloads=False
+            self._pool, options, Stop(self._pool.consumer_stop, stop), handler, concurrency, database, preloads=False
         )
         if self._may_consume():
             run_blocking(group.run())
@@ -234,7 +242,7 @@ class Peer(Client):
         """
         registers = list_registers(register)
         options = Options(cursor, registers, start, on_missed, lease, 100, work_max, park_after, backoff, on_erasure)
-        stop = Stop(self._pool.stop)
+        stop = Stop(self._pool.consumer_stop)
 
         def read() -> Generator[Transaction, None, None]:
             with contextlib.closing(read_runs(self._pool, options, 1, stop)) as runs:
@@ -270,5 +278,5 @@ class Peer(Client):
         """
         registers = list_registers(register)
         options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
-        pool, stop = self._pool, Stop(self._pool.stop)
+        pool, stop = self._pool, Stop(self._pool.consumer_stop)
         return Subscription(lambda: read_runs(pool, options, size, stop), stop)

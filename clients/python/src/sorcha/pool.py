@@ -22,8 +22,10 @@ class Pool:
 
     def __init__(self, settings: Settings, runtime: Runtime) -> None:
         self.endpoint, self.runtime = Endpoint(settings), runtime
-        #: Ends the calls that have begun since the last `close`.
+        #: Ends the calls that have begun since the last `shutdown`.
         self.stop = Stop()
+        #: Ends the subscriptions, consumers and fetches that have begun since the last `close`.
+        self.consumer_stop = Stop()
         self._forget_connections()
 
     def __reduce__(self) -> tuple[object, ...]:
@@ -51,7 +53,7 @@ class Pool:
         return self.connect()
 
     def release(self, connection: Connection, cursor: str = "") -> None:
-        if connection.stop is not self.stop or len(self._idle.get(cursor, ())) >= IDLE_MAX:
+        if connection.stop not in (self.stop, self.consumer_stop) or len(self._idle.get(cursor, ())) >= IDLE_MAX:
             connection.close()
             return
         if len(self._idle) > IDLE_MAX:
@@ -60,9 +62,15 @@ class Pool:
             connection.route.end_outage()
         self._idle[cursor].append((connection, time.monotonic()))
 
-    def close(self) -> None:
+    def shutdown(self) -> None:
         """Ends the calls that are running. Later calls work."""
         stop, self.stop = self.stop, Stop()
+        stop.set()
+        self.close()
+
+    def close(self) -> None:
+        """Ends only the calls that consume from a cursor."""
+        stop, self.consumer_stop = self.consumer_stop, Stop()
         stop.set()
         self.close_idle()
 

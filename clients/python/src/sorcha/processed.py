@@ -10,6 +10,8 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from sorcha.statements import Database as Database
+from sorcha.statements import DatabaseCursor as DatabaseCursor
 from sorcha.statements import Statements, is_sqlite
 
 _log = logging.getLogger("sorcha")

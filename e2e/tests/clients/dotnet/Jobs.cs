@@ -30,7 +30,7 @@ static class Jobs
         await WaitUntil(() => File.Exists(given.Stop) || consuming.IsCompleted);
         if (!consuming.IsCompleted)
         {
-            (given.Close ? peer.Dispose : (Action)cancel.Cancel)();
+            (given.Close ? peer.Shutdown : (Action)cancel.Cancel)();
             Console.WriteLine("stopping");
         }
         await consuming;
@@ -93,9 +93,18 @@ static class Jobs
             peer.ConsumeAsync("third", _ => Task.CompletedTask),
             peer.SubmitAsync("x", new() { Register = "news", Ack = 1, Wait = wait, Patience = wait }));
         await WaitUntil(() => File.Exists(file));
-        peer.Dispose();
+        peer.Shutdown();
         await all.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         Console.WriteLine("closed");
+    }
+
+    public static async Task Surviving(PeerClient peer, string file)
+    {
+        var submission = peer.SubmitAsync("x", new() { Patience = TimeSpan.FromSeconds(3000) });
+        await WaitUntil(() => File.Exists(file));
+        peer.Dispose();
+        File.Delete(file);
+        Console.WriteLine((await submission).Id);
     }
 
     private static async Task HandleOne(Transaction each, Driver? database, HandleJob given)

@@ -31,6 +31,7 @@ try
         "cursor" => Jobs.Cursor(peer, first, second),
         "prune" => Jobs.Prune(peer, first, Parse<PruneJob>(second)),
         "closing" => Jobs.Closing(peer, second),
+        "surviving" => Jobs.Surviving(peer, second),
         _ => Gaps(peer, first, second),
     });
     return 0;

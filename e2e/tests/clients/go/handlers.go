@@ -223,3 +223,14 @@ func closing(ctx context.Context, client *peer.Client, _, path string) error {
 	fmt.Println("closed")
 	return nil
 }
+
+func surviving(ctx context.Context, client *peer.Client, _, path string) error {
+	go func() {
+		awaitFile(path, true)
+		client.Close()
+		check(os.Remove(path))
+	}()
+	id, err := client.Submit(ctx, strings.NewReader("x"), peer.SubmitOptions{Patience: seconds(3000)})
+	fmt.Println(id)
+	return err
+}

@@ -37,7 +37,7 @@ func main() {
 		"publish": publish, "stream": stream, "consume": consume, "work": work, "read": read, "list": list,
 		"submit": submit, "copy": copyBodies, "gaps": gaps, "erasures": erasures, "uncounted": uncounted,
 		"bodies": bodies, "again": again, "bill": bill,
-		"handle": handle, "fetch": fetch, "many": many, "cursor": showCursor, "prune": prune, "closing": closing,
+		"handle": handle, "fetch": fetch, "many": many, "cursor": showCursor, "prune": prune, "closing": closing, "surviving": surviving,
 	}[os.Args[1]]
 	if err := job(ctx, client, os.Args[3], os.Args[4]); err != nil {
 		log.Fatal(err)
