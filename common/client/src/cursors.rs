@@ -22,7 +22,7 @@ use crate::{print_list, tail};
 pub enum CursorsVerb {
     /// List all cursors
     List,
-    /// Show a cursor, its consumers (the programs that read from it), and the batches of transactions that they are processing
+    /// Show a cursor's progress, and the batches of transactions that programs are processing
     Show {
         /// Name of the cursor
         name: String,

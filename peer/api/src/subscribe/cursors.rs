@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use sorcha_peer_cursors::{CursorStatus, LeaseStatus, Request};
+use sorcha_peer_cursors::{CursorStatus, LeaseStatus, Reply, Request};
 use sorcha_peer_store::{CursorFilter, CursorLag, Store};
 use sorcha_proto::v1;
 use sorcha_proto::v1::subscribe_open::Start;
@@ -65,7 +65,7 @@ async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::
             gap,
             leases: consumers.leases.iter().map(describe_lease).collect(),
             retrying: consumers.retrying as u32,
-            stuck: consumers.stuck.unwrap_or_default(),
+            stuck: consumers.stuck.filter(|_| may_count).unwrap_or_default(),
             parked,
             served_by,
         })
@@ -94,7 +94,7 @@ pub(crate) async fn move_to(
         ));
     }
     let stored = check_exists(context, &open.cursor).await?;
-    context.cursors.ask(&stored, Request::Move(read_start(open))).await?;
+    ask_serving_peer(context, &stored, Request::Move(read_start(open))).await?;
     tracing::info!(cursor = stored, to = ?read_start(open), "a cursor was moved");
     get(context, &open.cursor).await
 }
@@ -120,8 +120,26 @@ pub(crate) async fn acknowledge(
 /// Ends all leases of a cursor.
 pub(crate) async fn release(context: &RequestContext, name: &str) -> Result<v1::Cursor, ApiError> {
     let stored = check_exists(context, name).await?;
-    context.cursors.ask(&stored, Request::Release).await?;
+    ask_serving_peer(context, &stored, Request::Release).await?;
     get(context, name).await
+}
+
+/// Sends a request that only the peer which serves the cursor can answer. The administrator cannot follow a redirect to that peer's port
+/// for applications, and gets other advice.
+pub(super) async fn ask_serving_peer(
+    context: &RequestContext,
+    name: &str,
+    request: Request,
+) -> Result<Reply, ApiError> {
+    context.cursors.ask(name, request).await.map_err(|mut error| {
+        if error.kind == ErrorKind::Misdirected
+            && context.access.is_full()
+            && let Some((problem, _)) = error.message.split_once(": ")
+        {
+            error.message = format!("{problem}: run the command at that peer, or call its local API");
+        }
+        error
+    })
 }
 
 fn cursor_not_found(context: &RequestContext, name: &str) -> ApiError {

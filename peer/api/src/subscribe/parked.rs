@@ -15,7 +15,7 @@ use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::store_reads::read_store;
 use crate::subscribe::batches::may_read_batches;
-use crate::subscribe::cursors::check_exists;
+use crate::subscribe::cursors::{ask_serving_peer, check_exists};
 use crate::transactions::lookup::IdPrefix;
 
 /// The cursor with the parked transactions that the caller may read. It can neither list nor change the others.
@@ -159,7 +159,7 @@ pub(crate) async fn set_aside(
     // The service is asked in any case, because it may name another peer as the one that serves the cursor.
     let chosen = failing.iter().copied().filter(|_| unclear.is_none()).collect();
     let Reply::SetAside { count, remaining } =
-        context.cursors.ask(&name, Request::SetAside(action, chosen)).await?
+        ask_serving_peer(context, &name, Request::SetAside(action, chosen)).await?
     else {
         unreachable!("transactions were set aside");
     };
