@@ -21,6 +21,7 @@ pub(crate) enum ReadPurpose {
         read: GroupRead,
     },
     Translation,
+    Unacknowledged,
     /// The start of a cursor that an update in this message creates.
     Update {
         message: u64,

@@ -9,6 +9,7 @@ use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
 use crate::effects::{Context, ReadPurpose, WritePurpose};
+use crate::hidden_registers::merge_histories;
 use crate::keeper::Keeper;
 use crate::limits::fails_over;
 use crate::storage::{LogRead, Start};
@@ -77,13 +78,16 @@ impl Inbox {
 
 fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update: CursorReplica) {
     let known = cx.store.replicated_cursor(name).map(|cursor| cursor.replica);
-    if known.as_ref().is_some_and(|known| known.identity == update.identity) {
+    if let Some(known) = known.as_ref().filter(|known| known.identity == update.identity) {
+        if !update.history.uses.is_empty() && update.history.creator != known.history.creator {
+            merge_histories(&mut update.history, &known.history);
+        }
         return write_update(cx, message, name, update, 0);
     }
     let mut start = Start::Earliest;
     if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life) {
         // Two keepers have created the cursor independently. One replaces the other, but both subscribers' filters still count.
-        update.history.merge(&rival.history);
+        merge_histories(&mut update.history, &rival.history);
         if let Some(identity) = find_common_start(rival.identity, update.identity) {
             start = Start::Time(WallTime::from_unix_ms(identity.started_unix_ms));
             update = CursorReplica { history: update.history, ..CursorReplica::empty(identity) };

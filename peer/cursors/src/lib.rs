@@ -11,10 +11,11 @@
 //! | `service` | dispatches the inputs |
 //! | `transition` | creates, claims, moves and deletes a cursor |
 //! | `session` | tracks what the current subscriber has acknowledged, and stores it |
+//! | `hidden_registers` | protects the private registers that are missing from this peer's copy of a filter |
 //! | `reader`, `erasures` | turn the log into transactions, gaps and erasures for one subscription |
 //! | `group`, `work_queue`, `parking` | lease batches to the consumers of a cursor, count attempts, and park what keeps failing |
 //! | `keeper` | decides which peer serves a cursor, and hands the cursors over |
-//! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
+//! | `replication`, `inbox`, `translation`, `unacknowledged` | exchange progress with the other keepers |
 
 mod diagnosis;
 mod effects;
@@ -23,6 +24,7 @@ mod error;
 mod event;
 mod filter;
 mod group;
+mod hidden_registers;
 mod inbox;
 mod keeper;
 mod limits;
@@ -37,6 +39,7 @@ mod sessions;
 mod storage;
 mod transition;
 mod translation;
+mod unacknowledged;
 mod work_queue;
 
 pub use diagnosis::{GroupStatus, LeaseStatus};

@@ -410,6 +410,7 @@ impl Parts {
                     group.finish_read(cx, read, result);
                 }
             }
+            ReadPurpose::Unacknowledged => self.replication.translation.remember_headers(&name, result),
             ReadPurpose::Translation => self.replication.translation.resume(cx, name, result.map(Some)),
             ReadPurpose::Update { message, update } => match result {
                 Ok(start) => write_update(cx, message, &name, *update, start.into_start().0),

@@ -15,6 +15,7 @@ use crate::effects::{Context, WritePurpose};
 use crate::error::CursorError;
 use crate::event::{Notice, OperationId, RequestId};
 use crate::filter::Filter;
+use crate::hidden_registers::find_protected;
 use crate::limits::fails_over;
 use crate::reader::{Mark, Reader};
 use crate::request::Reply;
@@ -68,7 +69,7 @@ impl Session {
         let has_missed = self.history.has_missed(&self.filter.selection);
         Reader::new(Arc::clone(&self.filter), self.acknowledged().clone(), unassigned, store).for_cursor(
             &self.name,
-            self.history.protected(),
+            find_protected(&self.history),
             has_missed,
         )
     }
@@ -95,6 +96,12 @@ impl Session {
 
     /// Records what has become of positions that the reader has read.
     pub(crate) fn record(&mut self, cx: &mut Context<'_>, mark: Mark) -> Result<(), CursorError> {
+        // A gap also passes the removed transactions of earlier filters, whose subscribers do not get it.
+        if let Mark::Gap((from, _)) = mark
+            && find_protected(&self.history).iter().any(|it| cx.store.may_have_removed(from, it))
+        {
+            self.stop_holding(cx)?;
+        }
         let Mark::Held(run) = mark else { return Ok(mark.apply(&mut self.progress)?) };
         let Some(current) = self.history.current().filter(|it| it.passed < it.adopted) else {
             return Ok(self.progress.add_skipped(run)?);
@@ -108,12 +115,17 @@ impl Session {
             _ => self.held.push(run),
         }
         if is_overdue || self.held.len() > HELD_RUNS_MAX {
-            cx.notify(Notice::Passes(Arc::clone(&self.name)));
-            self.history.mark_passed(cx.now.wall);
-            self.change_replica().history = self.history.clone();
-            self.held.drain(..).try_for_each(|run| self.progress.add_skipped(run))?;
+            self.stop_holding(cx)?;
         }
         Ok(())
+    }
+
+    /// Passes the transactions of earlier filters from now on. Their next subscriber gets a gap.
+    fn stop_holding(&mut self, cx: &mut Context<'_>) -> Result<(), CursorError> {
+        cx.notify(Notice::Passes(Arc::clone(&self.name)));
+        self.history.mark_passed(cx.now.wall);
+        self.change_replica().history = self.history.clone();
+        Ok(self.held.drain(..).try_for_each(|run| self.progress.add_skipped(run))?)
     }
 
     /// Acknowledges a delivery of a stream, and everything that the stream has sent before it.

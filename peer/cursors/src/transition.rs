@@ -16,6 +16,7 @@ use crate::effects::{Context, ReadPurpose, WritePurpose};
 use crate::error::CursorError;
 use crate::event::{Notice, RequestId};
 use crate::filter::Filter;
+use crate::hidden_registers::adopt_selection;
 use crate::keeper::Keeper;
 use crate::limits::{CURSORS_PER_APPLICATION_MAX, fails_over, has_room, owner_of};
 use crate::request::{ClientKind, Request, Subscription, Take};
@@ -181,10 +182,9 @@ impl Transition {
         if history.uses.is_empty()
             && let Some((stored, _)) = cx.store.cursor_filter(&self.name)
         {
-            history.adopt(&stored, author, cx.now.wall);
+            history = adopt_selection(&history, &stored, author, cx.now.wall, cx.store);
         }
-        history.adopt(selection, author, cx.now.wall);
-        history
+        adopt_selection(&history, selection, author, cx.now.wall, cx.store)
     }
 
     /// Progress only grows, so a new cursor takes the place of the old one. It keeps the filter and the parked transactions.
@@ -195,15 +195,19 @@ impl Transition {
             Some(old.identity.deleted()),
             self.started_unix_ms(to),
         ));
+        let history = filter
+            .as_ref()
+            .map(|(it, _)| self.adopt_filter(cx, keeper, &self.result, it))
+            .unwrap_or_default();
         if fails_over(&self.name) {
             let filter = filter.map(|(selection, encoded)| share_filter(&selection, encoded));
             (self.result, self.needs_confirmation) = (self.result.claimed_by(keeper.me, filter), true);
-            let update = CursorReplica { parked: old.parked.clone(), ..self.result.clone() };
+            let update = CursorReplica { history, parked: old.parked.clone(), ..self.result.clone() };
             self.writes.push_back(CursorChange { start, ..update.into() }.into());
         } else {
             // The store replaces only a cursor that has a replica.
             self.writes.push_back(CursorReplica::empty(old.identity).into());
-            let update = CursorReplica { parked: old.parked.clone(), ..self.result.clone() };
+            let update = CursorReplica { history, parked: old.parked.clone(), ..self.result.clone() };
             self.writes.push_back(CursorChange { start, ..update.into() }.into());
             self.writes.extend(filter.map(|(_, filter)| CursorWrite::Open { position: 0, filter }));
         }

@@ -16,6 +16,7 @@ use sorcha_peer_core::failover::{
 
 use crate::effects::{Context, ReadPurpose, WritePurpose};
 use crate::storage::{LogData, LogRead};
+use crate::unacknowledged::UnacknowledgedHeaders;
 
 /// Transactions in one step of an export. Guess: some milliseconds.
 const EXPORT_STEP: usize = 16_384;
@@ -67,11 +68,26 @@ pub(crate) struct Translation {
     due: VecDeque<(Arc<str>, bool)>,
     active: BTreeMap<Arc<str>, Stage>,
     pass: Option<Pass>,
+    unacknowledged: BTreeMap<String, UnacknowledgedHeaders>,
 }
 
 impl Translation {
     pub(crate) fn is_running(&self) -> bool {
         self.pass.is_some()
+    }
+
+    /// Call it at each tick, also during a pass, which a slow write can hold up.
+    pub(crate) fn refresh_headers(&mut self, cx: &mut Context<'_>, replicas: &Replicas) {
+        let exists = |name: &String| replicas.get(name).is_some_and(|replica| !replica.identity.is_deleted());
+        self.unacknowledged.retain(|name, headers| exists(name) || headers.is_reading);
+        for name in replicas.keys().filter(|name| exists(name)) {
+            self.unacknowledged.entry(name.clone()).or_default().refresh(cx, name);
+        }
+    }
+
+    /// Takes the result of a read that [`Self::refresh_headers`] has requested.
+    pub(crate) fn remember_headers(&mut self, name: &str, result: Result<LogData, StoreFault>) {
+        self.unacknowledged.get_mut(name).expect("the entry waits for its read").finish_read(result);
     }
 
     /// Begins a pass. The last one must have ended.
@@ -130,7 +146,9 @@ impl Translation {
                 converted.begin_import(cx, &name)
             }
             Stage::ImportRead { replica, after, head } => {
-                let stage = converted.import(cx, &name, replica, (after, head), &numbers);
+                let owed =
+                    self.unacknowledged.get(&*name).map(|it| it.find_owed(&replica)).unwrap_or_default();
+                let stage = converted.import(cx, &name, replica, (after, head), &numbers, &owed);
                 pass.has_more_to_import |= converted.import_after > 0;
                 stage
             }
@@ -199,6 +217,7 @@ impl Converted {
         replica: Arc<CursorReplica>,
         (after, head): (u64, u64),
         numbers: &[Numbered],
+        owed: &CursorState,
     ) -> Option<Stage> {
         let runs = replica.acknowledged.find_positions(after, numbers);
         let stopped_at = numbers.get(IMPORT_STEP - 1).filter(|_| !runs.is_empty()).map(|last| last.position);
@@ -209,7 +228,8 @@ impl Converted {
         if runs.is_empty() {
             return None;
         }
-        let positions = CursorState { position: 0, ahead: runs };
+        let positions =
+            CursorState { position: 0, ahead: runs.into_iter().flat_map(|run| owed.lacks(run)).collect() };
         let change = CursorChange { positions, ..CursorReplica::empty(self.identity).into() };
         cx.write(name, change.into(), WritePurpose::Translation);
         Some(Stage::ImportWrite)
