@@ -6,16 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::delivery::{CursorState, Series};
 use sorcha_peer_core::envelope::Header;
-use sorcha_peer_core::failover::{
-    Claim, CursorIdentity, CursorReplica, ExchangeMessage, ParkedState, Stream,
-};
+use sorcha_peer_core::failover::{CursorIdentity, CursorReplica, ExchangeMessage, ParkedState, Stream};
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::FRAME_BYTES_MAX;
+use sorcha_peer_cursors::{CursorWrite, Event, GapCause, StoreView, fails_over};
 
+use super::account::{Account, Confirmation, FilterGap};
+use super::disk::{Disk, DiskId, StoredCursor, Tenure};
 use super::executor::{MS, SECOND};
-use super::mix::{Faults, Mix};
+use super::filters::RegisterSet;
+use super::log::LogEntry;
+use super::mix::{Faults, FilterChanges, Mix};
 use super::origins::{PRIVATE_ID, PRIVATE_NAME, Transaction};
 use crate::queue::Micros;
 
@@ -23,24 +26,10 @@ use crate::queue::Micros;
 const CRASH_REPEATS: Micros = SECOND;
 /// Two claims so close in time were made before either keeper could learn of the other: two writes and a message.
 const CLAIMS_CROSS: Micros = 20 * MS;
-
-/// The right of one subscription to serve a cursor.
-pub(super) type Tenure = (CursorIdentity, Option<Claim>);
-
-/// What has happened under one identity of a cursor. Transactions are named by their index.
-#[derive(Debug, Default)]
-struct CursorHistory {
-    /// Processed, dropped by a person, or held by the keeper at which the cursor began with `from=latest`.
-    settled: BTreeSet<usize>,
-    /// When a keeper first confirmed the acknowledgement, and under which claim.
-    acknowledged: BTreeMap<usize, (Micros, Option<Claim>)>,
-    /// When each claim was made.
-    claims: BTreeMap<Option<Claim>, Micros>,
-    /// A keeper has stored it.
-    is_stored: bool,
-    /// A person has asked for another delivery.
-    retried: BTreeSet<usize>,
-}
+/// A worker may find no server between two crashes that both lie within this time.
+const CRASHES_IN_A_ROW: Micros = 12 * SECOND;
+/// A process that has had a cursor and a transaction for so long must remember the transaction when retention removes it.
+const NOTICED_WITHIN: Micros = 4 * SECOND;
 
 #[derive(Debug)]
 pub(super) struct Checker {
@@ -48,9 +37,15 @@ pub(super) struct Checker {
     pub(super) published: Vec<Rc<Transaction>>,
     by_number: BTreeMap<Stream, BTreeMap<u64, usize>>,
     by_id: BTreeMap<TxId, usize>,
-    cursors: BTreeMap<&'static str, BTreeMap<CursorIdentity, CursorHistory>>,
+    accounts: BTreeMap<&'static str, Account>,
+    pub(super) erased: BTreeSet<usize>,
+    pub(super) lost_disks: BTreeSet<DiskId>,
+    /// When retention has removed a transaction from a disk.
+    pub(super) removals: BTreeMap<(DiskId, usize), Micros>,
     /// When each keeper has crashed.
     crashes: Vec<Micros>,
+    /// When workers have sent `takeOver=true` after two crashes in a row.
+    forced_takeovers: Vec<Micros>,
     /// When a replica last changed, or a message with updates was sent.
     pub(super) last_update: Micros,
     pub(super) counts: BTreeMap<&'static str, u64>,
@@ -61,12 +56,16 @@ pub(super) struct Checker {
 impl Checker {
     pub(super) fn new(mix: Mix) -> Self {
         Self {
-            cursors: mix.cursors().iter().map(|name| (*name, BTreeMap::new())).collect(),
+            accounts: mix.names().map(|name| (name, Account::default())).collect(),
+            erased: BTreeSet::new(),
+            lost_disks: BTreeSet::new(),
+            removals: BTreeMap::new(),
             mix,
             published: Vec::new(),
             by_number: BTreeMap::new(),
             by_id: BTreeMap::new(),
             crashes: Vec::new(),
+            forced_takeovers: Vec::new(),
             last_update: 0,
             counts: BTreeMap::new(),
             violations: BTreeMap::new(),
@@ -81,8 +80,12 @@ impl Checker {
         self.violations.entry(property).or_insert_with(|| format!("at {:.3} s: {detail}", now as f64 / 1e6));
     }
 
-    fn history(&mut self, name: &str, identity: CursorIdentity) -> &mut CursorHistory {
-        self.cursors.get_mut(name).expect("a cursor of the mix").entry(identity).or_default()
+    pub(super) fn account(&mut self, name: &str) -> &mut Account {
+        self.accounts.get_mut(name).expect("a cursor of the mix")
+    }
+
+    pub(super) fn find(&self, id: &TxId) -> &Transaction {
+        &self.published[self.by_id[id]]
     }
 
     pub(super) fn publish(&mut self, header: Header, is_poison: bool) {
@@ -98,42 +101,131 @@ impl Checker {
             let stream = Stream { incarnation: *incarnation, origin: *origin, series };
             self.by_number.entry(stream).or_default().insert(sequence, index);
         }
-        let id = TxId::of_header(&index.to_le_bytes());
-        self.by_id.insert(id, index);
-        self.published.push(Rc::new(Transaction { index, id, header, is_poison }));
+        let transaction = Transaction::new(index, header, is_poison);
+        self.by_id.insert(transaction.id(), index);
+        self.published.push(Rc::new(transaction));
         self.count("transactions");
     }
 
-    pub(super) fn note_settled(&mut self, name: &str, identity: CursorIdentity, id: &TxId) {
-        let index = self.by_id[id];
-        self.history(name, identity).settled.insert(index);
+    pub(super) fn erase_latest_private(&mut self) {
+        self.erased.extend(self.published.iter().rposition(|it| it.header().private.is_some()));
     }
 
-    pub(super) fn note_retried(&mut self, name: &str, identity: CursorIdentity, id: &TxId) {
+    /// A worker that reads these registers has handled an event from this disk.
+    pub(super) fn note_handled(
+        &mut self,
+        disk: &Disk,
+        name: &str,
+        identity: CursorIdentity,
+        registers: RegisterSet,
+        event: &Event,
+    ) {
+        let account = self.accounts.get_mut(name).expect("a cursor of the mix");
+        match event {
+            Event::Transaction { stored, .. } => {
+                account.record(identity).settled.insert(self.by_id[&stored.envelope.id()]);
+            }
+            Event::Gap(_, GapCause::OtherFilter) => {
+                account.filter_gaps.push(FilterGap { life: identity.life, registers, end: None })
+            }
+            Event::Gap(run, _) => {
+                let removed =
+                    disk.log.within(*run).iter().filter(|it| !it.is_held()).map(|it| &it.transaction);
+                let selected = removed.filter(|it| registers.contains(&it.header().register));
+                account.record(identity).settled.extend(selected.map(|it| it.index));
+            }
+            Event::Erasure(stored) => account
+                .erasures
+                .extend(stored.signed.erasure.ids.iter().map(|id| self.by_id[&TxId::from_bytes(*id)])),
+            // Missing numbers must still be delivered when they arrive.
+            Event::OriginGap(_) | Event::CaughtUp(_) => {}
+        }
+    }
+
+    pub(super) fn note_dropped(&mut self, name: &str, id: &TxId) {
         let index = self.by_id[id];
-        self.history(name, identity).retried.insert(index);
+        self.account(name).dropped.insert(index);
+        self.count("dropped");
     }
 
     pub(super) fn note_acknowledged(
         &mut self,
+        disk: DiskId,
         name: &str,
         (identity, claim): Tenure,
-        index: usize,
+        id: &TxId,
         now: Micros,
     ) {
-        self.history(name, identity).acknowledged.entry(index).or_insert((now, claim));
+        let index = self.by_id[id];
+        self.account(name).record(identity).acknowledged.entry(index).or_insert(Confirmation {
+            at: now,
+            disk,
+            claim,
+        });
     }
 
-    pub(super) fn note_claim(&mut self, name: &str, (identity, claim): Tenure, now: Micros) {
-        self.history(name, identity).claims.insert(claim, now);
+    /// Whether every cursor has acknowledged a transaction so long ago that its other keepers should know.
+    pub(super) fn is_long_acknowledged(&self, index: usize, now: Micros) -> bool {
+        self.accounts.values().all(|account| {
+            let acknowledged =
+                account.identities.values().next_back().and_then(|it| it.acknowledged.get(&index));
+            acknowledged.is_some_and(|it| it.at + CRASH_REPEATS < now)
+        })
+    }
+
+    pub(super) fn note_take_over(&mut self, now: Micros) {
+        self.count("requests with takeOver");
+        if matches!(self.crashes[..], [.., first, _] if now < first + CRASHES_IN_A_ROW) {
+            self.forced_takeovers.push(now);
+        }
     }
 
     pub(super) fn note_crash(&mut self, now: Micros) {
         self.crashes.push(now);
     }
 
-    /// A keeper gives a transaction to a worker.
-    pub(super) fn check_delivery(
+    /// A keeper gives an event to a worker.
+    pub(super) fn check_event(
+        &mut self,
+        disk: &Disk,
+        name: &str,
+        tenure: Tenure,
+        event: &Event,
+        now: Micros,
+    ) {
+        let keeper = disk.id.keeper;
+        match event {
+            Event::Transaction { stored, .. } => {
+                let index = self.by_id[&stored.envelope.id()];
+                if disk.is_erased(PRIVATE_ID, &stored.envelope.id()) {
+                    self.violate(
+                        "erasuresApply",
+                        now,
+                        &format!("keeper {keeper} delivers the erased transaction {index}"),
+                    );
+                }
+                self.check_delivery(keeper, name, tenure, index, now);
+            }
+            Event::Gap(_, cause) => {
+                self.count(if *cause == GapCause::OtherFilter {
+                    "gaps after another filter"
+                } else {
+                    "gaps after retention"
+                });
+                if self.mix.is_lossless() {
+                    self.violate(
+                        "noFalseGaps",
+                        now,
+                        &format!("keeper {keeper} reports {event:?} for {name}"),
+                    );
+                }
+            }
+            Event::Erasure(_) => self.count("deliveries of erasures"),
+            Event::OriginGap(_) | Event::CaughtUp(_) => {}
+        }
+    }
+
+    fn check_delivery(
         &mut self,
         keeper: usize,
         name: &str,
@@ -142,18 +234,29 @@ impl Checker {
         now: Micros,
     ) {
         self.count("deliveries");
-        let history = self.history(name, identity);
-        let Some(&(at, earlier)) =
-            history.acknowledged.get(&index).filter(|_| !history.retried.contains(&index))
+        let account = &self.accounts[name];
+        let record = &account.identities[&identity];
+        let Some(&Confirmation { at, disk, claim: earlier }) =
+            record.acknowledged.get(&index).filter(|_| !account.retried.contains(&index))
         else {
             return;
         };
         let have_crossed =
-            earlier != claim && history.claims[&earlier].abs_diff(history.claims[&claim]) < CLAIMS_CROSS;
-        if self.mix.faults == Faults::All || self.mix.backlog.exceeds_bounds() {
-            self.count("repeats under all faults or beyond the bounds");
+            earlier != claim && record.claims[&earlier].abs_diff(record.claims[&claim]) < CLAIMS_CROSS;
+        if matches!(self.mix.faults, Faults::All | Faults::Isolation) || self.mix.backlog.exceeds_bounds() {
+            self.count("repeats with partitions or beyond the bounds");
         } else if self.crashes.iter().any(|crash| (at..=at + CRASH_REPEATS).contains(crash)) {
             self.count("repeats of the second before a crash");
+        } else if self.removals.get(&(disk, index)).is_some_and(|removal| *removal <= at + CRASH_REPEATS) {
+            self.count("repeats of what retention removed before the export");
+        } else if !self.mix.is_member(disk.keeper)
+            && earlier != claim
+            && record.claims[&claim] <= at + CRASH_REPEATS
+            && self.mix.filter_changes != FilterChanges::Never
+        {
+            self.count("repeats after a member took over for a new filter");
+        } else if self.forced_takeovers.iter().any(|forced| forced.abs_diff(at) <= CRASH_REPEATS) {
+            self.count("repeats after a worker took over");
         } else if have_crossed {
             self.count("repeats after claims that crossed");
         } else {
@@ -165,42 +268,155 @@ impl Checker {
         }
     }
 
-    /// A keeper has merged `update`. If all others vanished now, it must skip nothing.
-    pub(super) fn check_stored(
+    /// A disk has applied a write to what was `old_cursor` and `old_replica`. If all other keepers vanished now, it must skip nothing.
+    pub(super) fn check_write(
         &mut self,
-        keeper: usize,
+        disk: &Disk,
         name: &str,
-        update: &CursorReplica,
-        replica: &CursorReplica,
+        write: &CursorWrite,
+        old_cursor: Option<StoredCursor>,
+        old_replica: Option<&CursorReplica>,
         now: Micros,
     ) {
-        self.history(name, replica.identity).is_stored = true;
-        self.last_update = now;
-        let settled = &self.cursors[name][&replica.identity].settled;
-        let is_safe = |index: &usize| {
-            settled.contains(index)
-                || replica
-                    .parked
-                    .get(&self.published[*index].id)
-                    .is_some_and(|it| it.state != ParkedState::Gone)
-        };
-        let unsafe_number = update.acknowledged.iter().find_map(|(stream, ranges)| {
-            let published = self.by_number.get(stream);
-            let mut numbers = ranges.iter().flat_map(|(from, to)| *from..=*to);
-            let found =
-                numbers.find(|number| !published.and_then(|it| it.get(number)).is_some_and(is_safe))?;
-            Some(format!("number {found} of {stream:?}"))
-        });
-        let unsafe_entry = || {
-            let index = update.parked.iter().map(|(id, _)| self.by_id[id]).find(|index| !is_safe(index))?;
-            Some(format!("parked transaction {index}"))
-        };
-        if let Some(what) = unsafe_number.or_else(unsafe_entry) {
-            let detail = format!(
-                "keeper {keeper} has stored {what} as done for {name}, but no worker has processed it"
-            );
+        let changed =
+            disk.replica(name).filter(|new| old_replica.is_none_or(|old| !std::ptr::eq(old, new.as_ref())));
+        if changed.is_some() {
+            self.last_update = now;
+        }
+        let Some(tenure @ (identity, _)) = disk.tenure(name) else { return };
+        let old_state =
+            old_cursor.filter(|old| old.created_at == disk.cursors[name].created_at).map(|old| old.state);
+        if old_state.is_none() {
+            self.note_creation(disk, name, identity);
+        }
+        self.note_claim(disk, name, tenure, now);
+        // A subscription stores its whole state, whereas the import stores only runs.
+        let is_import =
+            fails_over(name) && matches!(write, CursorWrite::Change(it) if it.positions.position == 0);
+        let may_forget = is_import || old_state.is_none();
+        let mut skipped =
+            self.find_skipped_position(disk, name, identity, &old_state.unwrap_or_default(), may_forget);
+        if let Some(replica) = changed {
+            let old = old_replica.filter(|old| old.identity == replica.identity);
+            skipped = skipped.or(self.find_skipped_in_replica(name, identity, &replica, old));
+        }
+        if let Some(what) = skipped {
+            let keeper = disk.id.keeper;
+            let detail =
+                format!("keeper {keeper} has stored {what} as done for {name}, but no worker has got it");
             self.violate("progressIsTrue", now, &detail);
         }
+    }
+
+    fn note_creation(&mut self, disk: &Disk, name: &str, identity: CursorIdentity) {
+        let is_latest = self.mix.cursors.iter().any(|cursor| cursor.name == name && cursor.from_latest);
+        let may_leave_out = is_latest || self.mix.has_moves && identity.life > 0;
+        let started_ms = disk.replica(name).map_or(u64::MAX, |replica| replica.identity.started_unix_ms);
+        let first = if may_leave_out && started_ms > 0 { self.published.len() } else { 0 };
+        let record = self.account(name).record(identity);
+        record.start.from.get_or_insert(first);
+        record.start.disks.insert(disk.id);
+        let passed = disk.log.within((1, disk.cursors[name].state.position)).iter();
+        let early = passed
+            .filter(|entry| may_leave_out && entry.is_held() && entry.received.as_unix_ms() <= started_ms);
+        record.left_out.extend(early.map(|entry| entry.transaction.index));
+    }
+
+    fn note_claim(&mut self, disk: &Disk, name: &str, tenure @ (identity, claim): Tenure, now: Micros) {
+        let (account, cursor) = (self.account(name), &disk.cursors[name]);
+        account.record(identity).claims.entry(claim).or_insert(now);
+        let has_filter =
+            !fails_over(name) || disk.replica(name).is_some_and(|replica| replica.filter.is_some());
+        let Some(filter) = cursor.filter.as_ref().filter(|_| has_filter) else { return };
+        let demand = account.filters.entry((tenure, RegisterSet::decode(filter))).or_default();
+        // The filter with which a cursor is created has none before it.
+        if demand.disks.is_empty() && cursor.created_at == now {
+            demand.from = Some(0);
+        }
+        demand.disks.insert(disk.id);
+    }
+
+    /// Whether a keeper with this replica may pass a transaction now. If only a filter allows that, the end of the history decides.
+    fn admit_passing(
+        &mut self,
+        name: &str,
+        identity: CursorIdentity,
+        replica: &CursorReplica,
+        index: usize,
+    ) -> bool {
+        let (account, transaction) = (&self.accounts[name], &self.published[index]);
+        let record = &account.identities[&identity];
+        if [&record.settled, &record.left_out, &account.dropped, &self.erased]
+            .iter()
+            .any(|set| set.contains(&index))
+            || replica.parked.get(&transaction.id()).is_some_and(|entry| entry.state != ParkedState::Gone)
+        {
+            return true;
+        }
+        let is_excluded = account.was_excluded(identity.life, transaction);
+        self.account(name).record(identity).filtered.extend(is_excluded.then_some(index));
+        is_excluded
+    }
+
+    fn find_skipped_position(
+        &mut self,
+        disk: &Disk,
+        name: &str,
+        identity: CursorIdentity,
+        old: &CursorState,
+        may_forget: bool,
+    ) -> Option<String> {
+        let (StoredCursor { state, created_at, .. }, replica) =
+            (&disk.cursors[name], disk.replica(name).unwrap_or_default());
+        let runs = [(1, state.position)].into_iter().chain(state.ahead.iter().copied());
+        let changed = runs.filter(|run| old.ahead.binary_search(run).is_err());
+        for entry in changed.flat_map(|run| old.lacks(run)).flat_map(|run| disk.log.within(run)) {
+            let (index, known_since) =
+                (entry.transaction.index, entry.arrived_at.max(disk.opened_at).max(*created_at));
+            if may_forget && entry.removed_at.is_some_and(|at| at < known_since + NOTICED_WITHIN) {
+                self.account(name).record(identity).forgotten.insert((disk.id, index));
+            } else if !self.admit_passing(name, identity, &replica, index) {
+                return Some(format!("the position of transaction {index}"));
+            }
+        }
+        None
+    }
+
+    fn find_skipped_in_replica(
+        &mut self,
+        name: &str,
+        identity: CursorIdentity,
+        replica: &CursorReplica,
+        old: Option<&CursorReplica>,
+    ) -> Option<String> {
+        let mut old_streams = old.into_iter().flat_map(|old| old.acknowledged.iter()).peekable();
+        for (stream, ranges) in replica.acknowledged.iter() {
+            while old_streams.next_if(|(other, _)| *other < stream).is_some() {}
+            let checked =
+                old_streams.next_if(|(other, _)| *other == stream).map(|(_, it)| it).unwrap_or_default();
+            let is_new = |number: &u64| {
+                checked
+                    .get(checked.partition_point(|(_, to)| to < number))
+                    .is_none_or(|(from, _)| from > number)
+            };
+            let changed = ranges.iter().filter(|range| checked.binary_search(range).is_err());
+            for number in changed.flat_map(|(from, to)| *from..=*to).filter(is_new) {
+                let index = self.by_number.get(stream).and_then(|numbers| numbers.get(&number)).copied();
+                if !index.is_some_and(|index| self.admit_passing(name, identity, replica, index)) {
+                    return Some(format!("number {number} of {stream:?}"));
+                }
+            }
+        }
+        let account = &self.accounts[name];
+        let is_done = |index: &usize| {
+            let settled = account.identities.values().map(|record| &record.settled);
+            settled.chain([&account.dropped, &self.erased]).any(|set| set.contains(index))
+        };
+        let unlisted = replica.parked.iter().filter(|(_, entry)| entry.state == ParkedState::Gone);
+        unlisted
+            .map(|(id, _)| self.by_id[id])
+            .find(|index| !is_done(index))
+            .map(|index| format!("parked transaction {index}"))
     }
 
     pub(super) fn check_frame(&mut self, to: usize, message: &ExchangeMessage, frame: &[u8], now: Micros) {
@@ -222,7 +438,7 @@ impl Checker {
         let has =
             |part: &[u8]| frame.windows(part.len()).any(|window| window[0] == part[0] && window == part);
         let mut parked = message.updates.iter().flat_map(|(_, update)| update.parked.iter());
-        let has_private_id = parked.any(|(id, _)| self.published[self.by_id[id]].header.private.is_some());
+        let has_private_id = parked.any(|(id, _)| self.find(id).header().private.is_some());
         if has_private_id || has(&PRIVATE_ID.0) || has(PRIVATE_NAME.as_bytes()) {
             self.violate(
                 "onlyMembersLearn",
@@ -232,42 +448,31 @@ impl Checker {
         }
     }
 
-    /// Of several cursors that keepers have created under one name, the first must remain: with `from=latest` a later one leaves more
-    /// out. That cannot hold if the first is lost with a disk, or if the clocks do not show which one it is.
-    pub(super) fn check_identity(&mut self, name: &str, remaining: CursorIdentity, now: Micros) {
-        let stored = self.cursors[name].iter().filter(|(_, history)| history.is_stored);
-        let first = stored.min_by_key(|(_, history)| history.claims.values().min().copied());
-        if self.mix.has_deletions || first.is_some_and(|(identity, _)| *identity == remaining) {
-            return;
-        }
-        if self.counts.contains_key("lost disks") || self.counts.contains_key("scaled down") {
-            self.count("later starts at latest that remained, with lost disks");
-        } else if self.mix.clock_offsets_ms.iter().any(|offset| *offset > 0) {
-            self.count("later starts at latest that remained, with clocks that differ");
-        } else {
-            self.violate(
+    /// What a cursor that is served from this disk still owes its subscribers, with the property that demands it.
+    pub(super) fn find_outstanding(&self, disk: &Disk, name: &str) -> Option<(&'static str, String)> {
+        let (identity, _) = disk.tenure(name).expect("the server has the cursor");
+        let (account, replica) = (&self.accounts[name], disk.replica(name).unwrap_or_default());
+        let is_open = |transaction: &&Rc<Transaction>| {
+            let (id, is_private) = (transaction.id(), transaction.header().private.is_some());
+            let is_usable =
+                |it: &DiskId| !self.lost_disks.contains(it) && (!is_private || self.mix.is_member(it.keeper));
+            let stays_listed = replica.parked.get(&id).is_some_and(|entry| match entry.state {
+                ParkedState::Parked => true,
+                ParkedState::Retrying => !disk.log.find(&id).is_none_or(LogEntry::is_held),
+                ParkedState::Gone => false,
+            });
+            !stays_listed
+                && !self.erased.contains(&transaction.index)
+                && !account.is_closed(identity, transaction, disk.id, is_usable)
+        };
+        if let Some(first) = self.published.iter().find(is_open) {
+            let Transaction { index, .. } = &**first;
+            return Some((
                 "nothingSkipped",
-                now,
-                &format!("a later creation of {name} has replaced the first"),
-            );
+                format!("{name} has not processed, parked or reported transaction {index}"),
+            ));
         }
-    }
-
-    /// The transactions that are neither settled nor on this replica's list in one of these states.
-    pub(super) fn outstanding(
-        &mut self,
-        name: &str,
-        replica: &CursorReplica,
-        states: &[ParkedState],
-    ) -> Vec<usize> {
-        self.history(name, replica.identity);
-        let settled = &self.cursors[name][&replica.identity].settled;
-        let is_listed =
-            |it: &Transaction| replica.parked.get(&it.id).is_some_and(|entry| states.contains(&entry.state));
-        self.published
-            .iter()
-            .filter(|it| !settled.contains(&it.index) && !is_listed(it))
-            .map(|it| it.index)
-            .collect()
+        let index = self.erased.difference(&account.erasures).next()?;
+        Some(("erasuresApply", format!("no worker of {name} has got the erasure of transaction {index}")))
     }
 }

@@ -16,7 +16,8 @@ use sorcha_proto::v1;
 
 use super::checker::Checker;
 use super::executor::{Executor, MS, SECOND};
-use super::mix::{Faults, Mix};
+use super::mix::{Faults, Mix, Safeguard};
+use super::origins::Origin;
 use crate::queue::Micros;
 use crate::random;
 
@@ -39,6 +40,10 @@ pub(super) struct Environment {
     pub(super) cuts: RefCell<BTreeSet<(usize, usize)>>,
     /// Keepers that workers cannot reach.
     pub(super) unreachable: RefCell<BTreeSet<usize>>,
+    /// The keeper that has no link to any peer, and so gets no transactions.
+    pub(super) isolated: Cell<Option<usize>>,
+    /// How far all wall clocks have jumped ahead.
+    skipped_ms: Cell<u64>,
     /// The faults have ended.
     pub(super) is_healed: Cell<bool>,
     checker: RefCell<Checker>,
@@ -46,14 +51,16 @@ pub(super) struct Environment {
 }
 
 impl Environment {
-    pub(super) fn new(seed: u64) -> Self {
-        let mix = Mix::of_seed(seed);
+    pub(super) fn new(seed: u64, without: Option<Safeguard>) -> Self {
+        let mix = Mix::of_seed(seed, without);
         Self {
             executor: Executor::default(),
             ids: (0..mix.keepers).map(|keeper| PeerId::of_uri(&format!("keeper-{seed}-{keeper}"))).collect(),
             inboxes: (0..mix.keepers).map(|_| Inbox::default()).collect(),
             cuts: RefCell::default(),
             unreachable: RefCell::default(),
+            isolated: Cell::new(None),
+            skipped_ms: Cell::new(0),
             is_healed: Cell::new(false),
             checker: RefCell::new(Checker::new(mix.clone())),
             rng: RefCell::new(random::child(seed, "failover history", 0)),
@@ -67,7 +74,22 @@ impl Environment {
 
     /// The true time.
     pub(super) fn wall(&self) -> WallTime {
-        WallTime::from_unix_ms(BEGIN_UNIX_MS + self.now() / MS)
+        WallTime::from_unix_ms(BEGIN_UNIX_MS + self.skipped_ms.get() + self.now() / MS)
+    }
+
+    /// The time by a keeper's clock.
+    pub(super) fn wall_at(&self, keeper: usize) -> WallTime {
+        WallTime::from_unix_ms(self.wall().as_unix_ms() + self.mix.clock_offsets_ms[keeper])
+    }
+
+    /// Stands for a long time in which nothing happens.
+    pub(super) fn skip_time(&self, duration_ms: u64) {
+        self.skipped_ms.set(self.skipped_ms.get() + duration_ms);
+    }
+
+    pub(super) fn publish(&self, origin: &mut Origin, register: &'static str, poison_share: f64) {
+        let is_poison = self.mix.park_after > 0 && self.chance(poison_share);
+        self.checker().publish(origin.next_header(register, self.wall()), is_poison);
     }
 
     pub(super) fn checker(&self) -> RefMut<'_, Checker> {
@@ -97,6 +119,11 @@ impl Environment {
     /// As [`Self::chance`], for a fault that only histories with all faults have.
     pub(super) fn fault(&self, probability: f64) -> bool {
         self.mix.faults == Faults::All && !self.is_healed.get() && self.chance(probability)
+    }
+
+    /// As [`Self::chance`], for a fault of a worker.
+    pub(super) fn worker_fault(&self, probability: f64) -> bool {
+        self.mix.faults != Faults::Isolation && !self.is_healed.get() && self.chance(probability)
     }
 
     pub(super) async fn pause(&self, range: Range<Micros>) {

@@ -1,5 +1,4 @@
-//! An async executor with a virtual clock. The real failover code is `async`. With this executor its model can be `async` too,
-//! and take its steps in the same order.
+//! An async executor with a virtual clock, so that each simulated actor can be written as a sequence of steps.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -34,6 +33,11 @@ impl Executor {
         self.tasks.borrow_mut().push(Some(Box::pin(task)));
         self.wake(number);
         number
+    }
+
+    /// The number of the task that is running.
+    pub(super) fn current(&self) -> usize {
+        self.current.get()
     }
 
     pub(super) fn wake(&self, task: usize) {

@@ -1,24 +1,26 @@
 //! Executes one run of the failover simulation, called a *history*. It applies load and faults, then ends all faults, and finally
 //! checks the resulting state.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use sorcha_peer_core::failover::{CursorReplica, ParkedState};
+use sorcha_peer_core::failover::CursorReplica;
+use sorcha_peer_cursors::{CursorError, Request, StoreView, fails_over};
 
-use super::clients::{Cured, Worker, administer};
-use super::cluster::Cluster;
+use super::administrator::{administer, change_filters};
+use super::batches::consume;
+use super::cluster::{Cluster, RECOVERY_MAX};
 use super::environment::Environment;
 use super::executor::{MS, SECOND};
-use super::keeper::{Keeper, Refusal};
-use super::mix::{Backlog, Faults};
+use super::faults::inject_faults;
+use super::filters::RegisterSet;
+use super::isolation::isolate_keepers;
+use super::mix::{Backlog, CursorMix, Faults, FilterChanges, Style};
 use super::origins::{Origin, REGISTERS};
+use super::stream::subscribe;
+use super::worker::Worker;
 use crate::queue::Micros;
 
-const FAULTS_DURATION: Micros = 15 * SECOND;
-/// How long each step of the recovery may take: more than a feed waits for a missing number during reconciliation.
-const RECOVERY_MAX: Micros = 180 * SECOND;
 /// The exchange is quiet when it has sent no update for so long: longer than a late message takes, or a worker's lease.
 const QUIET: Micros = 5 * SECOND;
 const ORIGINS: usize = 2;
@@ -30,36 +32,55 @@ pub(super) async fn play(environment: Rc<Environment>) {
     executor.spawn(publish(Rc::clone(&environment)));
     (0..mix.keepers).for_each(|keeper| cluster.start(keeper));
     if mix.faults != Faults::All {
-        await_serving(&cluster).await;
+        cluster.await_serving().await;
     }
-    let (cured, mut workers) = (Cured::default(), Vec::new());
-    for (&name, &from_latest) in mix.cursors().iter().zip(&mix.from_latest) {
-        for _ in 0..environment.draw(2..5) {
-            let (cluster, cured) = (Rc::clone(&cluster), Rc::clone(&cured));
-            let worker = Rc::new(Worker { cluster, name, from_latest, cured, server: Cell::new(None) });
-            executor.spawn(Rc::clone(&worker).run());
-            workers.push(worker);
-        }
+    let by_cursor: Vec<_> = mix.cursors.iter().map(|cursor| start_workers(&cluster, *cursor)).collect();
+    if mix.filter_changes != FilterChanges::Never {
+        executor.spawn(change_filters(Rc::clone(&environment), by_cursor[0].clone()));
+        executor.spawn(observe_agreements(Rc::clone(&cluster)));
     }
-    executor.spawn(administer(Rc::clone(&cluster), cured));
-    let until = environment.now() + FAULTS_DURATION;
-    while environment.now() < until {
-        environment.pause(100 * MS..2 * SECOND).await;
-        if mix.faults == Faults::All {
-            executor.spawn(inject_any_fault(Rc::clone(&cluster)));
-        } else {
-            inject_single_fault(&cluster).await;
-        }
+    executor.spawn(administer(Rc::clone(&cluster)));
+    let workers = by_cursor.concat();
+    if mix.faults == Faults::Isolation {
+        isolate_keepers(&cluster, &workers).await;
+    } else {
+        inject_faults(&cluster).await;
     }
-    heal(&cluster).await;
+    heal(&cluster, &workers).await;
     await_processed(&cluster).await;
     await_quiet(&environment).await;
-    check_end(&cluster, &workers);
+    for name in mix.names() {
+        if let Some((property, detail)) = find_unfinished(&cluster, name) {
+            environment.violate(property, &detail);
+        }
+        if fails_over(name) {
+            check_replicas(&cluster, name);
+            check_routes(&cluster, name, &workers).await;
+        }
+    }
 }
 
-fn publish_one(environment: &Environment, origin: &mut Origin, register: &'static str, poison_share: f64) {
-    let is_poison = environment.mix.park_after > 0 && environment.chance(poison_share);
-    environment.checker().publish(origin.next_header(register, environment.wall()), is_poison);
+fn start_workers(cluster: &Rc<Cluster>, cursor: CursorMix) -> Vec<Rc<Worker>> {
+    let (environment, is_stream) = (&cluster.environment, cursor.style == Style::Stream);
+    environment.count(if fails_over(cursor.name) { "cursors that fail over" } else { "local cursors" });
+    let start = |_| {
+        let worker = Rc::new(Worker::new(Rc::clone(cluster), cursor));
+        if is_stream {
+            environment.executor.spawn(subscribe(Rc::clone(&worker)));
+        } else {
+            environment.executor.spawn(consume(Rc::clone(&worker)));
+        }
+        worker
+    };
+    (0..if is_stream { 1 } else { environment.draw(2..5) }).map(start).collect()
+}
+
+/// Lets the checker know from when on no keeper serves the first cursor under an earlier filter.
+async fn observe_agreements(cluster: Rc<Cluster>) {
+    loop {
+        cluster.find_agreed_server(cluster.environment.mix.cursors[0].name);
+        cluster.environment.executor.sleep(100 * MS).await;
+    }
 }
 
 fn publish_backlog(environment: &Environment) {
@@ -72,7 +93,7 @@ fn publish_backlog(environment: &Environment) {
     for stream in 0..streams {
         let mut origin = Origin::start(ORIGINS, environment.wall().as_unix_ms() - 100_000 + stream);
         for _ in 0..length {
-            publish_one(environment, &mut origin, REGISTERS[0], 0.002);
+            environment.publish(&mut origin, REGISTERS[0], 0.002);
             if environment.mix.backlog == Backlog::TooManyRanges {
                 origin.next_header(REGISTERS[0], environment.wall());
             }
@@ -93,154 +114,65 @@ async fn publish(environment: Rc<Environment>) {
         match environment.draw(0..200) {
             0..4 => origins[number] = start(number),
             4 => drop(origins[number].next_header(register, environment.wall())),
-            _ => publish_one(&environment, &mut origins[number], register, 0.03),
+            _ => environment.publish(&mut origins[number], register, 0.03),
         }
     }
 }
 
-/// Waits until all running keepers serve and have had a second to say so, as a rollout waits for its pods.
-async fn await_serving(cluster: &Cluster) {
-    let environment = &cluster.environment;
-    let until = environment.now() + RECOVERY_MAX;
-    while !cluster.running().iter().all(|keeper| keeper.exchange.borrow().is_settled()) {
-        if environment.now() > until {
-            return environment.violate("oneServer", "a keeper does not begin to serve");
-        }
-        environment.executor.sleep(100 * MS).await;
-    }
-    environment.executor.sleep(SECOND).await;
-}
-
-/// A running keeper: usually one that has claimed a cursor.
-fn choose_victim(cluster: &Cluster) -> Option<usize> {
-    let (environment, mut keepers) = (&cluster.environment, cluster.running());
-    let serves = |keeper: &Rc<Keeper>| environment.mix.cursors().iter().any(|name| keeper.has_claimed(name));
-    if keepers.iter().any(serves) && environment.chance(0.7) {
-        keepers.retain(serves);
-    }
-    (!keepers.is_empty()).then(|| keepers[environment.pick(keepers.len())].index)
-}
-
-/// Stops or crashes a keeper, and starts it again later.
-async fn restart(cluster: &Cluster, victim: usize, may_crash: bool) {
-    let environment = &cluster.environment;
-    if may_crash && environment.chance(0.7) {
-        environment.checker().note_crash(environment.now());
-        environment.count("crashes");
-        cluster.kill(victim);
-        if environment.chance(0.3) {
-            environment.count("lost disks");
-            cluster.wipe(victim);
-        }
-    } else {
-        environment.count("orderly stops");
-        cluster.stop(victim).await;
-    }
-    environment.pause(200 * MS..6 * SECOND).await;
-    cluster.start(victim);
-}
-
-/// Removes a keeper with its disk, unless fewer than two members of the private register would stay, or adds one.
-async fn scale(cluster: &Cluster, victim: usize) {
-    let environment = &cluster.environment;
-    let stays = |keeper: &&Rc<Keeper>| keeper.index != victim && environment.mix.is_member(keeper.index);
-    if let Some(absent) = (0..environment.mix.keepers).find(|keeper| cluster.process(*keeper).is_none())
-        && environment.chance(0.6)
-    {
-        environment.count("scaled up");
-        cluster.start(absent);
-    } else if cluster.running().iter().filter(stays).count() >= 2 {
-        environment.count("scaled down");
-        cluster.stop(victim).await;
-        cluster.wipe(victim);
-    }
-}
-
-async fn inject_single_fault(cluster: &Cluster) {
-    let environment = &cluster.environment;
-    let victim = choose_victim(cluster).expect("two keepers stay");
-    if environment.chance(0.3) {
-        scale(cluster, victim).await;
-    } else {
-        restart(cluster, victim, environment.mix.faults == Faults::Crashes).await;
-    }
-    await_serving(cluster).await;
-}
-
-async fn inject_any_fault(cluster: Rc<Cluster>) {
-    let (environment, Some(victim)) = (&cluster.environment, choose_victim(&cluster)) else { return };
-    match environment.draw(0..10) {
-        0..4 => restart(&cluster, victim, true).await,
-        4 => scale(&cluster, victim).await,
-        5 => {
-            environment.count("keepers cut off from workers");
-            environment.unreachable.borrow_mut().insert(victim);
-            environment.pause(SECOND..12 * SECOND).await;
-            environment.unreachable.borrow_mut().remove(&victim);
-        }
-        _ => {
-            let (side, rest): (Vec<usize>, Vec<usize>) = (0..environment.mix.keepers)
-                .partition(|keeper| *keeper == victim || environment.chance(0.25));
-            let (outward, inward) =
-                [(true, true), (true, true), (true, false), (false, true)][environment.pick(4)];
-            environment.count(if outward == inward { "two-way partitions" } else { "one-way partitions" });
-            let pairs = side.iter().flat_map(|inner| rest.iter().map(move |outer| (*inner, *outer)));
-            let directions = pairs.flat_map(|(inner, outer)| {
-                [outward.then_some((inner, outer)), inward.then_some((outer, inner))]
-            });
-            let cuts: BTreeSet<_> = directions.flatten().collect();
-            environment.cuts.borrow_mut().extend(&cuts);
-            environment.pause(SECOND..12 * SECOND).await;
-            environment.cuts.borrow_mut().retain(|cut| !cuts.contains(cut));
-        }
-    }
-}
-
-async fn heal(cluster: &Cluster) {
+async fn heal(cluster: &Cluster, workers: &[Rc<Worker>]) {
     let environment = &cluster.environment;
     if environment.mix.faults == Faults::All {
         // Stops that have begun come to their end.
         environment.executor.sleep(3 * SECOND).await;
     }
     environment.is_healed.set(true);
+    for worker in workers {
+        worker.registers.borrow_mut().fill(RegisterSet::ALL);
+    }
     environment.cuts.borrow_mut().clear();
     environment.unreachable.borrow_mut().clear();
     (0..environment.mix.keepers).for_each(|keeper| cluster.start(keeper));
-    await_serving(cluster).await;
+    cluster.await_serving().await;
 }
 
-fn first_member(cluster: &Cluster) -> Rc<Keeper> {
-    let is_member = |keeper: &Rc<Keeper>| cluster.environment.mix.is_member(keeper.index);
-    cluster.running().into_iter().find(is_member).expect("all keepers run")
+/// The property that would be violated if the history ended now, and how.
+fn find_unfinished(cluster: &Cluster, name: &str) -> Option<(&'static str, String)> {
+    match cluster.find_agreed_server(name) {
+        Some(server)
+            if server
+                .service
+                .borrow()
+                .consumer_filter(name)
+                .is_some_and(|it| RegisterSet::decode(&it.encoded) != RegisterSet::ALL) =>
+        {
+            Some(("oneServer", format!("the workers of {name} cannot change its filter")))
+        }
+        Some(server) => cluster.environment.checker().find_outstanding(&server.disk.borrow(), name),
+        None => Some(("oneServer", format!("the keepers do not agree on the server of {name}"))),
+    }
 }
 
-/// Waits until every transaction is processed, parked or dropped, as all keepers see it.
+/// Waits until the cursors owe their subscribers nothing more.
 async fn await_processed(cluster: &Cluster) {
-    let (environment, mix) = (&cluster.environment, &cluster.environment.mix);
+    let environment = &cluster.environment;
     let (mut origin, until) =
         (Origin::start(0, environment.wall().as_unix_ms()), environment.now() + RECOVERY_MAX);
-    while environment.now() < until {
-        let member = first_member(cluster);
-        let is_done = |name: &&str| {
-            member.replica(name).is_some_and(|replica| {
-                let agrees = |keeper: &Rc<Keeper>| keeper.is_current(name, (replica.identity, replica.claim));
-                cluster.running().iter().all(agrees)
-                    && environment.checker().outstanding(name, &replica, &[ParkedState::Parked]).is_empty()
-            })
-        };
-        if mix.cursors().iter().all(is_done) {
-            return;
+    while let Some((property, detail)) =
+        environment.mix.names().find_map(|name| find_unfinished(cluster, name))
+    {
+        if environment.now() >= until {
+            return environment.violate(property, &detail);
         }
         // Nothing is parked while nothing else succeeds.
-        publish_one(environment, &mut origin, REGISTERS[0], 0.0);
+        environment.publish(&mut origin, REGISTERS[0], 0.0);
         environment.executor.sleep(SECOND).await;
     }
-    environment.violate("nothingSkipped", "transactions are still neither processed nor parked");
 }
 
 async fn await_quiet(environment: &Environment) {
     let until = environment.now() + RECOVERY_MAX;
-    while environment.now() < environment.checker().last_update + QUIET {
+    let began = environment.now();
+    while environment.now() < environment.checker().last_update.max(began) + QUIET {
         if environment.now() > until {
             return environment.violate("exchangeGoesQuiet", "keepers still send updates");
         }
@@ -259,38 +191,37 @@ fn open_part(replica: &CursorReplica) -> CursorReplica {
     open
 }
 
-fn check_end(cluster: &Cluster, workers: &[Rc<Worker>]) {
-    let environment = &cluster.environment;
-    for name in environment.mix.cursors() {
-        let replica = first_member(cluster).replica(name).unwrap_or_default();
-        let skipped =
-            environment.checker().outstanding(name, &replica, &[ParkedState::Parked, ParkedState::Retrying]);
-        if let Some(first) = skipped.first() {
+fn check_replicas(cluster: &Cluster, name: &str) {
+    let (environment, Some(server)) = (&cluster.environment, cluster.server(name)) else { return };
+    let replica = server.disk.borrow().replica(name).unwrap_or_default();
+    for process in cluster.running() {
+        let own = process.disk.borrow().replica(name).unwrap_or_default();
+        let is_equal = if environment.mix.is_member(process.index) {
+            own == replica
+        } else {
+            open_part(&own) == open_part(&replica)
+        };
+        if !is_equal {
             environment.violate(
-                "nothingSkipped",
-                &format!("{name} lacks {} transactions, first {first}", skipped.len()),
+                "replicasConverge",
+                &format!("keeper {} has another replica of {name}", process.index),
             );
         }
-        environment.checker().check_identity(name, replica.identity, environment.now());
-        let mut servers: BTreeSet<_> =
-            workers.iter().filter(|it| it.name == *name).map(|it| it.server.get()).collect();
-        for keeper in cluster.running() {
-            servers.insert(match keeper.check_serves(name, false) {
-                Ok(()) => Some(keeper.index),
-                Err(Refusal::Misdirected(server)) => Some(server),
-                Err(_) => None,
-            });
-            let own = keeper.replica(name).unwrap_or_default();
-            let is_member = environment.mix.is_member(keeper.index);
-            if if is_member { own != replica } else { open_part(&own) != open_part(&replica) } {
-                environment.violate(
-                    "replicasConverge",
-                    &format!("keeper {} has another replica of {name}", keeper.index),
-                );
-            }
-        }
-        if servers.len() != 1 || servers.contains(&None) {
-            environment.violate("oneServer", &format!("workers and keepers look for {name} at {servers:?}"));
-        }
+    }
+}
+
+async fn check_routes(cluster: &Cluster, name: &'static str, workers: &[Rc<Worker>]) {
+    let environment = &cluster.environment;
+    let mut servers: BTreeSet<_> =
+        workers.iter().filter(|it| it.cursor.name == name).map(|it| it.server.get()).collect();
+    for process in cluster.running() {
+        servers.insert(match process.ask(name, Request::Release).await {
+            Some(Ok(_)) => Some(process.index),
+            Some(Err(CursorError::ServedElsewhere { keeper, .. })) => Some(environment.index_of(keeper)),
+            _ => None,
+        });
+    }
+    if servers.len() != 1 || servers.contains(&None) {
+        environment.violate("oneServer", &format!("workers and keepers look for {name} at {servers:?}"));
     }
 }

@@ -4,23 +4,28 @@
 //! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a *replica*), so that the
 //! subscriber can fail over between them.
 //!
-//! The simulation runs the real state machines of `sorcha_peer_core::failover` and `delivery`, and the real message encoding. The
-//! I/O code around them, in `peer/api` and `peer/store`, is modelled by `keeper`, `task`, `shared_cursor` and `disk`. If you
-//! change the order of steps in that code, change the model too. The rest of the peer protocol does not run: `cluster` models the
-//! arrival of transactions.
+//! Each keeper runs the real `CursorService` and the real message encoding. `process` carries out the service's effects on a model of the
+//! store (`disk`, `log`). The rest of the peer protocol does not run: `cluster` models the arrival of transactions.
 
+mod account;
+mod administrator;
+mod batches;
 mod checker;
-mod clients;
 mod cluster;
+mod connection;
 mod disk;
 mod environment;
 mod executor;
+mod faults;
+mod filters;
 mod history;
-mod keeper;
+mod isolation;
+mod log;
 mod mix;
 mod origins;
-mod shared_cursor;
-mod task;
+mod process;
+mod stream;
+mod worker;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,6 +37,7 @@ use serde::Serialize;
 
 use self::environment::Environment;
 use self::mix::Faults;
+pub use self::mix::Safeguard;
 
 /// What to run.
 #[derive(Debug, Clone, Copy, Args)]
@@ -70,17 +76,26 @@ pub struct FailoverReport {
 impl Failover {
     /// Plays the history of each seed.
     pub fn run(&self) -> FailoverReport {
+        self.play(None)
+    }
+
+    /// Plays the histories without a safeguard, so that some of them should violate a property.
+    pub fn run_without(&self, safeguard: Safeguard) -> FailoverReport {
+        self.play(Some(safeguard))
+    }
+
+    fn play(&self, without: Option<Safeguard>) -> FailoverReport {
         let mut report = FailoverReport { seeds: self.seeds, ..FailoverReport::default() };
         for offset in 0..self.seeds {
-            report.add_history(self.seed.wrapping_add(offset));
+            report.add_history(self.seed.wrapping_add(offset), without);
         }
         report
     }
 }
 
 impl FailoverReport {
-    fn add_history(&mut self, seed: u64) {
-        let environment = Rc::new(Environment::new(seed));
+    fn add_history(&mut self, seed: u64, without: Option<Safeguard>) {
+        let environment = Rc::new(Environment::new(seed, without));
         let play = || environment.executor.run(history::play(Rc::clone(&environment)));
         if catch_unwind(AssertUnwindSafe(play)).is_err() {
             environment.violate("noPanic", "see the message on standard error");
@@ -90,6 +105,7 @@ impl FailoverReport {
             Faults::Orderly => "histories with orderly changes",
             Faults::Crashes => "histories with single crashes",
             Faults::All => "histories with all faults",
+            Faults::Isolation => "histories with lone keepers",
         });
         if environment.mix.backlog.exceeds_bounds() {
             environment.count("histories beyond the bounds of a replica");

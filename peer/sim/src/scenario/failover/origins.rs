@@ -1,8 +1,13 @@
 //! Generates the transactions of a failover run, with the sequence numbers that their publishing peers (*origins*) would assign.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use sorcha_peer_core::envelope::Header;
+use bytes::Bytes;
+use sorcha_peer_core::envelope::{Envelope, Header};
+use sorcha_peer_core::erasure::{Erasure, SignedErasure};
+use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Hash, PeerId, TxId, WallTime};
 
@@ -14,10 +19,43 @@ pub(super) const REGISTERS: [&str; 3] = ["orders", "news", PRIVATE_NAME];
 pub(super) struct Transaction {
     /// Counts the transactions of the history.
     pub(super) index: usize,
-    pub(super) id: TxId,
-    pub(super) header: Header,
+    pub(super) envelope: Arc<Envelope>,
     /// Workers fail at it until a person cures it.
-    pub(super) is_poison: bool,
+    pub(super) is_poison: Cell<bool>,
+}
+
+impl Transaction {
+    pub(super) fn new(index: usize, header: Header, is_poison: bool) -> Self {
+        let envelope =
+            Envelope::new(header, Bytes::copy_from_slice(&index.to_le_bytes()), Bytes::new(), Bytes::new());
+        Self { index, envelope: Arc::new(envelope), is_poison: Cell::new(is_poison) }
+    }
+
+    pub(super) fn id(&self) -> TxId {
+        self.envelope.id()
+    }
+
+    pub(super) fn header(&self) -> &Header {
+        self.envelope.header()
+    }
+
+    pub(super) fn to_erasure(&self) -> Arc<SignedErasure> {
+        let erasure = Erasure {
+            network: self.header().network.clone(),
+            register: PRIVATE_ID,
+            name: PRIVATE_NAME.to_owned(),
+            signer: String::new(),
+            issued_unix_ms: 0,
+            reason: String::new(),
+            ids: vec![*self.id().as_bytes()],
+        };
+        Arc::new(SignedErasure {
+            erasure,
+            signed: Bytes::new(),
+            signature: Bytes::new(),
+            certificate: Bytes::new(),
+        })
+    }
 }
 
 /// One start of an origin.
@@ -56,6 +94,7 @@ impl Origin {
             body_bytes: 0,
             body_root: Hash::from_bytes([0; 32]),
             shared_key: None,
+            headers: Headers::default(),
         }
     }
 }

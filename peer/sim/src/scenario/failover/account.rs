@@ -1,0 +1,133 @@
+//! The checker's record of one cursor name: what its subscribers have asked for, and what has become of each transaction.
+//!
+//! Transactions are named by their index, which is their order of publication. A cursor's *life* lasts until it is deleted or moved.
+//! Within one life it has several identities if keepers have created it independently.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sorcha_peer_core::failover::{Claim, CursorIdentity};
+
+use super::disk::{DiskId, Tenure};
+use super::filters::RegisterSet;
+use super::origins::Transaction;
+use crate::queue::Micros;
+
+/// A keeper's first confirmation that a transaction is acknowledged.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Confirmation {
+    pub(super) at: Micros,
+    pub(super) disk: DiskId,
+    pub(super) claim: Option<Claim>,
+}
+
+/// What has happened under one identity.
+#[derive(Debug, Default)]
+pub(super) struct IdentityRecord {
+    /// Processed, or in a gap that a subscriber of their register has got.
+    pub(super) settled: BTreeSet<usize>,
+    /// Before the start that a client has asked for.
+    pub(super) left_out: BTreeSet<usize>,
+    /// Passed while a filter may have excluded them. Each needs a gap in the end, if it was wanted.
+    pub(super) filtered: BTreeSet<usize>,
+    /// Passed on this disk, from which retention had removed them before the running process could note their numbers.
+    pub(super) forgotten: BTreeSet<(DiskId, usize)>,
+    pub(super) acknowledged: BTreeMap<usize, Confirmation>,
+    /// When each claim was first stored.
+    pub(super) claims: BTreeMap<Option<Claim>, Micros>,
+    /// The transactions that no other creation of the cursor may leave out.
+    pub(super) start: Demand,
+}
+
+/// A client's wish for transactions. It binds the keepers as long as one of the disks exists that have stored it.
+#[derive(Debug, Default)]
+pub(super) struct Demand {
+    /// The first transaction; `None`: the demand is not in force yet.
+    pub(super) from: Option<usize>,
+    pub(super) disks: BTreeSet<DiskId>,
+}
+
+impl Demand {
+    fn includes(&self, index: usize, is_usable: impl Fn(&DiskId) -> bool) -> bool {
+        self.from.is_some_and(|from| from <= index) && self.disks.iter().any(is_usable)
+    }
+}
+
+/// A subscriber was told that the cursor has passed transactions under another filter.
+#[derive(Debug)]
+pub(super) struct FilterGap {
+    pub(super) life: u64,
+    pub(super) registers: RegisterSet,
+    /// The first transaction that it does not cover; `None` while a keeper may still serve under the other filter.
+    pub(super) end: Option<usize>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Account {
+    pub(super) identities: BTreeMap<CursorIdentity, IdentityRecord>,
+    pub(super) filters: BTreeMap<(Tenure, RegisterSet), Demand>,
+    pub(super) filter_gaps: Vec<FilterGap>,
+    /// What a person has done with failing transactions. A moved cursor keeps its parked list, so these outlast a life.
+    pub(super) dropped: BTreeSet<usize>,
+    pub(super) retried: BTreeSet<usize>,
+    /// The transactions whose erasure a subscriber has got.
+    pub(super) erasures: BTreeSet<usize>,
+}
+
+impl Account {
+    pub(super) fn record(&mut self, identity: CursorIdentity) -> &mut IdentityRecord {
+        self.identities.entry(identity).or_default()
+    }
+
+    fn filters_of(&self, life: u64) -> impl Iterator<Item = (RegisterSet, &Demand)> {
+        let of_life = self.filters.iter().filter(move |(((identity, _), _), _)| identity.life == life);
+        of_life.map(|((_, registers), demand)| (*registers, demand))
+    }
+
+    /// All keepers have stored this claim, so none serves under an earlier filter. `next` is the next transaction to be published.
+    pub(super) fn note_agreement(&mut self, tenure: Tenure, registers: RegisterSet, next: usize) {
+        if let Some(demand) = self.filters.get_mut(&(tenure, registers)) {
+            demand.from.get_or_insert(next);
+        }
+        for gap in
+            self.filter_gaps.iter_mut().filter(|gap| gap.life == tenure.0.life && gap.registers == registers)
+        {
+            gap.end.get_or_insert(next);
+        }
+    }
+
+    /// Whether the cursor has had a filter that does not select this transaction.
+    pub(super) fn was_excluded(&self, life: u64, transaction: &Transaction) -> bool {
+        self.filters_of(life).any(|(registers, _)| !registers.contains(&transaction.header().register))
+    }
+
+    /// Whether the cursor owes its subscribers nothing more for a transaction, when it is served from the disk `server`. `is_usable`: a
+    /// disk still exists, and may know of the transaction's register.
+    pub(super) fn is_closed(
+        &self,
+        identity: CursorIdentity,
+        transaction: &Transaction,
+        server: DiskId,
+        is_usable: impl Fn(&DiskId) -> bool + Copy,
+    ) -> bool {
+        let (record, index, register) =
+            (&self.identities[&identity], transaction.index, &transaction.header().register);
+        let rivals =
+            || self.identities.iter().filter(|(other, _)| other.life == identity.life).map(|(_, it)| it);
+        let is_after_start =
+            || rivals().any(|it| it.start.includes(index, is_usable) && !it.settled.contains(&index));
+        let is_wanted = || {
+            self.filters_of(identity.life)
+                .any(|(registers, demand)| registers.contains(register) && demand.includes(index, is_usable))
+        };
+        let covers = |gap: &FilterGap| {
+            gap.life == identity.life
+                && gap.registers.contains(register)
+                && gap.end.is_none_or(|end| index < end)
+        };
+        record.settled.contains(&index)
+            || self.dropped.contains(&index)
+            || record.forgotten.contains(&(server, index))
+            || record.left_out.contains(&index) && !is_after_start()
+            || record.filtered.contains(&index) && (!is_wanted() || self.filter_gaps.iter().any(covers))
+    }
+}
