@@ -46,8 +46,12 @@ impl Diagnosis<'_> {
             self.queue.exhausted() > 0 && (self.queue.is_outage() || self.queue.parking_room == 0)
         };
         let (name, count) = (&self.session.name, self.queue.failing().count());
-        let subject =
-            if count == 1 { "1 transaction keeps".to_owned() } else { format!("{count} transactions keep") };
+        let id = self.queue.failing().max_by_key(|job| job.failures)?.item.id()?;
+        let subject = if count == 1 {
+            format!("transaction {id} keeps")
+        } else {
+            format!("{count} transactions, such as {id}, keep")
+        };
         is_stuck.then(|| {
             format!(
                 "{subject} failing without being parked: fix the consumers, or run `sorcha-peer cursors park {name} --all` or \

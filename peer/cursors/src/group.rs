@@ -113,7 +113,7 @@ impl ConsumerGroup {
         self.has_left |= self.waiters.iter().any(|waiter| waiter.id == id);
         self.waiters.retain(|waiter| waiter.id != id);
         for (number, _) in self.repeating.extract_if(.., |_, (request, _)| *request == id) {
-            self.queue.finish(number, &BatchResults::NONE, cx.now.time);
+            self.queue.revoke(number);
         }
         self.advance(cx);
     }
@@ -121,7 +121,7 @@ impl ConsumerGroup {
     /// Answers all waiting consumers with an error. The leases stay, so that their consumers can still acknowledge.
     pub(crate) fn refuse_waiters(&mut self, cx: &mut Context<'_>, error: &CursorError) {
         for (number, (id, _)) in std::mem::take(&mut self.repeating) {
-            self.queue.finish(number, &BatchResults::NONE, cx.now.time);
+            self.queue.revoke(number);
             cx.reply(id, Err(error.clone()));
         }
         for waiter in self.waiters.drain(..) {
@@ -143,15 +143,17 @@ impl ConsumerGroup {
         self.parking.refresh(cx, &self.session, &mut self.queue);
         let done = match then {
             _ if batch.subscription != self.subscription => None,
-            AfterResults::Extend(lease) => self.queue.extend(batch.number, results, lease, cx.now.time),
+            AfterResults::Extend(lease) => {
+                self.queue.extend(batch.number, results, reason, lease, cx.now.time)
+            }
             AfterResults::Continue | AfterResults::Leave => {
-                self.queue.finish(batch.number, results, cx.now.time)
+                self.queue.finish(batch.number, results, reason, cx.now.time)
             }
         };
         let Some(done) = done else { return cx.reply(id, Ok(Reply::Settled(false))) };
         (self.last_used, self.has_left) = (cx.now.time, then == AfterResults::Leave);
         self.acknowledge(cx, done);
-        self.parking.park(cx, &mut self.session, self.queue.take_parked(), reason);
+        self.parking.park(cx, &mut self.session, self.queue.take_parked());
         let has_lost_rest = matches!(then, AfterResults::Extend(_)) && !self.session.is_current(cx.store);
         self.session.save(cx, Some((id, Reply::Settled(!has_lost_rest))));
         self.advance(cx);
@@ -196,7 +198,7 @@ impl ConsumerGroup {
         match action {
             SetAside::Park => {
                 self.queue.parking_room -= chosen.len();
-                self.parking.park(cx, &mut self.session, jobs, "it kept failing, and was parked on request");
+                self.parking.park(cx, &mut self.session, jobs);
             }
             SetAside::Drop => self.acknowledge(cx, jobs.into_iter().map(|job| job.item).collect()),
         }
@@ -211,12 +213,7 @@ impl ConsumerGroup {
         self.queue.expire(cx.now.time);
         let jobs = self.queue.take_parked();
         if !jobs.is_empty() {
-            self.parking.park(
-                cx,
-                &mut self.session,
-                jobs,
-                "its lease ended: the consumer has crashed or hangs",
-            );
+            self.parking.park(cx, &mut self.session, jobs);
             self.session.save(cx, None);
         }
     }
@@ -264,6 +261,8 @@ impl ConsumerGroup {
         while matches!(self.read_state, ReadState::Idle(_)) && self.fresh.len() < wanted {
             let held_before = self.session.held_runs();
             let mark = match self.reader.poll_output(cx.now.time, cx.store) {
+                // The cursor may have a wider filter by now, whose transactions this reader would skip.
+                ReaderOutput::Read(_) if !self.session.is_current(cx.store) => return,
                 ReaderOutput::Read(read) => {
                     let purpose =
                         ReadPurpose::Group { generation: self.session.generation, read: GroupRead::Log };
@@ -434,7 +433,7 @@ impl ConsumerGroup {
         match found.map(|found| restore_events(jobs, found, cx.store)) {
             Ok(Some(events)) => self.send(cx, id, number, events),
             failed => {
-                self.queue.finish(number, &BatchResults::NONE, cx.now.time);
+                self.queue.revoke(number);
                 cx.reply(id, failed.map(|_| Reply::Batch(Batch::default())).map_err(CursorError::from));
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::delivery::StoredTransaction;
-use sorcha_peer_core::failover::{CursorReplica, PARKED_MAX, ParkedEntry, ParkedState, REASON_CHARS_MAX};
+use sorcha_peer_core::failover::{CursorReplica, PARKED_MAX, ParkedEntry, ParkedState};
 use sorcha_peer_core::types::{Time, TxId};
 
 use crate::effects::{Context, GroupRead, ReadPurpose};
@@ -88,16 +88,10 @@ impl Parking {
     }
 
     /// Puts transactions on the list, and lets the cursor pass them.
-    pub(crate) fn park(
-        &mut self,
-        cx: &mut Context<'_>,
-        session: &mut Session,
-        jobs: Vec<Job<QueuedEvent>>,
-        reason: &str,
-    ) {
+    pub(crate) fn park(&mut self, cx: &mut Context<'_>, session: &mut Session, jobs: Vec<Job<QueuedEvent>>) {
         for job in jobs {
             let QueuedEvent::Transaction { position, id, private, .. } = job.item else { continue };
-            let reason = reason.chars().take(REASON_CHARS_MAX).collect();
+            let reason = job.reason.to_string();
             let entry = ParkedEntry {
                 changed: cx.now.wall,
                 state: ParkedState::Parked,

@@ -8,8 +8,10 @@
 //! is parked, but a few are parked only once a later batch has succeeded. If many fail, none is parked.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
+use sorcha_peer_core::failover::REASON_CHARS_MAX;
 use sorcha_peer_core::types::Time;
 
 /// The longest time for which a consumer has a batch, with all extensions: half a day.
@@ -62,6 +64,8 @@ pub(crate) struct Job<T> {
     pub(crate) item: T,
     /// Attempts that have failed, or whose lease has ended.
     pub(crate) failures: u32,
+    /// Why the last attempt has failed.
+    pub(crate) reason: Arc<str>,
     /// `false`: a gap, which is never parked and says nothing about the consumers.
     is_transaction: bool,
     /// It was parked before, so its failure says nothing about the consumers either.
@@ -79,6 +83,7 @@ impl<T> Job<T> {
         Self {
             item,
             failures,
+            reason: Arc::default(),
             is_transaction,
             was_parked,
             first_failed_after: 0,
@@ -211,21 +216,35 @@ impl<T> WorkQueue<T> {
         &mut self,
         batch: u64,
         results: &BatchResults,
+        reason: &str,
         duration: Duration,
         now: Time,
     ) -> Option<Vec<T>> {
         let lease = self.leases.get_mut(&batch).filter(|lease| now < lease.granted + LEASE_MAX)?;
         lease.until = (now + duration).min(lease.granted + LEASE_MAX);
         let (done, failed) = lease.take_results(results);
-        Some(self.apply(batch, done, failed, results, now))
+        Some(self.apply(batch, done, failed, results, reason, now))
     }
 
     /// As [`Self::extend`], but ends the batch. Its open deliveries go to the next consumer.
-    pub(crate) fn finish(&mut self, batch: u64, results: &BatchResults, now: Time) -> Option<Vec<T>> {
+    pub(crate) fn finish(
+        &mut self,
+        batch: u64,
+        results: &BatchResults,
+        reason: &str,
+        now: Time,
+    ) -> Option<Vec<T>> {
         let mut lease = self.leases.remove(&batch)?;
         let (done, failed) = lease.take_results(results);
         self.give_back(lease.into_jobs());
-        Some(self.apply(batch, done, failed, results, now))
+        Some(self.apply(batch, done, failed, results, reason, now))
+    }
+
+    /// Takes back a batch that has not reached its consumer.
+    pub(crate) fn revoke(&mut self, batch: u64) {
+        if let Some(lease) = self.leases.remove(&batch) {
+            self.give_back(lease.into_jobs());
+        }
     }
 
     fn apply(
@@ -234,6 +253,7 @@ impl<T> WorkQueue<T> {
         done: Vec<Job<T>>,
         failed: Vec<Job<T>>,
         results: &BatchResults,
+        reason: &str,
         now: Time,
     ) -> Vec<T> {
         if done.iter().any(|job| job.is_transaction) {
@@ -243,7 +263,7 @@ impl<T> WorkQueue<T> {
             (self.successes, self.failing) = (self.successes + 1, 0);
             self.last_succeeded_batch = self.last_succeeded_batch.max(batch);
         }
-        self.fail(failed, matches!(results, BatchResults::Each(_)), now);
+        self.fail(failed, matches!(results, BatchResults::Each(_)), reason, now);
         done.into_iter().map(|job| job.item).collect()
     }
 
@@ -252,7 +272,7 @@ impl<T> WorkQueue<T> {
         let ended: Vec<_> = self.leases.extract_if(.., |_, lease| lease.until <= now).collect();
         // The latest batch first, so that the deliveries of the earliest come first in the end.
         for (_, lease) in ended.into_iter().rev() {
-            self.fail(lease.into_jobs(), false, now);
+            self.fail(lease.into_jobs(), false, "its lease ended: the consumer has crashed or hangs", now);
         }
     }
 
@@ -264,18 +284,21 @@ impl<T> WorkQueue<T> {
     }
 
     /// `is_each_at_fault`: the consumer has tried each of the deliveries by itself.
-    fn fail(&mut self, mut jobs: Vec<Job<T>>, is_each_at_fault: bool, now: Time) {
+    fn fail(&mut self, mut jobs: Vec<Job<T>>, is_each_at_fault: bool, reason: &str, now: Time) {
+        let reason: Arc<str> = reason.chars().take(REASON_CHARS_MAX).collect::<String>().into();
         for job in &mut jobs {
             if job.failures == 0 {
                 job.first_failed_after = self.last_batch;
             }
+            job.reason = Arc::clone(&reason);
             job.failures = job.failures.saturating_add(1);
             let is_counted = job.failed_after_successes.replace(self.successes) == Some(self.successes);
             self.failing += usize::from(job.is_transaction && !job.was_parked && !is_counted);
         }
         let (is_alone, RetryPolicy { park_after, backoff }) =
             (is_each_at_fault || jobs.len() == 1, self.policy);
-        let (retried, repeated) = jobs.into_iter().partition(|job| job.is_transaction && park_after > 0);
+        let (retried, repeated) =
+            jobs.into_iter().partition(|job| job.is_transaction && (park_after > 0 || job.was_parked));
         self.give_back(repeated);
         for job in retried {
             let is_at_fault = job.was_parked

@@ -32,9 +32,9 @@ fn an_expired_lease_is_delivered_again_in_order() {
     queue.expire(at(15));
     assert_eq!(repeats(&mut queue, 2), [(1, 1), (2, 1)]);
     assert_eq!(repeats(&mut queue, 9), [(3, 1), (6, 1)]);
-    assert_eq!(queue.finish(first, &counts(3, 0), at(15)), None, "another consumer has it");
-    assert_eq!(queue.finish(third, &counts(1, 0), at(15)), None);
-    assert_eq!(queue.finish(second, &counts(usize::MAX, 0), at(15)), Some(vec![4, 5]));
+    assert_eq!(queue.finish(first, &counts(3, 0), "", at(15)), None, "another consumer has it");
+    assert_eq!(queue.finish(third, &counts(1, 0), "", at(15)), None);
+    assert_eq!(queue.finish(second, &counts(usize::MAX, 0), "", at(15)), Some(vec![4, 5]));
     assert_eq!(queue.unfinished(), 0);
 }
 
@@ -42,8 +42,8 @@ fn an_expired_lease_is_delivered_again_in_order() {
 fn the_rest_of_a_batch_comes_before_anything_else_and_only_a_failure_counts() {
     let mut queue = WorkQueue::default();
     let (early, late) = (grant(&mut queue, &[1, 2, 3], 10), grant(&mut queue, &[4, 5], 10));
-    assert_eq!(queue.finish(late, &counts(0, 0), at(0)), Some(vec![]));
-    assert_eq!(queue.finish(early, &counts(1, 1), at(0)), Some(vec![1]));
+    assert_eq!(queue.finish(late, &counts(0, 0), "", at(0)), Some(vec![]));
+    assert_eq!(queue.finish(early, &counts(1, 1), "", at(0)), Some(vec![1]));
     assert_eq!(repeats(&mut queue, 9), [(2, 1), (3, 0), (4, 0), (5, 0)]);
 }
 
@@ -51,16 +51,16 @@ fn the_rest_of_a_batch_comes_before_anything_else_and_only_a_failure_counts() {
 fn an_extended_lease_keeps_its_batch_for_half_a_day_at_most() {
     let mut queue = WorkQueue::default();
     let batch = grant(&mut queue, &[1, 2, 3, 4], 10);
-    assert_eq!(queue.extend(batch, &counts(2, 0), MINUTE, at(9)), Some(vec![1, 2]));
+    assert_eq!(queue.extend(batch, &counts(2, 0), "", MINUTE, at(9)), Some(vec![1, 2]));
     queue.expire(at(68));
     assert_eq!(
-        queue.extend(batch, &counts(1, 0), LEASE_MAX, at(68)),
+        queue.extend(batch, &counts(1, 0), "", LEASE_MAX, at(68)),
         Some(vec![]),
         "a late request takes nothing back"
     );
     assert_eq!(queue.deadline(), Some(at(0) + LEASE_MAX));
-    assert_eq!(queue.extend(batch, &counts(3, 0), MINUTE, at(0) + LEASE_MAX), None);
-    assert_eq!(queue.finish(batch, &counts(3, 0), at(70)), Some(vec![3]));
+    assert_eq!(queue.extend(batch, &counts(3, 0), "", MINUTE, at(0) + LEASE_MAX), None);
+    assert_eq!(queue.finish(batch, &counts(3, 0), "", at(70)), Some(vec![3]));
     queue.release();
     assert_eq!(repeats(&mut queue, 9), [(4, 0)]);
 }
@@ -82,7 +82,7 @@ fn consume(count: u32, is_atomic: bool, fails: impl Fn(u32, Time) -> bool) -> (V
             Some(first) => (first, 1),
         };
         let batch = queue.grant(jobs, MINUTE, now);
-        done.extend(queue.finish(batch, &counts(processed, failed), now).expect("leased"));
+        done.extend(queue.finish(batch, &counts(processed, failed), "", now).expect("leased"));
         parked.extend(queue.take_parked().into_iter().map(|job| job.item));
     }
     done.sort_unstable();
@@ -118,9 +118,9 @@ fn each_delivery_of_a_batch_has_its_own_result() {
     let mut queue = WorkQueue::default();
     let batch = grant(&mut queue, &[1, 2, 3, 4, 5], 10);
     let early = BatchResults::Each(vec![Open, Processed]);
-    assert_eq!((queue.extend(batch, &early, MINUTE, at(0)), queue.leased()), (Some(vec![2]), 4));
+    assert_eq!((queue.extend(batch, &early, "", MINUTE, at(0)), queue.leased()), (Some(vec![2]), 4));
     let all = BatchResults::Each(vec![Failed, Processed, Open, Processed]);
-    assert_eq!(queue.finish(batch, &all, at(0)), Some(vec![4]));
+    assert_eq!(queue.finish(batch, &all, "", at(0)), Some(vec![4]));
     assert_eq!(repeats(&mut queue, 9), [(1, 1), (3, 0), (5, 0)]);
 }
 
@@ -129,6 +129,14 @@ fn removing_a_leased_delivery_does_not_shift_the_results_of_the_others() {
     let mut queue = WorkQueue::default();
     let batch = grant(&mut queue, &[1, 2, 3], 10);
     assert_eq!(queue.remove(|job| job.item == 1).len(), 1);
-    assert_eq!(queue.finish(batch, &counts(0, 1), at(0)), Some(vec![]));
+    assert_eq!(queue.finish(batch, &counts(0, 1), "", at(0)), Some(vec![]));
     assert_eq!(repeats(&mut queue, 9), [(2, 0), (3, 0)]);
+}
+
+#[test]
+fn a_parked_transaction_that_fails_again_does_not_block_a_cursor_that_parks_nothing() {
+    let mut queue = WorkQueue::default();
+    let batch = queue.grant(vec![Job::unparked(7)], MINUTE, at(0));
+    queue.finish(batch, &counts(0, 1), "still unreadable", at(0));
+    assert_eq!((&*queue.take_parked()[0].reason, queue.unfinished()), ("still unreadable", 0));
 }
