@@ -103,7 +103,7 @@ spec:
                       nullable: true
                       type: integer
                     tokenSecret:
-                      description: "The name of a Secret that contains the application's token under the key `token`. The Secret must be in the network's namespace. Use this field instead of `serviceAccount` for an application outside the cluster. Default: none."
+                      description: "The name of a Secret that contains the application's token under the key `token`. The Secret must be in the network's namespace. Use this field instead of `serviceAccount` for an application outside the cluster. While you replace the token, peers also accept a token under the key `next-token`. Default: none."
                       maxLength: 253
                       minLength: 1
                       nullable: true
