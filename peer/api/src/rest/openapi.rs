@@ -210,7 +210,11 @@ mod tests {
         }
         check(
             "Status",
-            &sent(&v1::Status { backup: Some(v1::BackupReport::default()), ..Default::default() }),
+            &sent(&v1::Status {
+                backup: Some(v1::BackupReport::default()),
+                application_warnings: vec![String::new()],
+                ..Default::default()
+            }),
         );
         check("Reach", &sent(&v1::Status::default())["reach"]);
         check("Peer", &sent(&v1::PeerInfo::default()));
