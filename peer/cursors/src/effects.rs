@@ -10,7 +10,7 @@ use crate::error::CursorError;
 use crate::event::{Notice, OperationId, Output, RequestId};
 use crate::limits::fails_over;
 use crate::request::Reply;
-use crate::storage::{CursorWrite, LogRead, StoreView};
+use crate::storage::{CursorWrite, LogRead, Start, StoreView};
 
 /// The part of the service that waits for a read.
 #[derive(Debug)]
@@ -21,11 +21,11 @@ pub(crate) enum ReadPurpose {
         read: GroupRead,
     },
     Translation,
-    Unacknowledged,
     /// The start of a cursor that an update in this message creates.
     Update {
         message: u64,
         update: Box<CursorReplica>,
+        start: Start,
     },
 }
 

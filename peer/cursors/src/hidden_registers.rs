@@ -4,7 +4,7 @@
 //! pass the register's transactions. So the lowest bits of a filter's id count its private registers, and a filter that has fewer than its
 //! id says is treated as if it selected all private registers.
 
-use sorcha_peer_core::failover::{FilterHistory, FilterUse, RegisterLabel, Selection};
+use sorcha_peer_core::failover::{CursorReplica, FilterHistory, FilterUse, RegisterLabel, Selection};
 use sorcha_peer_core::types::WallTime;
 
 use crate::storage::StoreView;
@@ -30,6 +30,15 @@ fn widen_incomplete(history: &FilterHistory) -> FilterHistory {
 /// As [`FilterHistory::protected`], including the registers that may be hidden.
 pub(crate) fn find_protected(history: &FilterHistory) -> Vec<Selection> {
     widen_incomplete(history).protected()
+}
+
+/// All filters of a cursor, including the registers that may be hidden. Empty if the filter of the claim was withheld from this peer,
+/// because a non-member may have made that claim, and does not count the registers that it does not know.
+pub(crate) fn list_selections(replica: &CursorReplica) -> Vec<Selection> {
+    if replica.filter.is_none() {
+        return Vec::new();
+    }
+    widen_incomplete(&replica.history).uses.into_values().map(|filter| filter.selection).collect()
 }
 
 /// As [`FilterHistory::adopt`], but never takes an incomplete filter for the new one.

@@ -12,6 +12,8 @@ use crate::effects::{Context, ReadPurpose, WritePurpose};
 use crate::hidden_registers::merge_histories;
 use crate::keeper::Keeper;
 use crate::limits::fails_over;
+use crate::removed_positions::find_replica_start;
+use crate::start_times::leave_out_removed;
 use crate::storage::{LogRead, Start};
 
 /// Messages whose updates are being stored. Further ones are not confirmed, so their senders repeat them.
@@ -82,6 +84,7 @@ fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update:
         if !update.history.uses.is_empty() && update.history.creator != known.history.creator {
             merge_histories(&mut update.history, &known.history);
         }
+        leave_out_removed(cx.store, Some(known), &mut update);
         return write_update(cx, message, name, update, 0);
     }
     let mut start = Start::Earliest;
@@ -93,17 +96,26 @@ fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update:
             update = CursorReplica { history: update.history, ..CursorReplica::empty(identity) };
         }
     }
-    cx.read(name, LogRead::Start(start), ReadPurpose::Update { message, update: Box::new(update) });
+    cx.read(name, LogRead::Start(start), ReadPurpose::Update { message, update: Box::new(update), start });
 }
 
-/// Stores an update. `start` is the position of the cursor if the update creates it.
-pub(crate) fn write_update(
+/// Stores an update that creates a cursor here, once the position of its start is known.
+pub(crate) fn write_new_replica(
     cx: &mut Context<'_>,
     message: u64,
     name: &Arc<str>,
-    update: CursorReplica,
-    start: u64,
+    mut update: CursorReplica,
+    (start, mut position): (Start, u64),
 ) {
+    leave_out_removed(cx.store, None, &mut update);
+    if start == Start::Earliest {
+        position = find_replica_start(cx.store, &update, position);
+    }
+    write_update(cx, message, name, update, position);
+}
+
+/// Stores an update. `start` is the position of the cursor if the update creates it.
+fn write_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, update: CursorReplica, start: u64) {
     cx.write(name, CursorChange { start, ..update.into() }.into(), WritePurpose::Update { message });
 }
 

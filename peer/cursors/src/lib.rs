@@ -15,7 +15,8 @@
 //! | `reader`, `erasures` | turn the log into transactions, gaps and erasures for one subscription |
 //! | `group`, `work_queue`, `parking` | lease batches to the consumers of a cursor, count attempts, and park what keeps failing |
 //! | `keeper` | decides which peer serves a cursor, and hands the cursors over |
-//! | `replication`, `inbox`, `translation`, `unacknowledged` | exchange progress with the other keepers |
+//! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
+//! | `removed_ranges`, `removed_positions`, `start_times` | tell whether a subscriber has missed what retention has removed |
 
 mod diagnosis;
 mod effects;
@@ -31,15 +32,17 @@ mod limits;
 mod parking;
 mod queued_event;
 mod reader;
+mod removed_positions;
+mod removed_ranges;
 mod replication;
 mod request;
 mod service;
 mod session;
 mod sessions;
+mod start_times;
 mod storage;
 mod transition;
 mod translation;
-mod unacknowledged;
 mod work_queue;
 
 pub use diagnosis::{GroupStatus, LeaseStatus};
@@ -48,9 +51,11 @@ pub use event::{Input, Notice, OperationId, Output, PeerHealth, RequestId};
 pub use filter::{Filter, RegisterRule};
 pub use limits::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_PER_APPLICATION_MAX, fails_over, has_room};
 pub use reader::{Event, GapCause, Mark, OriginGap, Reader, ReaderOutput};
+pub use removed_ranges::{EvictedRanges, RemovedRange, RemovedRanges};
 pub use request::{
     AfterResults, Batch, BatchId, ClientKind, Members, Reply, Request, SetAside, Subscription, Take,
 };
 pub use service::{CursorService, CursorStatus};
+pub use start_times::START_TIMES_ORIGIN;
 pub use storage::{CursorWrite, LogData, LogRead, Start, StoreView};
 pub use work_queue::{BatchResults, EventResult, LEASE_MAX, RetryPolicy};

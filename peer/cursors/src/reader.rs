@@ -16,6 +16,7 @@ use sorcha_peer_core::types::{Now, PeerId, Time};
 
 use crate::erasures::ErasureFeed;
 use crate::filter::Filter;
+use crate::removed_positions::is_settled;
 use crate::storage::{LogData, LogRead, StoreView, is_erased};
 
 /// Transactions read from the store at a time. With fewer, a subscriber on a busy machine cannot catch up.
@@ -359,8 +360,10 @@ impl Reader {
     }
 
     fn classify_removed(&self, run: Run, store: &dyn StoreView) -> ReaderOutput {
-        let has_missed =
-            |selection: &Selection| selection.matches_all() || store.may_have_removed(run.0, selection);
+        let has_missed = |selection: &Selection| {
+            (selection.matches_all() || store.may_have_removed(run.0, selection))
+                && !self.replica.as_ref().is_some_and(|replica| is_settled(store, replica, selection, run))
+        };
         if has_missed(&self.filter.selection) {
             ReaderOutput::Deliver(Event::Gap(run, GapCause::Removed))
         } else if self.protected.iter().any(has_missed) {

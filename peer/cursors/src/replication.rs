@@ -133,17 +133,14 @@ impl Replication {
         if let Some((_, name, write)) = self.probe.take_if(|(due, ..)| *due <= now) {
             cx.write(&name, write, WritePurpose::Probe);
         }
-        let replicas = shared_replicas(cx.store);
-        if !keeper.remotes().is_empty() {
-            self.translation.refresh_headers(cx, &replicas);
-        }
         if !self.translation.is_running() {
             let is_sending = keeper.hand_over == HandOver::Sending;
             if is_sending && self.final_export == FinalExport::NotBegun && !cx.effects.is_writing_progress() {
                 self.final_export = FinalExport::Running;
             }
             // A hand-over has no time for imports.
-            self.translation.begin(&replicas, |name| !is_sending && !sessions.has_claim(name, cx.store));
+            self.translation
+                .begin(&shared_replicas(cx.store), |name| !is_sending && !sessions.has_claim(name, cx.store));
         }
         let is_handing_over = matches!(keeper.hand_over, HandOver::Closing(_) | HandOver::Sending);
         (self.next_tick, self.has_news) = (now + if is_handing_over { BUSY_TICK } else { TICK }, true);

@@ -14,7 +14,7 @@ use crate::error::CursorError;
 use crate::event::{Input, OperationId, Output, PeerHealth, RequestId};
 use crate::filter::Filter;
 use crate::group::ConsumerGroup;
-use crate::inbox::{Inbox, write_update};
+use crate::inbox::{Inbox, write_new_replica};
 use crate::keeper::Keeper;
 use crate::limits::{fails_over, owner_of};
 use crate::replication::Replication;
@@ -410,10 +410,9 @@ impl Parts {
                     group.finish_read(cx, read, result);
                 }
             }
-            ReadPurpose::Unacknowledged => self.replication.translation.remember_headers(&name, result),
             ReadPurpose::Translation => self.replication.translation.resume(cx, name, result.map(Some)),
-            ReadPurpose::Update { message, update } => match result {
-                Ok(start) => write_update(cx, message, &name, *update, start.into_start().0),
+            ReadPurpose::Update { message, update, start } => match result {
+                Ok(found) => write_new_replica(cx, message, &name, *update, (start, found.into_start().0)),
                 Err(fault) => self.finish_update(cx, message, Some(fault)),
             },
         }

@@ -1,5 +1,6 @@
 //! What the service needs from the store. It looks up what the store has in memory directly, and requests all disk access as effects.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +13,8 @@ use sorcha_peer_core::failover::{
 };
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{TxId, WallTime};
+
+use crate::removed_ranges::RemovedRanges;
 
 /// The durable state that a store has in memory. No method blocks.
 pub trait StoreView {
@@ -33,6 +36,12 @@ pub trait StoreView {
     fn is_repeat_for(&self, cursor: &str, position: u64) -> bool;
     /// Whether retention may have removed a selected transaction at or after this position.
     fn may_have_removed(&self, from: u64, selection: &Selection) -> bool;
+    /// The numbers of the transactions that retention has removed.
+    fn removed_ranges(&self) -> Arc<RemovedRanges>;
+    /// The last position whose transaction may be gone without being in [`Self::removed_ranges`], or 0.
+    fn last_unnumbered(&self) -> u64;
+    /// For the open registers (`None`) and each private one: the store keeps nothing that was published earlier, except in its outbox.
+    fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime>;
     fn private_id(&self, register: &str) -> Option<RegisterId>;
     fn is_erased(&self, register: RegisterId, id: &TxId) -> bool;
     /// At most `limit` erasures in their order of arrival, after the first `skip`.

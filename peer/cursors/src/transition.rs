@@ -20,6 +20,7 @@ use crate::hidden_registers::adopt_selection;
 use crate::keeper::Keeper;
 use crate::limits::{CURSORS_PER_APPLICATION_MAX, fails_over, has_room, owner_of};
 use crate::request::{ClientKind, Request, Subscription, Take};
+use crate::start_times::record_start;
 use crate::storage::{CursorWrite, LogRead, Start};
 
 /// What a transition is for.
@@ -137,14 +138,14 @@ impl Transition {
         filter: &Filter,
         new: Option<(Start, u64)>,
     ) -> Result<(), CursorError> {
-        let (replica, start) = match (cx.store.replica(&self.name), new) {
+        let (replica, new) = match (cx.store.replica(&self.name), new) {
             // Another keeper may have sent the cursor while its start was looked up.
-            (Some(known), _) if !known.identity.is_deleted() => (known, 0),
-            (known, Some((start, position))) => {
+            (Some(known), _) if !known.identity.is_deleted() => (known, None),
+            (known, Some((start, _))) => {
                 self.needs_confirmation = start != Start::Earliest;
                 let identity =
                     CursorIdentity::created(known.map(|it| it.identity), self.started_unix_ms(start));
-                (Arc::new(CursorReplica::empty(identity)), position)
+                (Arc::new(CursorReplica::empty(identity)), new)
             }
             (_, None) => return Err(CursorError::ClaimEnded(Arc::clone(&self.name))),
         };
@@ -154,8 +155,12 @@ impl Transition {
         self.result =
             replica.claimed_by(keeper.me, Some(share_filter(&filter.selection, filter.encoded.clone())));
         let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);
-        let update = CursorReplica { history, ..self.result.clone() };
-        self.writes.push_back(CursorChange { start, ..update.into() }.into());
+        let mut change = CursorChange::from(CursorReplica { history, ..self.result.clone() });
+        if let Some((start, position)) = new {
+            change.start = position;
+            record_start(cx, keeper, start, &mut change.update);
+        }
+        self.writes.push_back(change.into());
         Ok(())
     }
 
@@ -202,7 +207,8 @@ impl Transition {
         if fails_over(&self.name) {
             let filter = filter.map(|(selection, encoded)| share_filter(&selection, encoded));
             (self.result, self.needs_confirmation) = (self.result.claimed_by(keeper.me, filter), true);
-            let update = CursorReplica { history, parked: old.parked.clone(), ..self.result.clone() };
+            let mut update = CursorReplica { history, parked: old.parked.clone(), ..self.result.clone() };
+            record_start(cx, keeper, to, &mut update);
             self.writes.push_back(CursorChange { start, ..update.into() }.into());
         } else {
             // The store replaces only a cursor that has a replica.

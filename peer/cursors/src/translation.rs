@@ -15,8 +15,8 @@ use sorcha_peer_core::failover::{
 };
 
 use crate::effects::{Context, ReadPurpose, WritePurpose};
+use crate::removed_positions::{find_passable, find_passed_numbers};
 use crate::storage::{LogData, LogRead};
-use crate::unacknowledged::UnacknowledgedHeaders;
 
 /// Transactions in one step of an export. Guess: some milliseconds.
 const EXPORT_STEP: usize = 16_384;
@@ -68,26 +68,11 @@ pub(crate) struct Translation {
     due: VecDeque<(Arc<str>, bool)>,
     active: BTreeMap<Arc<str>, Stage>,
     pass: Option<Pass>,
-    unacknowledged: BTreeMap<String, UnacknowledgedHeaders>,
 }
 
 impl Translation {
     pub(crate) fn is_running(&self) -> bool {
         self.pass.is_some()
-    }
-
-    /// Call it at each tick, also during a pass, which a slow write can hold up.
-    pub(crate) fn refresh_headers(&mut self, cx: &mut Context<'_>, replicas: &Replicas) {
-        let exists = |name: &String| replicas.get(name).is_some_and(|replica| !replica.identity.is_deleted());
-        self.unacknowledged.retain(|name, headers| exists(name) || headers.is_reading);
-        for name in replicas.keys().filter(|name| exists(name)) {
-            self.unacknowledged.entry(name.clone()).or_default().refresh(cx, name);
-        }
-    }
-
-    /// Takes the result of a read that [`Self::refresh_headers`] has requested.
-    pub(crate) fn remember_headers(&mut self, name: &str, result: Result<LogData, StoreFault>) {
-        self.unacknowledged.get_mut(name).expect("the entry waits for its read").finish_read(result);
     }
 
     /// Begins a pass. The last one must have ended.
@@ -139,16 +124,14 @@ impl Translation {
         let next = match stage {
             Stage::ExportRead(runs) => {
                 pass.has_more_to_export |= numbers.len() == EXPORT_STEP;
-                Some(converted.export(cx, &name, runs, numbers))
+                Some(converted.export(cx, &name, &runs, numbers))
             }
             Stage::ExportWrite(exported) => {
                 converted.exported = exported;
                 converted.begin_import(cx, &name)
             }
             Stage::ImportRead { replica, after, head } => {
-                let owed =
-                    self.unacknowledged.get(&*name).map(|it| it.find_owed(&replica)).unwrap_or_default();
-                let stage = converted.import(cx, &name, replica, (after, head), &numbers, &owed);
+                let stage = converted.import(cx, &name, replica, (after, head), &numbers);
                 pass.has_more_to_import |= converted.import_after > 0;
                 stage
             }
@@ -174,16 +157,19 @@ impl Converted {
         Some(Stage::ExportRead(runs))
     }
 
-    fn export(&self, cx: &mut Context<'_>, name: &Arc<str>, runs: Vec<Run>, numbers: Vec<Numbered>) -> Stage {
+    fn export(&self, cx: &mut Context<'_>, name: &Arc<str>, runs: &[Run], numbers: Vec<Numbered>) -> Stage {
         let stopped_at = numbers.get(EXPORT_STEP - 1).map_or(u64::MAX, |last| last.position);
         let mut exported = self.exported.clone();
-        for (from, to) in runs {
+        for &(from, to) in runs {
             exported.add((from, to.min(stopped_at)));
         }
-        let update = CursorReplica {
+        let mut update = CursorReplica {
             acknowledged: numbers.into_iter().collect(),
             ..CursorReplica::empty(self.identity)
         };
+        if let Some(replica) = cx.store.replica(name) {
+            update.acknowledged.merge(&find_passed_numbers(cx.store, &replica, &exported, runs));
+        }
         let change = CursorChange { exported_to: exported.position, ..update.into() };
         cx.write(name, change.into(), WritePurpose::Translation);
         Stage::ExportWrite(exported)
@@ -217,10 +203,13 @@ impl Converted {
         replica: Arc<CursorReplica>,
         (after, head): (u64, u64),
         numbers: &[Numbered],
-        owed: &CursorState,
     ) -> Option<Stage> {
-        let runs = replica.acknowledged.find_positions(after, numbers);
-        let stopped_at = numbers.get(IMPORT_STEP - 1).filter(|_| !runs.is_empty()).map(|last| last.position);
+        let step_end = numbers.get(IMPORT_STEP - 1).map(|last| last.position);
+        let mut runs = find_passable(cx.store, &replica, (after, step_end.unwrap_or(head)), numbers);
+        if let Some(cursor) = cx.store.replicated_cursor(name) {
+            runs.retain(|run| !cursor.state.lacks(*run).is_empty());
+        }
+        let stopped_at = step_end.filter(|_| !runs.is_empty());
         let head = if numbers.len() == IMPORT_STEP { u64::MAX } else { head };
         // After several steps, the replica may have changed for the earlier ones.
         self.imported = (self.import_after == 0 && stopped_at.is_none()).then_some((replica, head));
@@ -228,8 +217,7 @@ impl Converted {
         if runs.is_empty() {
             return None;
         }
-        let positions =
-            CursorState { position: 0, ahead: runs.into_iter().flat_map(|run| owed.lacks(run)).collect() };
+        let positions = CursorState { position: 0, ahead: runs };
         let change = CursorChange { positions, ..CursorReplica::empty(self.identity).into() };
         cx.write(name, change.into(), WritePurpose::Translation);
         Some(Stage::ImportWrite)

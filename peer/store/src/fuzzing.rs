@@ -34,6 +34,7 @@ fn open_and_read(directory: &Path) {
         directory: directory.to_owned(),
         own: PeerId::of_uri(""),
         cache_bytes_max: 1 << 20,
+        is_partial: false,
         idempotency_key_age: Duration::ZERO,
     };
     let _may_have_faults = check(directory);

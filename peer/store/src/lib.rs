@@ -57,6 +57,7 @@ mod types;
 mod verify;
 mod write;
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -71,6 +72,7 @@ use sorcha_peer_core::failover::{CursorReplica, Numbered, Replicas};
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate, Selection, StoredAs, TransactionNumber};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::RemovedRanges;
 use tokio::sync::watch;
 
 use self::contents::Contents;
@@ -126,7 +128,11 @@ impl Store {
         options: &StoreOptions,
         begin: Option<WallTime>,
     ) -> Result<(Self, RecoveredState), OpenError> {
-        let settings = Settings { cache_bytes: options.cache_bytes_max, ..Settings::default() };
+        let settings = Settings {
+            cache_bytes: options.cache_bytes_max,
+            is_partial: options.is_partial,
+            ..Settings::default()
+        };
         let (shared, recovered) = startup::open_directory(options, &settings, begin, None)?;
         Ok((Self { shared, own: options.own }, recovered))
     }
@@ -343,7 +349,7 @@ impl Store {
     pub fn transactions_of_removed_writers(
         &self,
         register: RegisterId,
-        removed_at: &std::collections::BTreeMap<PeerId, WallTime>,
+        removed_at: &BTreeMap<PeerId, WallTime>,
         limit: usize,
     ) -> Result<Vec<RemovedWriterTransaction>, StoreFault> {
         self.shared
@@ -491,6 +497,23 @@ impl Store {
     /// another store has assigned that position. May be a false positive, never a false negative.
     pub fn may_have_removed(&self, from: u64, filter: &CursorFilter) -> Result<bool, StoreFault> {
         self.read_contents(|contents| contents.state.may_have_removed(from, filter))
+    }
+
+    /// The numbers of the transactions that retention has removed. Does not block.
+    pub fn removed_ranges(&self) -> Arc<RemovedRanges> {
+        Arc::clone(&self.shared.contents.lock().state.removed.ranges)
+    }
+
+    /// The last position whose transaction may be gone without being in [`Self::removed_ranges`], or 0. Does not block.
+    pub fn last_unnumbered(&self) -> u64 {
+        let state = &self.shared.contents.lock().state;
+        state.removed.last_unnumbered().max(state.positions.lost.max().unwrap_or(0))
+    }
+
+    /// For the open registers (`None`) and each private one: the store keeps nothing that was published earlier, except in its outbox.
+    /// Does not block.
+    pub fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime> {
+        summaries::read_kept_from(&self.shared)
     }
 
     /// The position before the first transaction in the log: a reader that starts there gets everything.

@@ -45,6 +45,8 @@ pub(crate) struct Settings {
     pub(crate) clock: Arc<dyn Fn() -> WallTime + Send + Sync>,
     /// Every segment is read, and the lookup is made anew.
     pub(crate) distrusts_indices: bool,
+    /// See `StoreOptions::is_partial`.
+    pub(crate) is_partial: bool,
 }
 
 impl Default for Settings {
@@ -54,6 +56,7 @@ impl Default for Settings {
             limits: Limits::default(),
             clock: Arc::new(wall_now),
             distrusts_indices: false,
+            is_partial: false,
         }
     }
 }
@@ -165,6 +168,7 @@ fn share(
     Arc::new(Shared {
         folder,
         limits,
+        is_partial: settings.is_partial,
         clock: Arc::clone(&settings.clock),
         head: watch::Sender::new(contents.state.positions.head),
         contents: Mutex::new(contents),

@@ -53,6 +53,8 @@ pub(crate) struct Counters {
 pub(crate) struct Shared {
     pub(crate) folder: Arc<Folder>,
     pub(crate) limits: Limits,
+    /// See `StoreOptions::is_partial`.
+    pub(crate) is_partial: bool,
     /// The wall clock, for the age of idempotency keys.
     pub(crate) clock: Arc<dyn Fn() -> WallTime + Send + Sync>,
     pub(crate) contents: Mutex<Contents>,

@@ -25,6 +25,8 @@ pub struct StoreOptions {
     pub own: PeerId,
     /// Memory for cached parts of the indices.
     pub cache_bytes_max: u64,
+    /// The peer holds only some open registers, so its cursors use the numbers within each register.
+    pub is_partial: bool,
     /// How long an idempotency key stands for its first transaction.
     pub idempotency_key_age: Duration,
 }

@@ -1,5 +1,6 @@
 //! Reads and writes the peer's store for the cursor service, and for the readers of streams.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,8 +9,8 @@ use sorcha_peer_core::delivery::{StartWindow, is_ahead_of_clock};
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{CursorReplica, RegisterLabel, Replicas, Selection};
 use sorcha_peer_core::register::RegisterId;
-use sorcha_peer_core::types::{PeerId, TxId};
-use sorcha_peer_cursors::{CursorWrite, LogData, LogRead, Start, StoreView};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::{CursorWrite, LogData, LogRead, RemovedRanges, Start, StoreView};
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::{
     CURSORS_MAX, CursorFilter, CursorState, LogItem, ReplicatedCursor, Run, Store, StoredErasure,
@@ -242,6 +243,18 @@ impl StoreView for CursorStorage {
 
     fn may_have_removed(&self, from: u64, selection: &Selection) -> bool {
         self.0.store().may_have_removed(from, &to_filter(selection)).unwrap_or(true)
+    }
+
+    fn removed_ranges(&self) -> Arc<RemovedRanges> {
+        self.0.store().removed_ranges()
+    }
+
+    fn last_unnumbered(&self) -> u64 {
+        self.0.store().last_unnumbered()
+    }
+
+    fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime> {
+        self.0.store().kept_from()
     }
 
     fn private_id(&self, register: &str) -> Option<RegisterId> {

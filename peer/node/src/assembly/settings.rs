@@ -26,10 +26,12 @@ pub fn count_processors() -> usize {
 }
 
 pub(super) fn store_options(config: &Config) -> StoreOptions {
+    let registers = RegisterSettings { hold: config.registers.hold.clone(), ..RegisterSettings::default() };
     StoreOptions {
         directory: config.state_directory.clone(),
         own: PeerId::of_uri(&config.uri()),
         cache_bytes_max: config.cache_bytes_max,
+        is_partial: registers.is_partial(),
         idempotency_key_age: config.idempotency_key_age,
     }
 }

@@ -90,6 +90,7 @@ pub fn store_options(directory: &Path) -> StoreOptions {
         directory: directory.into(),
         own: identity().id,
         cache_bytes_max: 8 << 20,
+        is_partial: false,
         idempotency_key_age: Duration::from_secs(86_400),
     }
 }

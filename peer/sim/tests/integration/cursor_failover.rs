@@ -4,7 +4,7 @@ use sorcha_peer_sim::scenario::failover::{Failover, Safeguard};
 
 #[test]
 fn cursors_fail_over_without_skipping_a_transaction() {
-    let report = Failover { seed: 1, seeds: 100 }.run();
+    let report = Failover { seed: 1, seeds: 120 }.run();
     assert!(report.violations.is_empty(), "{report}");
     for happened in [
         "takeovers",
@@ -49,7 +49,7 @@ fn a_gap_of_retention_does_not_hide_what_was_held_back() {
 
 #[test]
 fn a_member_protects_a_private_register_that_a_non_member_has_left_out_of_the_filter() {
-    for seed in [15_285, 16_858, 400_330] {
+    for seed in [2_753, 15_285, 16_858, 400_330] {
         assert_eq!(Failover { seed, seeds: 1 }.run().violations, []);
     }
 }

@@ -11,7 +11,7 @@ use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Now, PeerId, Time, TxId, WallTime};
 use sorcha_peer_cursors::{
     ClientKind, CursorError, CursorService, CursorWrite, Filter, Input, Mark, Members, Output, RegisterRule,
-    Reply, Request, RequestId, SUBSCRIPTIONS_MAX, Start, StoreView, Subscription,
+    RemovedRanges, Reply, Request, RequestId, SUBSCRIPTIONS_MAX, Start, StoreView, Subscription,
 };
 
 const NOW: Now = Now { time: Time::ZERO, wall: WallTime::CLOCK_SET_MIN };
@@ -53,6 +53,15 @@ impl StoreView for Cursors {
     }
     fn may_have_removed(&self, _: u64, _: &Selection) -> bool {
         false
+    }
+    fn removed_ranges(&self) -> Arc<RemovedRanges> {
+        Arc::default()
+    }
+    fn last_unnumbered(&self) -> u64 {
+        0
+    }
+    fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime> {
+        BTreeMap::new()
     }
     fn private_id(&self, _: &str) -> Option<RegisterId> {
         None

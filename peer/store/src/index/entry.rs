@@ -3,8 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{Run, is_reconciled};
+use sorcha_peer_core::delivery::{Run, Series, is_reconciled};
 use sorcha_peer_core::envelope::{Header, SyncKey};
+use sorcha_peer_core::failover::{Numbered, Stream};
 use sorcha_peer_core::register::{RegisterId, TransactionNumber};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use twox_hash::XxHash3_64;
@@ -59,6 +60,13 @@ pub(crate) struct Entry {
 impl Entry {
     pub(crate) fn private_register(&self) -> Option<RegisterId> {
         self.label.register.is_private.then_some(self.label.register.id)
+    }
+
+    /// The index lacks the numbers within open registers, so this is in the series that they share.
+    pub(crate) fn to_numbered(&self) -> Numbered {
+        let series = self.private_register().map_or(Series::AllOpen, Series::Private);
+        let stream = Stream { incarnation: self.label.incarnation, origin: self.label.origin, series };
+        Numbered { position: self.row.position, stream, sequence: self.row.sequence }
     }
 
     pub(crate) fn number(&self) -> TransactionNumber {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use roaring::RoaringTreemap;
 use sorcha_peer_core::types::TxId;
 
+use super::range_record::RangesRecord;
 use super::register_record::RegisterRecord;
 use crate::filter::CursorFilter;
 
@@ -124,6 +125,9 @@ pub(crate) struct Removal {
     pub(crate) labels: Vec<RemovedLabel>,
     #[prost(message, repeated, tag = "4")]
     pub(crate) numbers: Vec<RemovedNumber>,
+    /// Version 0.2.0 writes none.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) ranges: Option<RangesRecord>,
 }
 
 /// The position of the last removed transaction of an origin in a register.
@@ -245,6 +249,9 @@ pub(crate) struct Summary {
     /// The numbers of the segments that have no reason of a parked private transaction. Version 0.2.0 writes none.
     #[prost(message, optional, tag = "24")]
     pub(crate) without_reasons: Option<PositionSet>,
+    /// Version 0.2.0 writes none.
+    #[prost(message, optional, tag = "25")]
+    pub(crate) removed_ranges: Option<RangesRecord>,
 }
 
 /// Adds to the state's `Losses`, whose fields it has, or settles some.

@@ -8,6 +8,7 @@ pub(crate) mod change;
 pub(crate) mod frame;
 pub(crate) mod name;
 pub(crate) mod outline;
+pub(crate) mod range_record;
 pub(crate) mod record;
 pub(crate) mod register_record;
 pub(crate) mod scan;

@@ -1,8 +1,8 @@
 //! Finds the sequence numbers of the transactions at given positions, for cursors that other peers keep too.
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::{Run, Series};
-use sorcha_peer_core::failover::{Numbered, Stream};
+use sorcha_peer_core::delivery::Run;
+use sorcha_peer_core::failover::Numbered;
 
 use crate::error::StoreError;
 use crate::index::entry::Entry;
@@ -34,14 +34,8 @@ pub(crate) fn read_numbers(
     let wanted: RoaringTreemap = positions.iter().collect();
     let mut found = Vec::with_capacity(positions.len());
     for part in view.parts().iter().filter(|part| part.first <= *last && part.last >= *first) {
-        found.extend(part.entries_among(&(&wanted & &part.held))?.iter().map(to_numbered));
+        found.extend(part.entries_among(&(&wanted & &part.held))?.iter().map(Entry::to_numbered));
     }
     found.sort_unstable_by_key(|numbered| numbered.position);
     Ok(found)
-}
-
-fn to_numbered(entry @ Entry { row, label }: &Entry) -> Numbered {
-    let series = entry.private_register().map_or(Series::AllOpen, Series::Private);
-    let stream = Stream { incarnation: label.incarnation, origin: label.origin, series };
-    Numbered { position: row.position, stream, sequence: row.sequence }
 }

@@ -5,12 +5,13 @@ use std::ops::ControlFlow;
 
 use sorcha_peer_core::event::{RangeQuery, RangeView};
 use sorcha_peer_core::register::{RegisterId, Selection, TransactionNumber};
-use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::types::{PeerId, WallTime};
 
 use crate::error::StoreError;
 use crate::index::entry::RegisterKey;
 use crate::index::matching::Matcher;
 use crate::index::ranges::{Selected, inspect};
+use crate::index::table_format::Times;
 use crate::shared::Shared;
 use crate::types::CursorLag;
 
@@ -34,6 +35,14 @@ pub(crate) fn inspect_ranges(
     let view = contents.view.clone();
     drop(contents);
     queries.iter().map(|query| inspect(&view, query, selected.as_deref(), &shared.listed)).collect()
+}
+
+/// See `Store::kept_from`.
+pub(crate) fn read_kept_from(shared: &Shared) -> BTreeMap<Option<RegisterId>, WallTime> {
+    let contents = shared.contents.lock();
+    let open = contents.view.oldest_open().unwrap_or(Times::NEVER).max(contents.state.floor);
+    let private = contents.state.registers.joined().map(|id| (Some(id), contents.private.get(id).oldest));
+    private.chain([(None, open)]).collect()
 }
 
 /// The highest valid number of each origin in a private register, by origin.

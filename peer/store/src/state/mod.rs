@@ -90,7 +90,7 @@ impl State {
                 self.remove(&removal.positions.decode_positions());
                 (self.floor, self.is_floor_unrecorded) =
                     (WallTime::from_unix_ms(removal.floor_unix_ms), false);
-                self.removed.add(&removal.labels, &removal.numbers);
+                self.removed.add(&removal.labels, &removal.numbers, removal.ranges.as_ref());
             }
             Change::Lose(positions) => self.lose(&positions.decode_positions()),
             Change::LeaveOutbox(positions) => {
@@ -118,6 +118,7 @@ impl State {
                 self.positions.move_aside(&change.set_aside.decode_positions());
                 self.outbox |= change.returned.decode_positions() & &self.positions.set_aside;
                 if change.register.participation() == Participation::Left {
+                    self.removed.forget_ranges(&change.register.id);
                     self.erase_reasons();
                 }
             }
@@ -187,7 +188,7 @@ impl State {
         self.floor = self.floor.max(WallTime::from_unix_ms(summary.floor_unix_ms));
         self.incarnation = self.incarnation.max(summary.incarnation);
         self.key_age_ms = self.key_age_ms.max(summary.key_age_ms);
-        self.removed.add(&summary.removed_labels, &summary.removed_numbers);
+        self.removed.add(&summary.removed_labels, &summary.removed_numbers, summary.removed_ranges.as_ref());
     }
 
     /// The changes that turn an empty state into this one.
@@ -200,6 +201,7 @@ impl State {
             is_outbox_lost: self.is_outbox_lost,
             removed_labels: self.removed.labels(),
             removed_numbers: self.removed.numbers(),
+            removed_ranges: Some(self.removed.to_ranges_record()),
             without_reasons: Some((&self.reasons.clean).into()),
             ..self.positions.to_summary()
         };

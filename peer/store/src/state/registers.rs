@@ -44,6 +44,11 @@ impl Registers {
         self.records.get(&id).is_some_and(|record| record.participation() == Participation::Left)
     }
 
+    /// The registers that this peer has not left.
+    pub(crate) fn joined(&self) -> impl Iterator<Item = RegisterId> {
+        self.records.keys().copied().filter(|id| !self.is_left(*id))
+    }
+
     pub(crate) fn last_update(&self, id: RegisterId) -> Option<RegisterUpdate> {
         self.records.get(&id)?.to_update()
     }

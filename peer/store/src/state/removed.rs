@@ -3,15 +3,20 @@
 //! For each pair of origin (publishing peer) and register it keeps the last removed position. That tells whether a subscriber of some
 //! registers may have missed a transaction. Pairs that are not known, because there were too many, match every subscriber. For private
 //! registers it also keeps the highest number of each origin, which the removal of a writer needs.
+//!
+//! For cursors that fail over it keeps all removed numbers, as ranges.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use sorcha_peer_core::register::{RegisterId, TransactionNumber};
 use sorcha_peer_core::types::PeerId;
+use sorcha_peer_cursors::RemovedRanges;
 use sorcha_registers::wildcard::matches_any;
 
 use crate::filter::CursorFilter;
 use crate::log::change::{RemovedLabel, RemovedNumber};
+use crate::log::range_record::RangesRecord;
 
 /// Pairs that are told apart, 1 MB; beyond it the older half is merged (guess: a network has fewer).
 const LABELS_MAX: usize = 8192;
@@ -23,6 +28,9 @@ pub(crate) struct Removed {
     /// The last removed position of the pairs that are not known.
     last_unknown: u64,
     numbers: BTreeMap<(RegisterId, PeerId), TransactionNumber>,
+    pub(crate) ranges: Arc<RemovedRanges>,
+    /// The last removed position that has a label and no range.
+    last_unnumbered: u64,
 }
 
 impl Removed {
@@ -47,7 +55,20 @@ impl Removed {
         *highest = number.max(*highest);
     }
 
-    pub(super) fn add(&mut self, labels: &[RemovedLabel], numbers: &[RemovedNumber]) {
+    pub(super) fn add(
+        &mut self,
+        labels: &[RemovedLabel],
+        numbers: &[RemovedNumber],
+        record: Option<&RangesRecord>,
+    ) {
+        if let Some(record) = record {
+            let ranges = Arc::make_mut(&mut self.ranges);
+            ranges.add(&record.to_ranges());
+            ranges.add_evicted(record.evicted());
+            self.last_unnumbered = self.last_unnumbered.max(record.last_unnumbered);
+        } else {
+            self.last_unnumbered = labels.iter().map(|it| it.position).fold(self.last_unnumbered, u64::max);
+        }
         for label in labels {
             match PeerId::from_slice(&label.origin) {
                 Some(origin) => self.add_label(origin, &label.register, label.is_private, label.position),
@@ -60,6 +81,23 @@ impl Removed {
                 self.add_number(RegisterId(register), origin, number);
             }
         }
+    }
+
+    /// Forgets the ranges of the private register with this id.
+    pub(super) fn forget_ranges(&mut self, register: &[u8]) {
+        let Ok(register) = register.try_into().map(RegisterId) else { return };
+        let last = Arc::make_mut(&mut self.ranges).forget_register(register);
+        self.last_unnumbered = self.last_unnumbered.max(last);
+    }
+
+    /// The last position that may have been removed without a range.
+    pub(crate) fn last_unnumbered(&self) -> u64 {
+        self.last_unnumbered.max(self.last_unknown)
+    }
+
+    pub(super) fn to_ranges_record(&self) -> RangesRecord {
+        let ranges: Vec<_> = self.ranges.iter().cloned().collect();
+        RangesRecord::new(&ranges, self.ranges.evicted(), self.last_unnumbered)
     }
 
     pub(crate) fn labels(&self) -> Vec<RemovedLabel> {

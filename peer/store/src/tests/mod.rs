@@ -24,6 +24,7 @@ mod ranges;
 mod read;
 mod recent_log;
 mod registers;
+mod removed_ranges;
 mod replicas;
 mod reports;
 mod retention;
@@ -90,6 +91,7 @@ fn options(directory: &Path) -> StoreOptions {
         directory: directory.to_owned(),
         own: PeerId::of_uri(OWN),
         cache_bytes_max: CACHE,
+        is_partial: false,
         idempotency_key_age: KEY_AGE,
     }
 }

@@ -11,17 +11,20 @@ use std::ops::Range;
 use roaring::RoaringTreemap;
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{RetentionLimits, RetentionStep};
+use sorcha_peer_core::failover::Numbered;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::{EvictedRanges, RemovedRange};
 
 use super::group::Group;
 use crate::error::StoreError;
-use crate::index::entry::{Entry, RegisterKey, Row};
+use crate::index::entry::{Entry, Label, RegisterKey, Row};
 use crate::index::part::{LabelReader, Part, first_key_at};
 use crate::index::table::{Order, Table};
 use crate::index::table_format::Times;
 use crate::index::view::View;
 use crate::log::change::{Change, Removal};
+use crate::log::range_record::RangesRecord;
 use crate::shared::Shared;
 use crate::state::removed::Removed;
 
@@ -60,12 +63,14 @@ pub(super) fn plan_step(
     }
 
     let (mut positions, mut removed) = (RoaringTreemap::new(), Removed::default());
+    let mut held = Vec::with_capacity(expired.len());
     for entry in &expired {
         let (position, label) = (entry.row.position, &entry.label);
         positions.insert(position);
         // No reader misses a transaction that was set aside.
         if view.part_at(position).is_some_and(|part| part.held.contains(position)) {
             step.removed += 1;
+            held.push(entry);
             removed.add_label(label.origin, &label.name, label.register.is_private, position);
             if label.register.is_private {
                 removed.add_number(label.register.id, label.origin, entry.number());
@@ -87,10 +92,54 @@ pub(super) fn plan_step(
         floor_unix_ms: step.floor.as_unix_ms(),
         labels: removed.labels(),
         numbers: removed.numbers(),
+        ranges: Some(record_ranges(&view, &held, shared.is_partial)),
     })));
     (group.unindexed, group.oldest_private, group.expired, group.is_closed) =
         (expired, oldest_private, step.removed, true);
     Ok(step)
+}
+
+/// The numbers of removed transactions, in the series that this peer's cursors use.
+fn record_ranges(view: &View, entries: &[&Entry], is_partial: bool) -> RangesRecord {
+    let to_range = |entry: &Entry, numbered: Numbered| {
+        RemovedRange::new(numbered, &entry.label.name, entry.row.key.published)
+    };
+    let (mut ranges, mut by_label) = (Vec::new(), BTreeMap::<&Label, Vec<&Entry>>::new());
+    for &entry in entries {
+        if is_partial && entry.private_register().is_none() {
+            by_label.entry(&entry.label).or_default().push(entry);
+        } else {
+            ranges.push(to_range(entry, entry.to_numbered()));
+        }
+    }
+    for mut entries in by_label.into_values() {
+        entries.sort_unstable_by_key(|entry| entry.row.sequence);
+        let numbers = read_register_numbers(view, &entries);
+        ranges.extend(entries.into_iter().zip(numbers).map(|(entry, numbered)| to_range(entry, numbered)));
+    }
+    RemovedRange::join_all(&mut ranges);
+    RangesRecord::new(&ranges, EvictedRanges::default(), 0)
+}
+
+/// The numbers within their open register of ascending transactions with one label. The index lacks them, but unless one is missing, the
+/// first and the last record tell them all. Damage must not stop retention, so an unreadable record keeps the number in the index.
+fn read_register_numbers(view: &View, entries: &[&Entry]) -> Vec<Numbered> {
+    let read = |entry: &&Entry| match view.read(&[entry.row.position]).as_deref() {
+        Ok([stored]) => Numbered::new(stored.position, stored.envelope.header(), true),
+        _ => entry.to_numbered(),
+    };
+    let [first, _, .., last] = entries else { return entries.iter().map(read).collect() };
+    let (first, last) = (read(first), read(last));
+    if first.stream == last.stream
+        && last.sequence.checked_sub(first.sequence) == Some(entries.len() as u64 - 1)
+    {
+        let numbers = entries.iter().zip(first.sequence..=last.sequence);
+        return numbers
+            .map(|(entry, sequence)| Numbered { position: entry.row.position, sequence, ..first })
+            .collect();
+    }
+    let (earlier, later) = entries.split_at(entries.len() / 2);
+    [read_register_numbers(view, earlier), read_register_numbers(view, later)].concat()
 }
 
 /// Adds the floor to a group, unless the log has it.

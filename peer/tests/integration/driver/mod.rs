@@ -162,6 +162,7 @@ async fn a_submission_is_on_disk_before_it_is_answered_and_reaches_the_remote_pe
             directory,
             own: alice.node.identity().id,
             cache_bytes_max: 8 << 20,
+            is_partial: false,
             idempotency_key_age: Duration::from_secs(86_400),
         };
         let (left, _) = Store::open_counting(&options).expect("it opens");

@@ -29,8 +29,8 @@ pub(super) struct IdentityRecord {
     pub(super) left_out: BTreeSet<usize>,
     /// Passed while a filter may have excluded them. Each needs a gap in the end, if it was wanted.
     pub(super) filtered: BTreeSet<usize>,
-    /// Passed on this disk, from which retention had removed them before the running process could note their numbers.
-    pub(super) forgotten: BTreeSet<(DiskId, usize)>,
+    /// Before the earliest transaction of the keeper at which a client has created or moved the cursor.
+    pub(super) before_earliest: BTreeSet<usize>,
     pub(super) acknowledged: BTreeMap<usize, Confirmation>,
     /// When each claim was first stored.
     pub(super) claims: BTreeMap<Option<Claim>, Micros>,
@@ -100,13 +100,12 @@ impl Account {
         self.filters_of(life).any(|(registers, _)| !registers.contains(&transaction.header().register))
     }
 
-    /// Whether the cursor owes its subscribers nothing more for a transaction, when it is served from the disk `server`. `is_usable`: a
-    /// disk still exists, and may know of the transaction's register.
+    /// Whether the cursor owes its subscribers nothing more for a transaction. `is_usable`: a disk still exists, and may know
+    /// of the transaction's register.
     pub(super) fn is_closed(
         &self,
         identity: CursorIdentity,
         transaction: &Transaction,
-        server: DiskId,
         is_usable: impl Fn(&DiskId) -> bool + Copy,
     ) -> bool {
         let (record, index, register) =
@@ -126,7 +125,7 @@ impl Account {
         };
         record.settled.contains(&index)
             || self.dropped.contains(&index)
-            || record.forgotten.contains(&(server, index))
+            || record.before_earliest.contains(&index)
             || record.left_out.contains(&index) && !is_after_start()
             || record.filtered.contains(&index) && (!is_wanted() || self.filter_gaps.iter().any(covers))
     }

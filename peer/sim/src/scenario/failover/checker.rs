@@ -9,9 +9,9 @@ use std::rc::Rc;
 use sorcha_peer_core::delivery::{CursorState, Series};
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::failover::{CursorIdentity, CursorReplica, ExchangeMessage, ParkedState, Stream};
-use sorcha_peer_core::types::TxId;
-use sorcha_peer_core::types::bounds::FRAME_BYTES_MAX;
-use sorcha_peer_cursors::{CursorWrite, Event, GapCause, StoreView, fails_over};
+use sorcha_peer_core::types::bounds::{FRAME_BYTES_MAX, PUBLISHED_AHEAD_MS_MAX};
+use sorcha_peer_core::types::{TxId, WallTime};
+use sorcha_peer_cursors::{Event, GapCause, START_TIMES_ORIGIN, StoreView, fails_over};
 
 use super::account::{Account, Confirmation, FilterGap};
 use super::disk::{Disk, DiskId, StoredCursor, Tenure};
@@ -28,8 +28,6 @@ const CRASH_REPEATS: Micros = SECOND;
 const CLAIMS_CROSS: Micros = 20 * MS;
 /// A worker may find no server between two crashes that both lie within this time.
 const CRASHES_IN_A_ROW: Micros = 12 * SECOND;
-/// A process that has had a cursor and a transaction for so long must remember the transaction when retention removes it.
-const NOTICED_WITHIN: Micros = 4 * SECOND;
 
 #[derive(Debug)]
 pub(super) struct Checker {
@@ -126,7 +124,7 @@ impl Checker {
                 account.record(identity).settled.insert(self.by_id[&stored.envelope.id()]);
             }
             Event::Gap(_, GapCause::OtherFilter) => {
-                account.filter_gaps.push(FilterGap { life: identity.life, registers, end: None })
+                account.filter_gaps.push(FilterGap { life: identity.life, registers, end: None });
             }
             Event::Gap(run, _) => {
                 let removed =
@@ -273,7 +271,6 @@ impl Checker {
         &mut self,
         disk: &Disk,
         name: &str,
-        write: &CursorWrite,
         old_cursor: Option<StoredCursor>,
         old_replica: Option<&CursorReplica>,
         now: Micros,
@@ -290,12 +287,7 @@ impl Checker {
             self.note_creation(disk, name, identity);
         }
         self.note_claim(disk, name, tenure, now);
-        // A subscription stores its whole state, whereas the import stores only runs.
-        let is_import =
-            fails_over(name) && matches!(write, CursorWrite::Change(it) if it.positions.position == 0);
-        let may_forget = is_import || old_state.is_none();
-        let mut skipped =
-            self.find_skipped_position(disk, name, identity, &old_state.unwrap_or_default(), may_forget);
+        let mut skipped = self.find_skipped_position(disk, name, identity, &old_state.unwrap_or_default());
         if let Some(replica) = changed {
             let old = old_replica.filter(|old| old.identity == replica.identity);
             skipped = skipped.or(self.find_skipped_in_replica(name, identity, &replica, old));
@@ -308,6 +300,22 @@ impl Checker {
         }
     }
 
+    /// A client creates or moves a cursor on this disk. The cursor does not want what retention has removed there. Nor does it want what
+    /// the disk never had, if that is older than all that it holds, and either older than a removed transaction or long overdue.
+    pub(super) fn note_start(&mut self, disk: &Disk, name: &str, identity: CursorIdentity, now: WallTime) {
+        let removed = disk.log.within((1, disk.log.head)).iter().take_while(|entry| !entry.is_held());
+        let overdue = WallTime::from_unix_ms(now.as_unix_ms() - PUBLISHED_AHEAD_MS_MAX);
+        let expired = removed.map(|entry| entry.transaction.header().published).fold(overdue, WallTime::max);
+        let early = self.published.iter().filter(|it| match (disk.log.find(&it.id()), it.header()) {
+            (Some(entry), _) => !entry.is_held(),
+            (None, Header { published, private, .. }) => {
+                *published <= expired && *published < disk.log.find_oldest(*private)
+            }
+        });
+        let early: Vec<usize> = early.map(|it| it.index).collect();
+        self.account(name).record(identity).before_earliest.extend(early);
+    }
+
     fn note_creation(&mut self, disk: &Disk, name: &str, identity: CursorIdentity) {
         let is_latest = self.mix.cursors.iter().any(|cursor| cursor.name == name && cursor.from_latest);
         let may_leave_out = is_latest || self.mix.has_moves && identity.life > 0;
@@ -317,8 +325,11 @@ impl Checker {
         record.start.from.get_or_insert(first);
         record.start.disks.insert(disk.id);
         let passed = disk.log.within((1, disk.cursors[name].state.position)).iter();
-        let early = passed
-            .filter(|entry| may_leave_out && entry.is_held() && entry.received.as_unix_ms() <= started_ms);
+        if !fails_over(name) {
+            let removed = passed.clone().filter(|entry| !entry.is_held());
+            record.before_earliest.extend(removed.map(|entry| entry.transaction.index));
+        }
+        let early = passed.filter(|entry| may_leave_out && entry.received.as_unix_ms() <= started_ms);
         record.left_out.extend(early.map(|entry| entry.transaction.index));
     }
 
@@ -346,7 +357,7 @@ impl Checker {
     ) -> bool {
         let (account, transaction) = (&self.accounts[name], &self.published[index]);
         let record = &account.identities[&identity];
-        if [&record.settled, &record.left_out, &account.dropped, &self.erased]
+        if [&record.settled, &record.left_out, &record.before_earliest, &account.dropped, &self.erased]
             .iter()
             .any(|set| set.contains(&index))
             || replica.parked.get(&transaction.id()).is_some_and(|entry| entry.state != ParkedState::Gone)
@@ -364,18 +375,14 @@ impl Checker {
         name: &str,
         identity: CursorIdentity,
         old: &CursorState,
-        may_forget: bool,
     ) -> Option<String> {
-        let (StoredCursor { state, created_at, .. }, replica) =
+        let (StoredCursor { state, .. }, replica) =
             (&disk.cursors[name], disk.replica(name).unwrap_or_default());
         let runs = [(1, state.position)].into_iter().chain(state.ahead.iter().copied());
         let changed = runs.filter(|run| old.ahead.binary_search(run).is_err());
         for entry in changed.flat_map(|run| old.lacks(run)).flat_map(|run| disk.log.within(run)) {
-            let (index, known_since) =
-                (entry.transaction.index, entry.arrived_at.max(disk.opened_at).max(*created_at));
-            if may_forget && entry.removed_at.is_some_and(|at| at < known_since + NOTICED_WITHIN) {
-                self.account(name).record(identity).forgotten.insert((disk.id, index));
-            } else if !self.admit_passing(name, identity, &replica, index) {
+            let index = entry.transaction.index;
+            if !self.admit_passing(name, identity, &replica, index) {
                 return Some(format!("the position of transaction {index}"));
             }
         }
@@ -390,7 +397,8 @@ impl Checker {
         old: Option<&CursorReplica>,
     ) -> Option<String> {
         let mut old_streams = old.into_iter().flat_map(|old| old.acknowledged.iter()).peekable();
-        for (stream, ranges) in replica.acknowledged.iter() {
+        for (stream, ranges) in replica.acknowledged.iter().filter(|(it, _)| it.origin != START_TIMES_ORIGIN)
+        {
             while old_streams.next_if(|(other, _)| *other < stream).is_some() {}
             let checked =
                 old_streams.next_if(|(other, _)| *other == stream).map(|(_, it)| it).unwrap_or_default();
@@ -463,7 +471,7 @@ impl Checker {
             });
             !stays_listed
                 && !self.erased.contains(&transaction.index)
-                && !account.is_closed(identity, transaction, disk.id, is_usable)
+                && !account.is_closed(identity, transaction, is_usable)
         };
         if let Some(first) = self.published.iter().find(is_open) {
             let Transaction { index, .. } = &**first;

@@ -5,14 +5,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use sorcha_peer_core::delivery::{CursorState, StoredErasure};
+use sorcha_peer_core::delivery::StoredErasure;
 use sorcha_peer_cursors::{Input, StoreView, fails_over};
 
 use super::disk::Disk;
 use super::environment::Environment;
 use super::executor::{MS, SECOND};
 use super::filters::RegisterSet;
-use super::log::LogEntry;
 use super::mix::{Faults, LOCAL_KEEPER, Retention};
 use super::origins::PRIVATE_ID;
 use super::process::Process;
@@ -186,19 +185,8 @@ fn apply_retention(process: &Process) {
     while !environment.is_healed.get() {
         let is_due = match (&environment.mix.retention, disk.log.held()) {
             (Retention::Ages(ages), [oldest, ..]) => oldest.arrived_at + ages[process.index] <= now,
-            (Retention::BehindCursors, [oldest, later @ ..]) => {
-                let is_done = |entry: &LogEntry| {
-                    environment.checker().is_long_acknowledged(entry.transaction.index, now)
-                };
-                // A keeper that was away learns from the next transaction that the cursor is beyond this one.
-                let is_beyond = |state: &CursorState| {
-                    state.has(oldest.position)
-                        || later.iter().find(|it| !state.has(it.position)).is_some_and(is_done)
-                };
-                let state_of = |name: &str| {
-                    disk.cursors.get(name).map(|cursor| cursor.state.clone()).unwrap_or_default()
-                };
-                is_done(oldest) && environment.mix.names().all(|name| is_beyond(&state_of(name)))
+            (Retention::BehindCursors, [oldest, ..]) => {
+                environment.checker().is_long_acknowledged(oldest.transaction.index, now)
             }
             _ => false,
         };
@@ -206,7 +194,8 @@ fn apply_retention(process: &Process) {
             return;
         }
         environment.checker().removals.insert((disk.id, disk.log.held()[0].transaction.index), now);
-        disk.log.remove_oldest(now);
+        let is_partial = disk.is_partial();
+        disk.log.remove_oldest(now, is_partial);
         environment.count("transactions removed by retention");
     }
 }

@@ -90,7 +90,7 @@ impl Connection {
         self.takes_over = false;
         match error {
             Some(CursorError::ServedElsewhere { keeper, is_in_use }) => {
-                self.follow(environment.index_of(keeper), is_in_use).await
+                self.follow(environment.index_of(keeper), is_in_use).await;
             }
             Some(CursorError::OtherFilter(_)) => {
                 environment.count("refusals of another filter");

@@ -11,8 +11,8 @@ use sorcha_peer_core::failover::{
     Claim, CursorChange, CursorIdentity, CursorReplica, FilterHistory, Replicas, ReplicatedCursor, Selection,
 };
 use sorcha_peer_core::register::RegisterId;
-use sorcha_peer_core::types::TxId;
-use sorcha_peer_cursors::{CursorWrite, StoreView, fails_over};
+use sorcha_peer_core::types::{TxId, WallTime};
+use sorcha_peer_cursors::{CursorWrite, RemovedRanges, StoreView, fails_over};
 
 use super::filters::decode_selection;
 use super::log::Log;
@@ -47,9 +47,8 @@ pub(super) struct Disk {
     pub(super) id: DiskId,
     pub(super) log: Log,
     pub(super) erasures: Vec<StoredErasure>,
-    /// The number and the time of the keeper's last start.
+    /// The number of the keeper's last start.
     pub(super) incarnation: u64,
-    pub(super) opened_at: Micros,
     pub(super) cursors: BTreeMap<String, StoredCursor>,
     replicas: Replicas,
     is_member: bool,
@@ -187,6 +186,19 @@ impl StoreView for Disk {
     fn may_have_removed(&self, from: u64, selection: &Selection) -> bool {
         let removed = self.log.within((from, self.log.head)).iter().take_while(|entry| !entry.is_held());
         removed.map(|entry| entry.transaction.header()).any(|it| selection.matches(&it.origin, &it.register))
+    }
+
+    fn removed_ranges(&self) -> Arc<RemovedRanges> {
+        Arc::clone(&self.log.removed_ranges)
+    }
+
+    fn last_unnumbered(&self) -> u64 {
+        0
+    }
+
+    fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime> {
+        let registers = [None].into_iter().chain(self.is_member.then_some(Some(PRIVATE_ID)));
+        registers.map(|register| (register, self.log.find_oldest(register))).collect()
     }
 
     fn private_id(&self, register: &str) -> Option<RegisterId> {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use sorcha_peer_core::delivery::{LogItem, Run, StartWindow, StoredTransaction};
 use sorcha_peer_core::failover::Numbered;
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{TxId, WallTime};
-use sorcha_peer_cursors::{LogData, LogRead, Start};
+use sorcha_peer_cursors::{LogData, LogRead, RemovedRange, RemovedRanges, Start};
 
 use super::origins::Transaction;
 use crate::queue::Micros;
@@ -44,6 +45,7 @@ pub(super) struct Log {
     entries: Vec<LogEntry>,
     /// Retention has removed so many of the first entries.
     removed: usize,
+    pub(super) removed_ranges: Arc<RemovedRanges>,
     by_id: BTreeMap<TxId, usize>,
     /// The last position that was assigned or left out.
     pub(super) head: u64,
@@ -66,8 +68,20 @@ impl Log {
         &self.entries[self.removed..]
     }
 
-    pub(super) fn remove_oldest(&mut self, now: Micros) {
-        self.entries[self.removed].removed_at = Some(now);
+    /// When the oldest held transaction of a private register, or of the open ones, was published.
+    pub(super) fn find_oldest(&self, register: Option<RegisterId>) -> WallTime {
+        let headers = self.held().iter().map(|entry| entry.transaction.header());
+        let times = headers.filter(|header| header.private == register).map(|header| header.published);
+        times.min().unwrap_or(WallTime::from_unix_ms(u64::MAX))
+    }
+
+    pub(super) fn remove_oldest(&mut self, now: Micros, is_partial: bool) {
+        let entry = &mut self.entries[self.removed];
+        entry.removed_at = Some(now);
+        let header = entry.transaction.header();
+        let numbered = Numbered::new(entry.position, header, is_partial);
+        let range = RemovedRange::new(numbered, &header.register, header.published);
+        Arc::make_mut(&mut self.removed_ranges).add(&[range]);
         self.removed += 1;
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use sorcha_peer_core::config::INCARNATION_SPREAD_MS;
 use sorcha_peer_core::delivery::position_before_start;
 use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::failover::Claim;
 use sorcha_peer_core::types::{Now, PeerId, Time};
 use sorcha_peer_cursors::{
     CursorError, CursorService, CursorWrite, Input, LogRead, Notice, OperationId, Output, PeerHealth, Reply,
@@ -64,7 +65,7 @@ impl Process {
         let (wall, started) = (environment.wall_at(index), environment.now());
         let incarnation = {
             let mut disk = disk.borrow_mut();
-            (disk.log.head, disk.opened_at) = (position_before_start(disk.log.head, wall, 0), started);
+            disk.log.head = position_before_start(disk.log.head, wall, 0);
             disk.incarnation =
                 disk.incarnation.max(wall.as_unix_ms()) + 1 + environment.draw(0..INCARNATION_SPREAD_MS);
             disk.incarnation
@@ -207,6 +208,7 @@ impl Process {
                 );
             }
             Output::Write(operation, name, write) => {
+                self.note_start(&name, &write);
                 let duration_max = match () {
                     () if environment.fault(0.0005) => 6 * SECOND,
                     () if environment.fault(0.02) => 300 * MS,
@@ -218,7 +220,7 @@ impl Process {
                 self.schedule(self.written_at.get(), Pending::Write(operation, name, write));
             }
             Output::Send(keeper, message) => {
-                environment.send(self.index, environment.index_of(keeper), &message)
+                environment.send(self.index, environment.index_of(keeper), &message);
             }
             Output::CheckDisclosure(keepers, registers) => {
                 let shared = |keeper: PeerId| -> BTreeSet<_> {
@@ -255,9 +257,20 @@ impl Process {
         let (cursor, replica) = (disk.cursors.get(name).cloned(), disk.replica(name));
         let applies = disk.write(name, write, now);
         if applies {
-            environment.checker().check_write(&disk, name, write, cursor, replica.as_deref(), now);
+            environment.checker().check_write(&disk, name, cursor, replica.as_deref(), now);
         }
         Ok(applies)
+    }
+
+    /// Tells the checker if a client creates or moves a cursor here, which is when this keeper makes its first claim.
+    fn note_start(&self, name: &str, write: &CursorWrite) {
+        let (CursorWrite::Change(change), disk) = (write, self.disk.borrow()) else { return };
+        let (identity, server) = (change.update.identity, self.environment.ids[self.index]);
+        if change.update.claim == Some(Claim { number: 1, server })
+            && disk.tenure(name).is_none_or(|(known, _)| known != identity)
+        {
+            self.environment.checker().note_start(&disk, name, identity, self.now().wall);
+        }
     }
 
     fn note_subscriptions(&self) {

@@ -93,7 +93,7 @@ impl OpenStream<'_> {
         while self.buffered.len() < BUFFERED_MAX && !process.is_answered(self.id) {
             match self.reader.poll_output(process.now().time, &*disk) {
                 ReaderOutput::Read(read) => {
-                    self.reader.handle(process.now(), disk.log.read(&read, disk.is_partial()), &*disk)
+                    self.reader.handle(process.now(), disk.log.read(&read, disk.is_partial()), &*disk);
                 }
                 ReaderOutput::Deliver(event) => {
                     environment.checker().check_event(&disk, name, *tenure, &event, environment.now());

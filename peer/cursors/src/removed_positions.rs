@@ -1,0 +1,131 @@
+//! Decides which of the positions that retention has emptied a cursor may pass without a gap.
+//!
+//! A removed transaction is *owed* if the cursor wants it and no keeper has acknowledged its number. Its position then stays
+//! unacknowledged, and becomes a gap when this peer serves the cursor.
+
+use std::slice;
+
+use sorcha_peer_core::delivery::{CursorState, Run};
+use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorReplica, Numbered, Selection};
+
+use crate::hidden_registers::list_selections;
+use crate::removed_ranges::{RemovedRange, RemovedRanges};
+use crate::start_times::read_start_times;
+use crate::storage::StoreView;
+
+fn overlap(one: Run, other: Run) -> bool {
+    one.0 <= other.1 && other.0 <= one.1
+}
+
+/// A cursor whose filters are not known, such as one of version 0.2.0, may want anything.
+fn is_wanted(range: &RemovedRange, selections: &[Selection]) -> bool {
+    selections.is_empty() || selections.iter().any(|selection| range.may_match(selection))
+}
+
+/// The runs that overlap `within` and may have an owed transaction, in any order.
+fn find_owed(
+    removed: &RemovedRanges,
+    replica: &CursorReplica,
+    selections: &[Selection],
+    within: Run,
+) -> impl Iterator<Item = Run> {
+    let evicted = removed.evicted();
+    let owes_evicted = within.0 <= evicted.position
+        && read_start_times(replica).get(&None).is_none_or(|start| evicted.published >= *start);
+    let owed = removed.iter().filter(move |range| {
+        overlap(range.positions, within)
+            && is_wanted(range, selections)
+            && !replica.acknowledged.covers_range(&range.stream, range.numbers)
+    });
+    owed.map(|range| range.positions).chain(owes_evicted.then_some((1, evicted.position)))
+}
+
+/// Whether the numbers prove that a subscriber with this filter misses nothing in a run of empty positions.
+pub(crate) fn is_settled(
+    store: &dyn StoreView,
+    replica: &CursorReplica,
+    selection: &Selection,
+    run: Run,
+) -> bool {
+    let removed = store.removed_ranges();
+    store.last_unnumbered() < run.0
+        && run.1 <= removed.last_position()
+        && find_owed(&removed, replica, slice::from_ref(selection), run).next().is_none()
+}
+
+/// Where a cursor starts that this peer learns of from another keeper: at `earliest`, unless it owes a transaction before that.
+pub(crate) fn find_replica_start(store: &dyn StoreView, replica: &CursorReplica, earliest: u64) -> u64 {
+    let (removed, selections) = (store.removed_ranges(), list_selections(replica));
+    let owed = find_owed(&removed, replica, &selections, (1, earliest));
+    owed.map(|(first, _)| first.saturating_sub(1)).fold(earliest, u64::min)
+}
+
+/// The positions in `after + 1..=end` that an import may pass. `held` has all unacknowledged transactions there.
+pub(crate) fn find_passable(
+    store: &dyn StoreView,
+    replica: &CursorReplica,
+    (mut after, end): (u64, u64),
+    held: &[Numbered],
+) -> Vec<Run> {
+    let (removed, last_unnumbered) = (store.removed_ranges(), store.last_unnumbered());
+    if removed.last_position() <= after {
+        return replica.acknowledged.find_positions(after, held);
+    }
+    let selections = list_selections(replica);
+    let owed = join_runs(find_owed(&removed, replica, &selections, (after + 1, end)).collect());
+    let owed = CursorState { position: 0, ahead: owed };
+    let numbered_part = |(from, to): Run| (from.max(last_unnumbered + 1), to.min(removed.last_position()));
+    let mut runs = Vec::new();
+    for &Numbered { position, stream, sequence } in held {
+        let is_acknowledged = replica.acknowledged.covers_range(&stream, (sequence, sequence));
+        if after + 1 < position {
+            // Positions without numbers are passed only before an acknowledged transaction, as version 0.2.0 does.
+            let empty = (after + 1, position - 1);
+            runs.extend(owed.lacks(if is_acknowledged { empty } else { numbered_part(empty) }));
+        }
+        runs.extend(is_acknowledged.then_some((position, position)));
+        after = position;
+    }
+    runs.extend(owed.lacks(numbered_part((after + 1, end))));
+    join_runs(runs)
+}
+
+fn join_runs(mut runs: Vec<Run>) -> Vec<Run> {
+    runs.sort_unstable();
+    runs.dedup_by(|(from, to), (_, last)| {
+        let touches = *from <= *last + 1;
+        if touches {
+            *last = (*last).max(*to);
+        }
+        touches
+    });
+    runs
+}
+
+/// The numbers of the removed ranges that a cursor has wholly `passed`, now that it has acknowledged these ascending runs.
+pub(crate) fn find_passed_numbers(
+    store: &dyn StoreView,
+    replica: &CursorReplica,
+    passed: &CursorState,
+    runs: &[Run],
+) -> AcknowledgedNumbers {
+    let (removed, mut numbers) = (store.removed_ranges(), AcknowledgedNumbers::default());
+    if runs.first().is_none_or(|(first, _)| *first > removed.last_position()) {
+        return numbers;
+    }
+    let (selections, kept_from) = (list_selections(replica), store.kept_from());
+    for range in removed.iter() {
+        let next_run = runs.get(runs.partition_point(|(_, to)| *to < range.positions.0));
+        // A restore or a longer retention can bring removed transactions back, at new positions.
+        let is_gone = || kept_from.get(&range.stream.private()).is_some_and(|from| range.published < *from);
+        // An import passes unwanted ranges too, which another keeper may still deliver under a wider filter.
+        if next_run.is_some_and(|run| overlap(*run, range.positions))
+            && is_wanted(range, &selections)
+            && is_gone()
+            && passed.lacks(range.positions).is_empty()
+        {
+            numbers.add(range.stream, &[range.numbers]);
+        }
+    }
+    numbers
+}

@@ -1,0 +1,70 @@
+//! Tells the other keepers where a cursor starts, so that they report no gap for what their retention has removed before that start.
+//!
+//! The keeper that creates a cursor may never have had those transactions, so it cannot name their numbers. It names a time of
+//! publication instead: one for the open registers, and one for each private register, because each has its own retention.
+//!
+//! The replica stores such a time as the range `time..` of a reserved stream. A merge therefore keeps the earliest time, only members
+//! learn that of a private register, and version 0.2.0 passes it on.
+
+use std::collections::BTreeMap;
+
+use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::failover::{CursorReplica, Stream};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
+use sorcha_peer_core::types::{PeerId, WallTime};
+
+use crate::effects::Context;
+use crate::keeper::Keeper;
+use crate::storage::{Start, StoreView};
+
+/// The origin of the reserved streams, which no peer has as its id. They sort first, and so are sent before any progress.
+pub const START_TIMES_ORIGIN: PeerId = PeerId::from_bytes([0; 32]);
+
+/// The start times in a replica or an update, by private register. `None` stands for the open registers.
+pub(crate) fn read_start_times(replica: &CursorReplica) -> BTreeMap<Option<RegisterId>, WallTime> {
+    let reserved = replica.acknowledged.iter().take_while(|(stream, _)| stream.origin == START_TIMES_ORIGIN);
+    reserved.map(|(stream, ranges)| (stream.private(), WallTime::from_unix_ms(ranges[0].0))).collect()
+}
+
+/// Adds the start times to the update that creates or moves a cursor.
+pub(crate) fn record_start(cx: &Context<'_>, keeper: &Keeper, start: Start, update: &mut CursorReplica) {
+    // A transaction may still arrive unless this peer has removed a later one, or it is old and this peer has caught up.
+    let is_caught_up = keeper.health.is_some_and(|health| health.is_caught_up);
+    let settled_ms =
+        if is_caught_up { cx.now.wall.as_unix_ms().saturating_sub(PUBLISHED_AHEAD_MS_MAX) } else { 0 };
+    let mut arrives_from_ms = BTreeMap::new();
+    for range in cx.store.removed_ranges().iter() {
+        let from_ms = arrives_from_ms.entry(range.stream.private()).or_insert(settled_ms);
+        *from_ms = range.published.as_unix_ms().saturating_add(1).max(*from_ms);
+    }
+    for (register, kept_from) in cx.store.kept_from() {
+        let wanted_from = if let Start::Time(time) = start { time.min(kept_from) } else { kept_from };
+        let start_ms = wanted_from.as_unix_ms().min(*arrives_from_ms.get(&register).unwrap_or(&settled_ms));
+        let series = register.map_or(Series::AllOpen, Series::Private);
+        let stream = Stream { incarnation: 0, origin: START_TIMES_ORIGIN, series };
+        update.acknowledged.add(stream, &[(start_ms, u64::MAX)]);
+    }
+    leave_out_removed(cx.store, None, update);
+}
+
+/// Acknowledges what this peer has removed before those start times of an update that its replica `known` lacks. That happens only once,
+/// because the cursor wants an old transaction that arrives later.
+pub(crate) fn leave_out_removed(
+    store: &dyn StoreView,
+    known: Option<&CursorReplica>,
+    update: &mut CursorReplica,
+) {
+    let mut times = read_start_times(update);
+    if let Some(known) = known.filter(|_| !times.is_empty()).map(read_start_times) {
+        times.retain(|register, _| !known.contains_key(register));
+    }
+    if times.is_empty() {
+        return;
+    }
+    for range in store.removed_ranges().iter() {
+        if times.get(&range.stream.private()).is_some_and(|start| range.published < *start) {
+            update.acknowledged.add(range.stream, &[range.numbers]);
+        }
+    }
+}
