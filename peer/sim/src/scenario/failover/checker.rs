@@ -334,12 +334,18 @@ impl Checker {
     }
 
     fn note_claim(&mut self, disk: &Disk, name: &str, tenure @ (identity, claim): Tenure, now: Micros) {
-        let (account, cursor) = (self.account(name), &disk.cursors[name]);
+        let (account, cursor) =
+            (self.accounts.get_mut(name).expect("a cursor of the mix"), &disk.cursors[name]);
         account.record(identity).claims.entry(claim).or_insert(now);
         let has_filter =
             !fails_over(name) || disk.replica(name).is_some_and(|replica| replica.filter.is_some());
         let Some(filter) = cursor.filter.as_ref().filter(|_| has_filter) else { return };
         let demand = account.filters.entry((tenure, RegisterSet::decode(filter))).or_default();
+        // A keeper with a new disk can repeat a claim, which does not revive the demand that was lost with the old disks.
+        if demand.disks.is_subset(&self.lost_disks) {
+            demand.from = None;
+            demand.disks.clear();
+        }
         // The filter with which a cursor is created has none before it.
         if demand.disks.is_empty() && cursor.created_at == now {
             demand.from = Some(0);
