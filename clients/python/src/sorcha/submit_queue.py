@@ -61,6 +61,9 @@ class SubmitQueue:
                 await self._send_next()
                 if is_last:
                     break
+                if not self._entries:
+                    # A caller that submits in a loop adds its next one now, which saves starting another task.
+                    await asyncio.sleep(0)
         finally:
             self._is_draining, self._sending = False, None
             while self._entries:
