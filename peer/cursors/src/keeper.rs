@@ -82,6 +82,10 @@ impl Keeper {
         }
     }
 
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.health.is_some_and(|health| health.is_caught_up)
+    }
+
     pub(crate) fn is_alone(&self, now: Time) -> bool {
         let has_links = self.health.is_none_or(|health| health.has_links);
         match &self.exchange {

@@ -155,8 +155,7 @@ impl Parts {
                 self.replication.announce();
             }
             Input::Health(health) => {
-                let is_caught_up =
-                    health.is_caught_up || self.keeper.health.is_some_and(|it| it.is_caught_up);
+                let is_caught_up = health.is_caught_up || self.keeper.is_caught_up();
                 if self.keeper.health.replace(PeerHealth { is_caught_up, ..health }) != self.keeper.health {
                     self.replication.announce();
                 }

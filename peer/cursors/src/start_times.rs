@@ -14,8 +14,6 @@ use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
-use crate::effects::Context;
-use crate::keeper::Keeper;
 use crate::storage::{Start, StoreView};
 
 /// The origin of the reserved streams, which no peer has as its id. They sort first, and so are sent before any progress.
@@ -28,24 +26,28 @@ pub(crate) fn read_start_times(replica: &CursorReplica) -> BTreeMap<Option<Regis
 }
 
 /// Adds the start times to the update that creates or moves a cursor.
-pub(crate) fn record_start(cx: &Context<'_>, keeper: &Keeper, start: Start, update: &mut CursorReplica) {
+pub(crate) fn record_start(
+    store: &dyn StoreView,
+    now: WallTime,
+    is_caught_up: bool,
+    start: Start,
+    update: &mut CursorReplica,
+) {
     // A transaction may still arrive unless this peer has removed a later one, or it is old and this peer has caught up.
-    let is_caught_up = keeper.health.is_some_and(|health| health.is_caught_up);
-    let settled_ms =
-        if is_caught_up { cx.now.wall.as_unix_ms().saturating_sub(PUBLISHED_AHEAD_MS_MAX) } else { 0 };
+    let settled_ms = if is_caught_up { now.as_unix_ms().saturating_sub(PUBLISHED_AHEAD_MS_MAX) } else { 0 };
     let mut arrives_from_ms = BTreeMap::new();
-    for range in cx.store.removed_ranges().iter() {
+    for range in store.removed_ranges().iter() {
         let from_ms = arrives_from_ms.entry(range.stream.private()).or_insert(settled_ms);
         *from_ms = range.published.as_unix_ms().saturating_add(1).max(*from_ms);
     }
-    for (register, kept_from) in cx.store.kept_from() {
+    for (register, kept_from) in store.kept_from() {
         let wanted_from = if let Start::Time(time) = start { time.min(kept_from) } else { kept_from };
         let start_ms = wanted_from.as_unix_ms().min(*arrives_from_ms.get(&register).unwrap_or(&settled_ms));
         let series = register.map_or(Series::AllOpen, Series::Private);
         let stream = Stream { incarnation: 0, origin: START_TIMES_ORIGIN, series };
         update.acknowledged.add(stream, &[(start_ms, u64::MAX)]);
     }
-    leave_out_removed(cx.store, None, update);
+    leave_out_removed(store, None, update);
 }
 
 /// Acknowledges what this peer has removed before those start times of an update that its replica `known` lacks. That happens only once,

@@ -158,7 +158,7 @@ impl Transition {
         let mut change = CursorChange::from(CursorReplica { history, ..self.result.clone() });
         if let Some((start, position)) = new {
             change.start = position;
-            record_start(cx, keeper, start, &mut change.update);
+            record_start(cx.store, cx.now.wall, keeper.is_caught_up(), start, &mut change.update);
         }
         self.writes.push_back(change.into());
         Ok(())
@@ -208,7 +208,7 @@ impl Transition {
             let filter = filter.map(|(selection, encoded)| share_filter(&selection, encoded));
             (self.result, self.needs_confirmation) = (self.result.claimed_by(keeper.me, filter), true);
             let mut update = CursorReplica { history, parked: old.parked.clone(), ..self.result.clone() };
-            record_start(cx, keeper, to, &mut update);
+            record_start(cx.store, cx.now.wall, keeper.is_caught_up(), to, &mut update);
             self.writes.push_back(CursorChange { start, ..update.into() }.into());
         } else {
             // The store replaces only a cursor that has a replica.
