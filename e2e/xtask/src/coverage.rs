@@ -60,7 +60,6 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         tests
             .env("CARGO_TARGET_DIR", &target)
             .env("CARGO_INCREMENTAL", "0")
-            .env("CARGO_PROFILE_DEV_DEBUG", "0")
             .env("RUSTC_WORKSPACE_WRAPPER", write_compiler_wrapper(&target)?)
             .env("LLVM_PROFILE_FILE", profiles.join(format!("%{PROFILES_PER_PROGRAM}m.profraw")));
         let status = tests.status().context("the tests do not start")?;

@@ -78,8 +78,10 @@ class AsyncPeer(Client):
 
         A call that is cancelled may still be published. An erasure cannot remove `headers`.
         """
-        upload = Upload(body, register, key, headers, private)
-        return (await self._send(upload, SubmitOptions(ack, float(patience), float(wait)))).id
+        receipt = await self.submit_with_receipt(
+            body, register, key=key, headers=headers, ack=ack, patience=patience, wait=wait, private=private
+        )
+        return receipt.id
 
     async def submit_with_receipt(
         self,
@@ -95,9 +97,7 @@ class AsyncPeer(Client):
     ) -> Receipt:
         """Like `submit`, and also says whether the transaction is private, a duplicate, and held by other peers."""
         upload = Upload(body, register, key, headers, private)
-        return await self._send(upload, SubmitOptions(ack, float(patience), float(wait)))
-
-    async def _send(self, upload: Upload, options: SubmitOptions) -> Receipt:
+        options = SubmitOptions(ack, float(patience), float(wait))
         if self._queue is None or not self._queue.is_current():
             self._queue = SubmitQueue(self._pool)
         try:

@@ -199,7 +199,11 @@ impl CursorDriver {
                 state.duty = Duty::HandedOver;
                 // Never undoes a `resume` that has come meanwhile.
                 let finish = |duty: &mut Duty| {
-                    *duty == Duty::Closing && std::mem::replace(duty, Duty::HandedOver) != *duty
+                    let is_closing = *duty == Duty::Closing;
+                    if is_closing {
+                        *duty = Duty::HandedOver;
+                    }
+                    is_closing
                 };
                 if self.node.serving().duty.send_if_modified(finish) {
                     tracing::info!(target: super::reports::FAILOVER_TARGET, "the cursors of applications are handed over");

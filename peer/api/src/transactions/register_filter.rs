@@ -56,12 +56,6 @@ impl RegisterFilter {
         self.named.is_empty() && self.access.readable().is_none()
     }
 
-    /// Whether a transaction of this register that arrived at this time is selected.
-    pub(crate) fn matches(&self, register: &str, is_private: bool, received: WallTime) -> bool {
-        self.matches_all()
-            || self.selects(register) && (is_private || !self.has_private_name(register, received))
-    }
-
     pub(crate) fn matches_stored(&self, stored: &StoredTransaction) -> bool {
         let header = stored.envelope.header();
         self.matches(&header.register, header.private.is_some(), stored.received)
@@ -97,7 +91,8 @@ impl RegisterFilter {
 
 impl RegisterRule for RegisterFilter {
     fn matches(&self, register: &str, is_private: bool, received: WallTime) -> bool {
-        Self::matches(self, register, is_private, received)
+        self.matches_all()
+            || self.selects(register) && (is_private || !self.has_private_name(register, received))
     }
 
     fn matches_gap(&self, register: Option<&str>) -> bool {

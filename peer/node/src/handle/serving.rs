@@ -88,9 +88,9 @@ pub fn describe_difference(peer: &str) -> String {
 pub struct Serving {
     /// Set by the port for applications.
     pub failover: watch::Sender<Failover>,
-    /// The task that keeps cursors moves it on from `Closing`.
+    /// The cursor service moves it on from `Closing`.
     pub duty: watch::Sender<Duty>,
-    /// Set by the port for applications and the task that keeps cursors.
+    /// Set by the port for applications and the cursor service.
     pub port: watch::Sender<PortState>,
     /// Held while a drain begins or ends.
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
