@@ -136,6 +136,11 @@ impl ErasureTable {
         private.and_then(|register| self.get(&register)).is_some_and(|known| known.ids.contains(id))
     }
 
+    /// Whether an erasure of any register names this id. The transaction is erased only if it belongs to that register.
+    pub(crate) fn names(&self, id: &TxId) -> bool {
+        self.registers.values().any(|known| known.ids.contains(id))
+    }
+
     pub(crate) fn covers(&self, envelope: &Envelope) -> bool {
         self.is_erased(envelope.header().private, &envelope.id())
     }

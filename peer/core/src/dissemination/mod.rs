@@ -253,9 +253,9 @@ impl Dissemination {
     }
 
     /// Lets `holder` supply the bodies of these transactions, where all earlier holders have answered that they lack them.
-    pub(crate) fn resume_transfers(&mut self, holder: PeerId, ids: &[TxId]) {
+    pub(crate) fn resume_transfers(&mut self, holder: PeerId, ids: &[TxId], ctx: &Context) {
         for id in ids {
-            self.bodies.resume(id, holder);
+            self.bodies.resume(id, holder, ctx.now.time);
         }
     }
 
@@ -310,6 +310,11 @@ impl Dissemination {
         let (tables, ..) = &mut self.split();
         match tables.operations.end(op) {
             Some(DisseminationOperation::LookUp(id)) => verification::looked_up(id, held, tables, net),
+            Some(DisseminationOperation::LookUpErased(id)) => {
+                if let [StoredAs::Private(register)] = held {
+                    net.ctx.erasures.undeliverable.insert(id, *register);
+                }
+            }
             Some(DisseminationOperation::AnswerHolds { link, ids }) => {
                 holds::answer_from_store(link, ids, held, tables, net);
             }

@@ -19,7 +19,7 @@ pub(super) fn deliver(peer: &mut Peer) {
             }
             Signal::Pushed { id } => sync.schedule.pushed(&id),
             Signal::Progressed { id } => sync.schedule.progressed(&id, ctx.now.time),
-            Signal::HeldBy { peer, ids } => dissemination.resume_transfers(peer, &ids),
+            Signal::HeldBy { peer, ids } => dissemination.resume_transfers(peer, &ids, ctx),
             Signal::UnknownCertificate { link, from } => {
                 // Other peers have had the origin's record for a while, so this peer has missed it.
                 membership.exchange.request_records(link, true, &membership.directory, links, ctx);

@@ -132,7 +132,7 @@ pub(crate) fn receive_unavailable(
     ctx: &mut Context,
 ) {
     for id in ids {
-        tables.bodies.drop_holder(id, &from);
+        tables.bodies.suspend_holder(id, &from, ctx.now.time);
         if tables.intake.get(id).is_none() {
             ctx.signal(Signal::Arrived { id: *id, is_kept: false });
         }

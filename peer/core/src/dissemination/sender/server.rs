@@ -73,6 +73,11 @@ impl Server {
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) {
+        if net.ctx.erasures.names(&id) && !net.ctx.erasures.undeliverable.contains_key(&id) {
+            // The remote peer asks again for as long as reconciliation lists the transaction. Hiding it there requires its register.
+            let op = tables.operations.begin(DisseminationOperation::LookUpErased(id), net.ctx);
+            net.ctx.output(Output::Lookup { op, ids: vec![id] });
+        }
         let private = tables.intake.private_register_of(&id);
         let may_wait = net.links.get(link).is_some_and(|session| session.may_know(private, net.ctx));
         // `wait_for` notes the link for each chunk that has not arrived yet; the download sends it then.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::swarm::{CHUNK_WAIT_MIN, Swarm};
-use super::transfer::{Request, Transfer, VerifiedChunk};
+use super::transfer::{Request, SUSPENDED_FOR, Transfer, VerifiedChunk};
 use crate::tree::Body;
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 use crate::view::Size;
@@ -135,16 +135,23 @@ impl Bodies {
     }
 
     /// Adds a holder to a transfer that has none left.
-    pub(crate) fn resume(&mut self, id: &TxId, holder: PeerId) {
+    pub(crate) fn resume(&mut self, id: &TxId, holder: PeerId, now: Time) {
         if let Some(transfer) = self.transfers.get_mut(id) {
-            transfer.resume(holder);
+            transfer.resume(holder, now);
         }
     }
 
-    /// Removes a holder that does not have the body after all. Its outstanding chunks are requested from other holders.
+    /// Removes a holder that cannot supply the body now. It may resume the transfer later.
+    pub(crate) fn suspend_holder(&mut self, id: &TxId, holder: &PeerId, now: Time) {
+        if let Some(transfer) = self.transfers.get_mut(id) {
+            transfer.drop_holder(holder, Some(now + SUSPENDED_FOR));
+        }
+    }
+
+    /// Removes a holder that must not be asked again. Its outstanding chunks are requested from other holders.
     pub(crate) fn drop_holder(&mut self, id: &TxId, holder: &PeerId) {
         if let Some(transfer) = self.transfers.get_mut(id) {
-            transfer.drop_holder(holder);
+            transfer.drop_holder(holder, None);
         }
     }
 
@@ -205,7 +212,7 @@ impl Bodies {
             return ChunkOutcome::Nothing;
         }
         let Some(waiting) = transfer.put(index, piece, now) else {
-            transfer.drop_holder(from);
+            transfer.drop_holder(from, None);
             return ChunkOutcome::Bad;
         };
         if let Some(swarm) = &mut transfer.swarm {
@@ -327,6 +334,22 @@ mod tests {
         assert!(bodies.requests(Time::ZERO, link).is_empty());
         assert!(bodies.release(&id, Time::ZERO));
         assert_eq!(bodies.requests(Time::ZERO, link)[0].id, next);
+    }
+
+    #[test]
+    fn the_only_holder_is_asked_again_after_it_could_not_read_the_body() {
+        let (holder, id) = (PeerId::of_uri("holder"), TxId::from_bytes([1; 32]));
+        let mut bodies = Bodies::new(1 << 30);
+        bodies.start(id, (30, Hash::from_bytes([0; 32])), &holder, &[holder], Time::ZERO);
+        let is_asked = |bodies: &mut Bodies, now: Time| {
+            bodies.resume(&id, holder, now);
+            !bodies.requests(now, link).is_empty()
+        };
+        bodies.suspend_holder(&id, &holder, Time::ZERO);
+        assert!(!is_asked(&mut bodies, Time::ZERO));
+        assert!(is_asked(&mut bodies, Time::ZERO + SUSPENDED_FOR));
+        bodies.drop_holder(&id, &holder);
+        assert!(!is_asked(&mut bodies, Time::ZERO + STALLED_AFTER));
     }
 
     #[test]

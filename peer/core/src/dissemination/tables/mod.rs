@@ -29,6 +29,8 @@ pub(crate) enum DisseminationOperation {
     Persist(TxId),
     /// Checks whether a received transaction is already stored.
     LookUp(TxId),
+    /// Finds the register of a transaction whose chunks were requested although an erasure names it.
+    LookUpErased(TxId),
     /// Checks which of these are stored, to answer the remote peer of a link.
     AnswerHolds {
         link: LinkId,

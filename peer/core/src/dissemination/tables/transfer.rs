@@ -18,6 +18,8 @@ use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 
 /// Holders remembered for one arriving transaction: the peers that its body can be requested from.
 pub(super) const SOURCES_MAX: usize = 16;
+/// A holder that could not supply a body is not asked again for this long. Guess: its disk may need some seconds to recover.
+pub(super) const SUSPENDED_FOR: Duration = Duration::from_secs(2);
 /// Other peers' requests that wait for chunks of one body; further ones are answered with `Unavailable`. Enough for the 128 peers of a row
 /// (the group that this peer relays to), each with a full window.
 pub(super) const WAITING_FOR_CHUNKS_MAX: usize = 4096;
@@ -68,8 +70,8 @@ pub(super) struct Transfer {
     again: BTreeSet<u32>,
     asked: BTreeMap<u32, (PeerId, Time)>,
     holders: Vec<Holder>,
-    /// Former holders, which did not have the body after all.
-    dropped: Vec<PeerId>,
+    /// Former holders, and from when they may be asked again, if ever.
+    dropped: BTreeMap<PeerId, Option<Time>>,
     /// Set if other receivers offer the chunks. The holders are then asked only while the swarm is stalled.
     pub(super) swarm: Option<Swarm>,
     pub(super) progress: Time,
@@ -100,17 +102,19 @@ impl Transfer {
         }
     }
 
-    pub(super) fn drop_holder(&mut self, holder: &PeerId) {
+    pub(super) fn drop_holder(&mut self, holder: &PeerId, until: Option<Time>) {
         if self.is_holder(holder) && self.dropped.len() < SOURCES_MAX {
-            self.dropped.push(*holder);
+            self.dropped.insert(*holder, until);
         }
         self.holders.retain(|known| known.peer != *holder);
         self.unlinked(holder);
     }
 
-    /// Adds a holder if none is left, unless it was one before.
-    pub(super) fn resume(&mut self, holder: PeerId) {
-        if self.holders.is_empty() && self.dropped.len() < SOURCES_MAX && !self.dropped.contains(&holder) {
+    /// Adds a holder if none is left, unless it is still dropped.
+    pub(super) fn resume(&mut self, holder: PeerId, now: Time) {
+        self.dropped.retain(|_, until| until.is_none_or(|until| now < until));
+        if self.holders.is_empty() && self.dropped.len() < SOURCES_MAX && !self.dropped.contains_key(&holder)
+        {
             self.add_holder(holder);
         }
     }

@@ -156,3 +156,14 @@ fn a_receiver_that_is_linked_only_to_the_origin_does_not_wait_for_offers() {
     let id = submit(&mut network);
     network.run_until(SECOND / 10, "it holds the body", |network| network.machines[2].disk.store.holds(&id));
 }
+
+#[test]
+fn a_body_arrives_soon_after_its_only_holder_can_read_again() {
+    let mut network = linked(2, |_, config| config.swarm_chunks_min = None);
+    let id = submit(&mut network);
+    network.machines[ORIGIN].disk.trouble.reads_fail = true;
+    network.run_for(SECOND);
+    assert!(network.probe.sent.iter().any(|(_, _, message)| matches!(message, Message::Unavailable { .. })));
+    network.machines[ORIGIN].disk.trouble.reads_fail = false;
+    network.run_until(30 * SECOND, "both hold it", |network| network.holders(&id) == 2);
+}
