@@ -39,7 +39,7 @@ use crate::message::Message;
 use crate::payload::Payload;
 use crate::register::{RegisterId, Scope, StoredAs};
 use crate::timers::Timer;
-use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
+use crate::types::bounds::{IDS_PER_FRAME_MAX, PUBLISHED_AHEAD_MS_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 use crate::view::DrainView;
 
@@ -195,8 +195,8 @@ impl Durability {
     pub(crate) fn receive_holds(&mut self, peer: &PeerId, ids: &[TxId], links: &Links, ctx: &mut Context) {
         self.confirmed(peer, ids, links, ctx);
         self.outbox.denied(peer, ids);
-        if !ids.is_empty() {
-            // There may be more to ask about.
+        if ids.iter().any(|id| !self.outbox.is_tracked(id)) {
+            // There may be more to ask about. If all of them still wait to be republished, the same question would repeat without a pause.
             self.wake_for_outbox(ctx);
         }
         if self.drain.is_some() {
@@ -245,10 +245,18 @@ impl Durability {
         links: &Links,
         ctx: &mut Context,
     ) {
-        if as_holder(peer, links).is_some() {
-            let floor = if scope == Scope::Private { self.renew_before } else { floor.max(ctx.store.floor) };
-            self.publish_again(floor, ctx);
+        if as_holder(peer, links).is_none() {
+            return;
         }
+        let own_floor = match links.clock_lead_ms(ctx) {
+            // Every linked peer would hold back a transaction with this clock's date, and a date can never be lowered again.
+            Some(lead_ms) if lead_ms > PUBLISHED_AHEAD_MS_MAX => return,
+            // Another clock confirms this one, so there is no need to wait until retention trusts it.
+            Some(_) => retention::coming_floor(ctx),
+            None => ctx.store.floor,
+        };
+        let floor = if scope == Scope::Private { self.renew_before } else { floor.max(own_floor) };
+        self.publish_again(floor, ctx);
     }
 
     /// Starts or updates a drain. `leaving`: other peers that leave too. `leave`: the other peers are told to forget this one afterwards.

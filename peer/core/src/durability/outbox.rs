@@ -352,6 +352,10 @@ impl Outbox {
         self.by_register.iter().map(|(private, ids)| (*private, due(ids))).collect()
     }
 
+    pub(super) fn is_tracked(&self, id: &TxId) -> bool {
+        self.followed.contains_key(id)
+    }
+
     /// Whether the store has set a tracked transaction aside, or may be about to.
     pub(super) fn is_returned(&self, id: &TxId) -> bool {
         self.followed.get(id).is_some_and(|followed| followed.is_returned)

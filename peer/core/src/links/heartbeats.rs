@@ -14,7 +14,7 @@ use crate::event::{SendPriority, TransportKind};
 use crate::message::{GoodbyeReason, PingNotice};
 use crate::timers::Timer;
 use crate::types::bounds::CLOCK_OFFSET_MS_MAX;
-use crate::types::{LinkId, PeerId, Time, WallTime};
+use crate::types::{LinkId, Now, PeerId, Time, WallTime};
 use crate::view::Size;
 
 /// The heartbeats of all links.
@@ -181,6 +181,7 @@ impl Heartbeats {
         let offset_ms = clock.zip(rtt).and_then(|(theirs, rtt)| measure_offset_ms(ctx.now.wall, theirs, rtt));
         let jump_ms = offset_ms.zip(session.clock_offset_ms).map_or(0, |(new, old)| new.abs_diff(old));
         session.clock_offset_ms = offset_ms.or(session.clock_offset_ms);
+        session.remote_clock = clock.map(|wall| Now { time: now, wall });
         if jump_ms > CLOCK_OFFSET_MS_MAX / 2 {
             // Only the pongs of the other links tell which of the two clocks was set.
             self.raise_alarm(links, now, ctx.config.heartbeat_interval);

@@ -113,6 +113,8 @@ pub(crate) struct Session {
     pub(crate) closure: Closure,
     /// How far the local wall clock is ahead of the remote peer's, in ms; `None` until that peer has sent its time.
     pub(crate) clock_offset_ms: Option<i64>,
+    /// The remote peer's wall clock in its last pong, with the local monotonic time at which that pong arrived.
+    pub(super) remote_clock: Option<Now>,
     /// Whether the remote peer requested anything in its last round of reconciliation.
     fetches: bool,
     pub(crate) bulk: Bulk,

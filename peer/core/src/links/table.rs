@@ -232,6 +232,17 @@ impl Links {
         ready.filter_map(|session| session.clock_offset_ms).collect()
     }
 
+    /// How far the local wall clock is ahead of the latest clock of the linked peers, in ms; `None` unless all have sent their time.
+    /// Unlike the measured offsets, it shows a jump of the local clock at once.
+    pub(crate) fn clock_lead_ms(&self, ctx: &Context) -> Option<u64> {
+        let lead_ms = |session: &Session| {
+            let remote = session.remote_clock?;
+            let passed_ms = ctx.now.time.since(remote.time).as_millis() as u64;
+            Some(ctx.now.wall.as_unix_ms().saturating_sub(remote.wall.as_unix_ms()).saturating_sub(passed_ms))
+        };
+        self.active().map(lead_ms).min().flatten()
+    }
+
     /// The number of pushes that more than half of the answering peers have yet to acknowledge.
     pub(crate) fn count_backlog(&self, ctx: &Context) -> usize {
         let answering =

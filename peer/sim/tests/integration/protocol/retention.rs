@@ -275,3 +275,32 @@ fn a_clock_that_is_behind_for_minutes_brings_no_expired_transaction_back() {
     network.run_for(3 * MINUTE);
     assert_eq!(held(&network), [1, 6]);
 }
+
+#[test]
+fn a_transaction_in_flight_when_all_clocks_jump_leaves_the_outbox_before_the_clocks_are_trusted() {
+    let mut network = keeping(2, &[(0, 60 * MINUTE), (1, 60 * MINUTE)]);
+    network.run_for(MINUTE);
+    network.submit(0, 1, b"in flight".to_vec());
+    network.set_clocks_ahead(Duration::from_secs(7 * 86_400));
+    network
+        .run_until(MINUTE, "it has left", |network| network.machines[0].peer().view().status().outbox == 0);
+    network.run_for(11 * MINUTE);
+    assert_eq!(held(&network), [1, 1], "its age counts anew");
+}
+
+#[test]
+fn a_peer_whose_clock_alone_is_ahead_gives_no_waiting_transaction_a_future_date() {
+    let mut network = keeping(2, &[(0, MINUTE)]);
+    network.run_for(MINUTE);
+    network.submit(0, 1, b"in flight".to_vec());
+    network.machines[0].wall_ahead_ms = 7 * DAY_MS;
+    network.run_for(2 * MINUTE);
+    assert_eq!(network.machines[0].journal.count(|event| matches!(event, Event::PublishedAgain { .. })), 0);
+    let is_question = |message: &Message| matches!(message, Message::HoldsRequest { .. });
+    let questions = network.probe.sent.iter().filter(|(_, _, message)| is_question(message)).count();
+    assert!(questions < 120, "{questions}");
+    network.machines[0].wall_ahead_ms = 0;
+    network.run_until(2 * MINUTE, "it has left", |network| {
+        network.machines[0].peer().view().status().outbox == 0
+    });
+}
