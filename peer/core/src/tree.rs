@@ -133,28 +133,34 @@ pub fn verify(leaf: Hash, index: u64, count: u64, proof: &[Hash], expected: &Has
 /// Computes the root of a tree of `count` leaves from `leaf` at `index` and its proof (RFC 9162 § 2.1.3.2). `None` if the proof has
 /// the wrong length or the index is out of range.
 pub fn root_by_proof(leaf: Hash, index: u64, count: u64, proof: &[Hash]) -> Option<Hash> {
+    let mut rest = proof.iter().copied();
+    let root = follow_proof(leaf, index, count, || rest.next(), |_, [left, right]| node(&left, &right))?;
+    rest.next().is_none().then_some(root)
+}
+
+/// Like [`root_by_proof`], but takes only as many hashes from `next_sibling` as the proof needs. `parent_of` gets a level and two
+/// siblings of that level, and returns their [`root`], which it may have cached.
+pub fn follow_proof(
+    leaf: Hash,
+    index: u64,
+    count: u64,
+    mut next_sibling: impl FnMut() -> Option<Hash>,
+    mut parent_of: impl FnMut(usize, [Hash; 2]) -> Hash,
+) -> Option<Hash> {
     if index >= count {
         return None;
     }
-    let (mut at, mut last) = (index, count - 1);
-    let mut hash = leaf;
-    for sibling in proof {
-        if last == 0 {
-            return None;
+    let (mut hash, mut at, mut last, mut level) = (leaf, index, count - 1, 0);
+    while last > 0 {
+        // A last node without a sibling rises unchanged.
+        if at & 1 == 1 {
+            hash = parent_of(level, [next_sibling()?, hash]);
+        } else if at < last {
+            hash = parent_of(level, [hash, next_sibling()?]);
         }
-        if at & 1 == 1 || at == last {
-            hash = node(sibling, &hash);
-            while at & 1 == 0 && at != 0 {
-                at >>= 1;
-                last >>= 1;
-            }
-        } else {
-            hash = node(&hash, sibling);
-        }
-        at >>= 1;
-        last >>= 1;
+        (at, last, level) = (at >> 1, last >> 1, level + 1);
     }
-    (last == 0).then_some(hash)
+    Some(hash)
 }
 
 #[cfg(test)]

@@ -80,17 +80,18 @@ impl FieldDecoder {
         };
         let count = u16::from_be_bytes([prefix[1], prefix[2]]);
         let index = u16::from_be_bytes([prefix[3], prefix[4]]);
-        if !(2..=HEADERS_MAX).contains(&usize::from(count)) || index >= count {
+        if !(2..=HEADERS_MAX).contains(&usize::from(count)) {
             return None;
         }
-        let mut node = tree::leaf(digest.as_bytes());
-        for (level, place) in tree::proof_nodes(u64::from(index), u64::from(count)) {
+        let next_sibling = || {
             let (sibling, after) = rest.split_first_chunk::<HASH_BYTES>()?;
-            let sibling = Hash::from_bytes(*sibling);
-            let siblings = if place.is_multiple_of(2) { [sibling, node] } else { [node, sibling] };
-            (node, rest) = (self.parent_of(level as usize, siblings), after);
-        }
-        Some(SignatureField::Batch { message: message(count, &node), der: rest })
+            rest = after;
+            Some(Hash::from_bytes(*sibling))
+        };
+        let parent_of = |level, siblings| self.parent_of(level, siblings);
+        let leaf = tree::leaf(digest.as_bytes());
+        let root = tree::follow_proof(leaf, index.into(), count.into(), next_sibling, parent_of)?;
+        Some(SignatureField::Batch { message: message(count, &root), der: rest })
     }
 
     fn parent_of(&mut self, level: usize, siblings: [Hash; 2]) -> Hash {
