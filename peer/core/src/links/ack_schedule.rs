@@ -57,10 +57,11 @@ impl AckSchedule {
         frames
     }
 
+    /// Also drops stale entries up to the first that is not stale, because each would wake the peer in vain.
     fn take_due(&mut self, now: Time, sessions: &mut Sessions) -> Vec<(LinkId, Frame)> {
         let mut all = Vec::new();
         while let Some((due, link)) = self.0.first().copied()
-            && due <= now
+            && (due <= now || sessions.get(&link).is_none_or(|session| session.acks.due() != Some(due)))
         {
             self.0.pop_first();
             let Some(session) = sessions.get_mut(&link) else { continue };
@@ -103,5 +104,18 @@ mod tests {
         assert_eq!((schedule.0.len(), schedule.next()), (0, None));
         schedule.mark(&mut sessions[&LinkId(1)], 3, at(60), AckTiming::Soon);
         assert_eq!(schedule.next(), Some(at(100)));
+    }
+
+    #[test]
+    fn acknowledgements_that_left_with_other_frames_wake_the_peer_only_once() {
+        let (mut schedule, mut sessions) = (AckSchedule::default(), sessions(5));
+        for (link, session) in &mut sessions {
+            schedule.mark(session, 1, at(link.0), AckTiming::Soon);
+            session.stamp(Message::Ack);
+        }
+        schedule.mark(&mut sessions[&LinkId(2)], 2, at(30), AckTiming::Soon);
+        assert_eq!(schedule.take_due(at(40), &mut sessions), []);
+        assert_eq!(schedule.next(), Some(at(70)));
+        assert_eq!(schedule.take_due(at(70), &mut sessions).len(), 1);
     }
 }
