@@ -15,8 +15,9 @@ pub(super) const BATCH_DELAY: Duration = Duration::from_millis(5);
 /// The batching delay in a network too small for a grid, while few pushes are missed. There the origin pushes to every peer and retries
 /// until acknowledged, so announcements only cover for an origin that died or lacks a link. Guess.
 pub(super) const BATCH_DELAY_DIRECT: Duration = Duration::from_millis(25);
-/// With this many ids a frame is worth sending early, beside a push. Guess: they then outweigh its header.
-const EARLY_SEND_IDS_MIN: usize = 12;
+/// With this many ids a frame is worth sending early, beside a push, which saves a socket write and a wake-up of its receiver. Guess: the
+/// ids then outweigh the frame's header.
+const EARLY_SEND_IDS_MIN: usize = 4;
 /// The batching delay of announcements to the successors (the peers of this row with the next ids), which only cover for a single lost
 /// push. With this delay a fetch still ends within the 3 s of docs/internals/benchmarks.md.
 pub(super) const BATCH_DELAY_SUCCESSORS: Duration = Duration::from_secs(1);

@@ -440,7 +440,7 @@ fn the_same_inputs_give_the_same_trace() {
 
 #[test]
 fn many_waiting_announcements_leave_with_the_next_push_and_few_wait_for_more() {
-    for (received, are_sent) in [(3, false), (20, true)] {
+    for (received, are_sent) in [(3, false), (4, true), (20, true)] {
         let mut network = linked(3);
         (0..received).for_each(|token| network.submit(1, token, vec![1]));
         network.run_for(network.delay() + Duration::from_millis(1));
