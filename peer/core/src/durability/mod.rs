@@ -372,8 +372,8 @@ impl Durability {
             let mut open: Vec<(bool, LinkId, FailureDomains)> =
                 open.map(|session| (session.was_sent(&id), session.link, session.apart)).collect();
             open.shuffle(&mut ctx.rng);
-            // Prefer peers that this peer pushed it to: they have it first.
-            open.sort_by_key(|(was_sent, ..)| !was_sent);
+            // Prefer peers that this peer pushed it to: they have it first. Among those, prefer peers that are asked anyway.
+            open.sort_by_key(|&(was_sent, link, _)| (!was_sent, was_sent && !questions.contains_key(&link)));
             // Ask one peer more than needed, in case one lacks the transaction.
             let outside = self
                 .holders
