@@ -302,6 +302,11 @@ impl FileWriter {
         is_unchanged || has_name(&self.file, &path, length_min)
     }
 
+    pub(crate) fn length(&self) -> Result<u64, StoreError> {
+        let failed = |error| StoreError::io(&self.folder.path.join(&self.name), error);
+        Ok(self.file.metadata().map_err(failed)?.len())
+    }
+
     pub(crate) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         let range = offset..offset + bytes.len() as u64;
         self.folder.call(Call::Write, &self.name, range, || self.file.write_all_at(bytes, offset))

@@ -12,6 +12,7 @@ use sorcha_peer_core::types::WallTime;
 use super::change::ChangeRecord;
 use super::frame::{Framing, Kind};
 use super::name::FileName;
+use super::padding::Padding;
 use super::record::{Record, StoredBody, Transaction, TransactionRecord, encode_tree};
 use super::segment::{Extent, PIECE_BYTES, Pieces};
 use crate::error::StoreError;
@@ -45,13 +46,16 @@ struct PendingCopy {
 pub(crate) struct SegmentWriter {
     file: FileWriter,
     framing: Framing,
-    /// The length of the file after the last sync.
+    /// Where the synced records end.
     synced_bytes: u64,
     /// The offset of `buffer` in the file.
     written_bytes: u64,
     buffer: Vec<u8>,
     /// The file may have bytes of a failed group behind `synced_bytes`.
     has_failed: bool,
+    padding: Padding,
+    /// Whether the next group may add padding. The caller knows if there is room for it.
+    pub(crate) may_pad: bool,
     /// The offsets of the first copies.
     certificates: HashMap<Vec<u8>, u32>,
     signature_ends: HashMap<Vec<u8>, u32>,
@@ -70,6 +74,8 @@ impl SegmentWriter {
             written_bytes: length,
             buffer: Vec::new(),
             has_failed: false,
+            padding: Padding::default(),
+            may_pad: false,
             certificates: HashMap::default(),
             signature_ends: HashMap::default(),
             pending_copies: Vec::new(),
@@ -99,10 +105,16 @@ impl SegmentWriter {
 
     /// Writes and syncs the copies that shared frames still lack. The segment is complete afterwards.
     pub(crate) fn seal(&mut self) -> Result<(), StoreError> {
+        self.remove_padding()?;
         for copy in &mut self.pending_copies {
             copy.has_near_copy = false;
         }
         self.commit(&[]).map(drop)
+    }
+
+    /// Makes the file end with its last synced record, and adds no padding from now on.
+    pub(crate) fn remove_padding(&mut self) -> Result<(), StoreError> {
+        self.padding.finish(&self.file, self.synced_bytes)
     }
 
     /// Writes records without a sync. Returns where each lies.
@@ -142,6 +154,9 @@ impl SegmentWriter {
 
     fn sync(&mut self) -> Result<(), StoreError> {
         if self.synced_bytes < self.written_bytes {
+            if self.may_pad {
+                self.padding.extend(&self.file, self.synced_bytes..self.written_bytes)?;
+            }
             self.file.sync()?;
             self.synced_bytes = self.written_bytes;
         }
@@ -151,6 +166,7 @@ impl SegmentWriter {
     /// After a failed sync the system may have dropped the written pages without an error for the next sync. So nothing is built on them.
     fn discard_unsynced(&mut self) {
         self.buffer.clear();
+        self.padding.reset();
         self.written_bytes = self.synced_bytes;
         self.has_failed = self.file.truncate(self.synced_bytes).is_err();
         let is_synced = |name: u32| u64::from(name) < self.synced_bytes;

@@ -17,8 +17,9 @@ use super::segment_scan::{ScannedSegment, scan_segment};
 use crate::error::StoreError;
 use crate::folder::Folder;
 use crate::log::change::Change;
-use crate::log::name::FileName;
+use crate::log::name::{FileName, SEGMENT};
 use crate::log::outline::Outline;
+use crate::log::padding::is_padding;
 use crate::log::record::Placement;
 use crate::log::scan::Scanned;
 use crate::log::tail::Tail;
@@ -151,7 +152,9 @@ impl<'a> Replay<'a> {
         let (certain, doubtful): (Vec<_>, Vec<_>) =
             scanned.damage.iter().cloned().partition(|range| range.start < synced_bytes || has_read_errors);
         self.findings.add_damage(name, &certain, &scanned);
-        if let Some(first) = doubtful.first() {
+        if let Some(first) = doubtful.first()
+            && !(first.end == length && is_padding(&self.folder.reader(name.with_extension(SEGMENT)), first))
+        {
             self.findings.notes.push(format!(
                 "the last write to segment {} is incomplete from byte {} on, as after a crash; the peer cannot tell that from damage, but has no record of having acknowledged it",
                 name.number, first.start

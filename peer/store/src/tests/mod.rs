@@ -13,6 +13,7 @@ mod lookup;
 mod losses;
 mod open;
 mod outbox;
+mod padding;
 pub(crate) mod parts;
 mod passing_faults;
 mod positions;

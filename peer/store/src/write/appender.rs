@@ -14,6 +14,7 @@ use crate::limits::Limits;
 use crate::log::change::{Change, SegmentBegin};
 use crate::log::name::{FileName, SEGMENT};
 use crate::log::outline::OutlineWriter;
+use crate::log::padding::PADDING_BYTES_MAX;
 use crate::log::record::Record;
 use crate::log::segment::Segment;
 use crate::log::tail::{TAIL_FILE, Tail};
@@ -109,6 +110,8 @@ impl Appender {
                 io::ErrorKind::FileTooLarge.into(),
             ));
         }
+        self.writer.may_pad =
+            before + PADDING_BYTES_MAX <= shared.limits.segment_bytes && !shared.folder.room.is_nearly_full();
         let committed = self.writer.commit(records).or_else(|error| {
             if !self.is_failing {
                 tracing::warn!(%error, "a write to the store has failed");
@@ -168,6 +171,9 @@ impl Appender {
         let is_in_place = self.writer.is_in_place();
         if is_in_place {
             self.writer.seal()?;
+        } else {
+            // The maintenance thread writes a deleted file back in its full length.
+            self.try_to_remove_padding();
         }
         self.reopen_tail(shared)?;
         let name = FileName::new(self.name.store, self.name.number + 1);
@@ -197,7 +203,14 @@ impl Appender {
         Ok(())
     }
 
-    pub(super) fn close(&self) {
+    fn try_to_remove_padding(&mut self) {
+        if let Err(error) = self.writer.remove_padding() {
+            tracing::debug!(%error, "could not remove the padding at the end of a log segment");
+        }
+    }
+
+    pub(super) fn close(&mut self) {
+        self.try_to_remove_padding();
         if let Err(error) = self.tail.sync() {
             tracing::debug!(%error, "could not sync the file `tail`, which records the end of the log");
         }

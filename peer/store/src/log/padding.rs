@@ -1,0 +1,77 @@
+//! Padding is filler after the last record of the open segment, which later groups overwrite.
+//!
+//! The sync of a file that has grown must also write its length and its new blocks to the file system's metadata. An overwrite saves that.
+//! Space from `fallocate` saves less, because the first write to each of its blocks still changes metadata.
+//!
+//! A sealed segment has no padding. After a crash, a start cuts it off like any other incomplete end.
+
+use std::ops::Range;
+
+use crate::error::StoreError;
+use crate::folder::{FileReader, FileWriter};
+
+/// The most padding that a segment has (measured: twice as much is no faster).
+pub(crate) const PADDING_BYTES_MAX: u64 = 128 * 1024;
+/// Padded bytes are written twice, which pays only for groups up to this size (guess).
+const SMALL_GROUP_BYTES_MAX: u64 = 16 * 1024;
+/// A segment is padded after so many small groups in a row (guess).
+pub(crate) const SMALL_GROUPS_MIN: u64 = 256;
+/// Differs from what a damaged disk usually returns, which is all zeros or all ones.
+pub(crate) const FILLER: u8 = 0x5c;
+const PAGE_BYTES: usize = 4096;
+
+/// The padding of one segment.
+#[derive(Default)]
+pub(super) struct Padding {
+    /// Small groups in a row.
+    small_groups: u64,
+    /// The offset at which the padding ends.
+    end: u64,
+    /// The file may have padding now, or after a power failure.
+    may_be_on_disk: bool,
+    /// A later segment may exist. A start would then report padding in this one as damage.
+    is_finished: bool,
+}
+
+impl Padding {
+    /// Notes the bytes of a group that was just written. Adds padding after them if the group has used it up and more is worthwhile.
+    pub(super) fn extend(&mut self, file: &FileWriter, group: Range<u64>) -> Result<(), StoreError> {
+        let is_small = group.end - group.start <= SMALL_GROUP_BYTES_MAX;
+        self.small_groups = if is_small { self.small_groups + 1 } else { 0 };
+        if self.is_finished || self.small_groups < SMALL_GROUPS_MIN || group.end <= self.end {
+            return Ok(());
+        }
+        (self.end, self.may_be_on_disk) = (group.end, true);
+        // Page by page: Linux caches a larger write as one folio, and would count all of it as dirty for each group.
+        for _ in 0..PADDING_BYTES_MAX / PAGE_BYTES as u64 {
+            let rest_of_page = &[FILLER; PAGE_BYTES][self.end as usize % PAGE_BYTES..];
+            file.write(self.end, rest_of_page)?;
+            self.end += rest_of_page.len() as u64;
+        }
+        Ok(())
+    }
+
+    /// Notes that a failed group is cut off with the padding. Its retry gets none, because the disk may be full.
+    pub(super) fn reset(&mut self) {
+        (self.small_groups, self.end) = (0, 0);
+    }
+
+    /// Durably cuts off the padding after the records, and adds none from now on.
+    pub(super) fn finish(&mut self, file: &FileWriter, records_end: u64) -> Result<(), StoreError> {
+        self.is_finished = true;
+        // A file that another program has cut must not get its length back.
+        if self.may_be_on_disk && file.length()? >= records_end {
+            file.truncate(records_end)?;
+            file.sync()?;
+        }
+        self.may_be_on_disk = false;
+        Ok(())
+    }
+}
+
+/// Whether these bytes of a segment are readable, and nothing but padding.
+pub(crate) fn is_padding(file: &FileReader, range: &Range<u64>) -> bool {
+    let length = range.end - range.start;
+    length <= PADDING_BYTES_MAX
+        && file.read(range.start, length as usize).is_ok_and(|bytes| bytes.iter().all(|byte| *byte == FILLER))
+}
