@@ -267,7 +267,10 @@ fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> 
     let listed = home.peer.solo.cli(&["register", "list", "-o", "json"])?.ok()?.json()?;
     let mut names = items(&listed["registers"]).iter().map(|register| text(&register["name"]));
     let dockets = names.find(|name| name.ends_with(".dockets")).with_context(|| listed.to_string())?;
+    // A running peer would notice the jump of its clock, and count nothing as expired.
+    home.peer.process.kill();
     clock.set(0)?;
+    home.peer.start()?;
     // What has expired is removed at once when the retention is lifted, and otherwise only after the clock was stable for a while.
     for age in ["10m", "none"] {
         home.peer.solo.cli(&["register", "set", dockets, "--retention-age", age])?.ok()?;
