@@ -270,7 +270,7 @@ impl Verifier {
         let ahead_ms = signed.declaration.issued_unix_ms.saturating_sub(wall_now().as_unix_ms());
         // A removed member may see no later declaration, so it never gets one with a corrected date. But it must not delete
         // transactions by an expiry that the wrong clock has set.
-        let is_safe_notice = removes(&signed.declaration, credentials.uri.as_str())
+        let is_safe_notice = is_notice_for(&signed.declaration, credentials.uri.as_str())
             && signed.declaration.expired_before_unix_ms == 0;
         if ahead_ms > PUBLISHED_AHEAD_MS_MAX && !is_safe_notice {
             let (uri, seconds) = (&chain.uri, ahead_ms / 1000);
@@ -281,10 +281,13 @@ impl Verifier {
     }
 }
 
-/// Whether this is the declaration that ended the membership of a peer.
-fn removes(declaration: &Declaration, peer: &str) -> bool {
-    let last = declaration.changes(peer, Role::Member).last();
-    last.is_some_and(|it| !it.is_grant && (it.number, &it.by) == (declaration.number, &declaration.signer))
+/// Whether this declaration ends the membership of a peer: it removes the peer, or an owner that may have added the peer meanwhile.
+fn is_notice_for(declaration: &Declaration, peer: &str) -> bool {
+    let mut removals = declaration
+        .history
+        .iter()
+        .filter(|it| !it.is_grant && (it.number, &it.by) == (declaration.number, &declaration.signer));
+    !declaration.has(peer, Role::Member) && removals.any(|it| &*it.peer == peer || it.role == Role::Owner)
 }
 
 /// The verified certificate chain of a declaration's signer, a peer or the operator, if that may still declare. The signature is not checked.

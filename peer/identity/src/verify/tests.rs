@@ -429,6 +429,14 @@ fn only_the_removed_member_accepts_a_removal_that_is_dated_ahead() {
     assert!(!accepts(&alice, &removal));
     assert!(!accepts(&bob, &grant));
     assert!(!accepts(&bob, &later));
+
+    // Carol may have added Bob without Alice's knowledge, and her removal voids that grant.
+    let mut with_carol = Edit::of(&first.declaration);
+    with_carol.members.entry("spiffe://one.test/net/carol".to_owned()).or_default().is_owner = true;
+    let appointment = first.declaration.edited(&with_carol, ALICE, ahead_ms).expect("allowed");
+    let dismissal = appointment.edited(&without_bob, ALICE, ahead_ms).expect("allowed");
+    assert!(accepts(&bob, &dismissal));
+    assert!(!accepts(&alice, &dismissal));
 }
 
 #[test]
