@@ -11,6 +11,7 @@ use std::time::Duration;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use crate::clock_trust::ClockTrust;
 use crate::config::{Identity, ProtocolConfig};
 use crate::copy_checks::CopyChecks;
 use crate::envelope::Header;
@@ -145,6 +146,7 @@ pub(crate) struct Context {
     pub(crate) began: Now,
     /// When the current input arrived.
     pub(crate) now: Now,
+    pub(crate) clock: ClockTrust,
     pub(crate) rng: ChaCha8Rng,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) store: StoreStatus,
@@ -183,6 +185,7 @@ impl Context {
             incarnation,
             began: now,
             now,
+            clock: ClockTrust::new(now),
             rng: ChaCha8Rng::seed_from_u64(seed),
             lifecycle: Lifecycle::default(),
             store,

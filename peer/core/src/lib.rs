@@ -18,6 +18,7 @@ pub mod address;
 mod backoff;
 pub mod ban;
 pub mod chunk_set;
+pub mod clock_trust;
 pub mod config;
 mod context;
 mod copy_checks;

@@ -90,7 +90,7 @@ impl Peer {
             traversal: Traversal::default(),
             dissemination: Dissemination::new(config.fetch_bytes_max, now),
             sync: Reconciliation::default(),
-            durability: Durability::new(outbox, now),
+            durability: Durability::new(outbox),
             registers: Registers::default(),
             erasures: Erasures::default(),
             restores: Restores::default(),
@@ -116,6 +116,7 @@ impl Peer {
     /// Changes the state once; drain `poll_output` afterwards.
     pub fn handle(&mut self, now: Now, input: Input) {
         self.context.now = now;
+        self.context.clock.observe(now);
         self.durability.retention.follow_clock(&mut self.context);
         self.dispatch_input(input);
         signals::deliver(self);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::failover::CursorReplica;
 use sorcha_peer_core::types::{Now, Time};
 
@@ -101,6 +102,8 @@ impl Effects {
 /// What every part of the service gets while it handles an input.
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
+    /// From the last `Input::Time`, so a jump of the wall clock since then does not show in it.
+    pub(crate) time_bounds: TimeBounds,
     pub(crate) store: &'a dyn StoreView,
     pub(crate) effects: &'a mut Effects,
 }

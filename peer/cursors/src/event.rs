@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{ExchangeMessage, ParkedEntry};
 use sorcha_peer_core::register::RegisterId;
@@ -63,6 +64,8 @@ pub enum Input {
     Keepers(Vec<PeerId>),
     /// Needed about once a second while there are other keepers.
     Health(PeerHealth),
+    /// Needed about once a second. Only this time ends the day for which a cursor holds transactions back.
+    Time(TimeBounds),
     Message(PeerId, ExchangeMessage),
     /// The answer to [`Output::CheckDisclosure`], for each keeper in its order.
     Disclosable(Vec<BTreeSet<RegisterId>>),

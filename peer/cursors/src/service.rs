@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::delivery::AckMode;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{CursorExchange, CursorReplica, ParkedEntry};
@@ -47,6 +48,7 @@ struct Parts {
     transitions: BTreeMap<Arc<str>, Transition>,
     replication: Replication,
     inbox: Inbox,
+    time_bounds: TimeBounds,
 }
 
 impl CursorService {
@@ -58,13 +60,15 @@ impl CursorService {
             transitions: BTreeMap::new(),
             replication: Replication::default(),
             inbox: Inbox::default(),
+            time_bounds: TimeBounds::default(),
         };
         Self { effects: Effects::default(), parts }
     }
 
     /// Takes an input. Call [`Self::poll_output`] afterwards until it returns nothing.
     pub fn handle(&mut self, now: Now, input: Input, store: &dyn StoreView) {
-        let (cx, parts) = (&mut Context { now, store, effects: &mut self.effects }, &mut self.parts);
+        let parts = &mut self.parts;
+        let cx = &mut Context { now, time_bounds: parts.time_bounds, store, effects: &mut self.effects };
         parts.dispatch(cx, input);
         parts.replication.advance(cx, &mut parts.keeper, &mut parts.sessions);
         parts.complete_transitions(cx);
@@ -160,6 +164,7 @@ impl Parts {
                     self.replication.announce();
                 }
             }
+            Input::Time(bounds) => self.time_bounds = bounds,
             Input::Message(from, message) => {
                 self.inbox.receive(cx, &mut self.keeper, from, message);
                 self.replication.announce();

@@ -106,7 +106,8 @@ impl Session {
         let Some(current) = self.history.current().filter(|it| it.passed < it.adopted) else {
             return Ok(self.progress.add_skipped(run)?);
         };
-        let is_overdue = cx.now.wall.as_unix_ms().saturating_sub(current.adopted) > HOLD_MS;
+        let ends_unix_ms = current.adopted.saturating_add(HOLD_MS);
+        let is_overdue = cx.time_bounds.trusted().is_some_and(|now| now.as_unix_ms() > ends_unix_ms);
         if self.held.is_empty() && !is_overdue {
             cx.notify(Notice::HoldsBack(Arc::clone(&self.name)));
         }

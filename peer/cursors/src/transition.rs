@@ -184,12 +184,14 @@ impl Transition {
     ) -> FilterHistory {
         let (mut history, author) =
             (replica.history.clone(), keeper.me.prefix() ^ keeper.incarnation.rotate_left(32));
+        // A clock that is behind must not shorten the day for which the cursor holds transactions back.
+        let now = cx.now.wall.max(cx.time_bounds.latest);
         if history.uses.is_empty()
             && let Some((stored, _)) = cx.store.cursor_filter(&self.name)
         {
-            history = adopt_selection(&history, &stored, author, cx.now.wall, cx.store);
+            history = adopt_selection(&history, &stored, author, now, cx.store);
         }
-        adopt_selection(&history, selection, author, cx.now.wall, cx.store)
+        adopt_selection(&history, selection, author, now, cx.store)
     }
 
     /// Progress only grows, so a new cursor takes the place of the old one. It keeps the filter and the parked transactions.

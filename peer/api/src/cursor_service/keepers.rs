@@ -1,10 +1,9 @@
-//! Brings the cursor service the messages of the other keepers, and the health of this peer.
+//! Brings the cursor service the messages of the other keepers, and the health of this peer and its clock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use sorcha_peer_core::failover::SILENCE_MAX;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_cursors::{CursorService, Input, PeerHealth};
 use sorcha_peer_net::transport::{KeeperMessage, Transport};
@@ -57,17 +56,12 @@ async fn report_health(
                 has_store_fault: status.store_fault.is_some(),
             }));
         }
-        let is_linked_half = keepers.len() == 1 && hears_any_peer(node).await?;
+        driver.handle(Input::Time(node.time_bounds().await?));
+        let is_linked_half = keepers.len() == 1 && node.hears_any_peer().await?;
         driver.is_linked_half_of_pair.store(is_linked_half, Ordering::Relaxed);
         let interval = if is_starting { STARTING_HEALTH_INTERVAL } else { HEALTH_INTERVAL };
         let _unchanged = tokio::time::timeout(interval, failover.changed()).await;
     }
-}
-
-/// A silent link stays open for longer than a client can wait, so the number of links does not tell.
-async fn hears_any_peer(node: &NodeHandle) -> Result<bool, Stopped> {
-    let peers = node.peers().await?;
-    Ok(peers.iter().filter_map(|known| known.peer.link.as_ref()).any(|link| link.silence < SILENCE_MAX))
 }
 
 async fn receive(driver: &Arc<CursorDriver>, mut messages: mpsc::Receiver<KeeperMessage>) {

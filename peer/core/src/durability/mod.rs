@@ -40,7 +40,7 @@ use crate::payload::Payload;
 use crate::register::{RegisterId, Scope, StoredAs};
 use crate::timers::Timer;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUBLISHED_AHEAD_MS_MAX, PUSH_BODY_BYTES_MAX};
-use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
+use crate::types::{LinkId, OpId, PeerId, Time, TxId, WallTime};
 use crate::view::DrainView;
 
 /// Longest delay before removals from the outbox are written to the store. A removal lost in a crash only costs another query. Guess: long
@@ -123,8 +123,8 @@ fn answer_holders(answers: impl IntoIterator<Item = HoldersAnswer>, ctx: &mut Co
 
 impl Durability {
     /// `outbox`: transactions in the store that no other peer is known to hold.
-    pub(crate) fn new(outbox: u64, now: Now) -> Self {
-        Self { outbox: Outbox::new(outbox), retention: Retention::new(now), ..Self::default() }
+    pub(crate) fn new(outbox: u64) -> Self {
+        Self { outbox: Outbox::new(outbox), ..Self::default() }
     }
 
     pub(crate) fn start(&mut self, ctx: &mut Context) {

@@ -2,13 +2,14 @@
 //! floor, the publication time before which this peer keeps and accepts nothing.
 //!
 //! The store removes the oldest first. It skips transactions that no other peer is known to hold, regardless of age and disk usage; a full
-//! disk refuses new transactions instead. Nothing is removed by age while the clock is not trusted (`CLOCK_STABLE_FOR`).
+//! disk refuses new transactions instead. Nothing is removed by age while the clock is not trusted (see `clock_trust`).
 //!
 //! If the floor lies in the future, either the clock was ahead or it is behind now. The peer then works with a provisional floor, and
 //! leaves the stored one and the open transactions alone until the clock is trusted or is set forward again.
 
 use std::time::Duration;
 
+use crate::clock_trust::{STEADY_AFTER, has_jumped};
 use crate::context::{Context, Operations};
 use crate::event::{Event, Output, RetentionLimits, RetentionStep, StoreFault};
 use crate::links::Links;
@@ -23,12 +24,6 @@ const RUN_INTERVAL: Duration = Duration::from_secs(5);
 /// any transaction is in flight.
 const RETAINED_AGE_MIN: Duration = Duration::from_secs(60);
 
-/// The wall clock is trusted once it has run without a jump for this long, or for the retention age if that is shorter. A clock that is
-/// briefly a year ahead must not delete everything. Guess: a wrong clock after a boot or resume is corrected by then.
-const CLOCK_STABLE_FOR: Duration = Duration::from_secs(600);
-/// Largest drift of the wall clock between two checks that does not count as a jump: more than any gradual correction.
-const CLOCK_DRIFT_MS_MAX: u64 = 10_000;
-
 /// Later than any deadline.
 const NEVER: Time = Time::from_micros(u64::MAX);
 
@@ -39,11 +34,9 @@ struct SuspendedFloor {
     since: Now,
 }
 
-/// When retention last ran, and since when the wall clock has kept pace with the monotonic clock.
+/// The state of retention between its runs.
 #[derive(Debug, Default)]
 pub(crate) struct Retention {
-    checked_at: Now,
-    stable_since: Time,
     suspended: Option<SuspendedFloor>,
     /// Runs of the store, each with whether it replaces a suspended floor.
     pub(crate) operations: Operations<bool>,
@@ -52,10 +45,6 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    pub(super) fn new(now: Now) -> Self {
-        Self { checked_at: now, stable_since: now.time, ..Self::default() }
-    }
-
     /// Keeps the floor from lying in the future, where it would refuse every new transaction. Runs before each input.
     pub(crate) fn follow_clock(&mut self, ctx: &mut Context) {
         let now = ctx.now;
@@ -73,20 +62,10 @@ impl Retention {
         }
     }
 
-    /// Returns how long the wall clock has run without a jump.
-    fn check_clock(&mut self, now: Now) -> Duration {
-        if has_jumped(self.checked_at, now) {
-            self.stable_since = now.time;
-        }
-        self.checked_at = now;
-        now.time.since(self.stable_since)
-    }
-
     /// Asks the store to remove the transactions beyond the retention limits.
     pub(crate) fn expire(&mut self, links: &mut Links, ctx: &mut Context) {
-        let (age, wall) = (ctx.config.retention_age, ctx.now.wall);
-        let stable_for = self.check_clock(ctx.now);
-        let is_trusted = stable_for >= stable_time_needed(ctx);
+        let (age, wall) = (ctx.config.retention_age, ctx.clock.undisputed_time());
+        let is_trusted = ctx.clock.is_steady_for(stable_time_needed(ctx));
         let floor_of = |(id, register): (&RegisterId, &Register)| {
             let (age, floor) = (
                 register.retention_age_ms.map_or(Duration::MAX, Duration::from_millis),
@@ -94,13 +73,13 @@ impl Retention {
             );
             // A floor above that of the age is what had expired under an earlier retention. A clock that is ahead does not add to it.
             let is_due = floor > before(wall, age)
-                || register.retention_age_ms.is_some() && stable_for >= age.min(CLOCK_STABLE_FOR);
+                || register.retention_age_ms.is_some() && ctx.clock.is_steady_for(age);
             (register.has_transactions && is_due).then_some((*id, floor))
         };
         let private: Vec<(RegisterId, WallTime)> = ctx.registers.iter().filter_map(floor_of).collect();
         let mut limits = RetentionLimits {
             bytes_max: ctx.config.retention_bytes.unwrap_or(u64::MAX),
-            keep_from: before(wall, RETAINED_AGE_MIN),
+            keep_from: before(ctx.now.wall, RETAINED_AGE_MIN),
             ..RetentionLimits::default()
         };
         if is_trusted {
@@ -192,11 +171,5 @@ fn before(wall: WallTime, age: Duration) -> WallTime {
 
 /// How long the wall clock must run without a jump before it is trusted.
 fn stable_time_needed(ctx: &Context) -> Duration {
-    ctx.config.retention_age.map_or(CLOCK_STABLE_FOR, |age| age.min(CLOCK_STABLE_FOR))
-}
-
-/// Whether the wall clock has not kept pace with the monotonic clock.
-fn has_jumped(earlier: Now, now: Now) -> bool {
-    let passed = u64::try_from(now.time.since(earlier.time).as_millis()).unwrap_or(u64::MAX);
-    earlier.wall.as_unix_ms().saturating_add(passed).abs_diff(now.wall.as_unix_ms()) > CLOCK_DRIFT_MS_MAX
+    ctx.config.retention_age.map_or(STEADY_AFTER, |age| age.min(STEADY_AFTER))
 }

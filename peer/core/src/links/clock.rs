@@ -92,6 +92,9 @@ impl ClockWatch {
     /// Reports when the local wall clock becomes wrong or right again. Returns whether it has just become right. `offsets_ms`: how far
     /// it is ahead of each linked peer.
     pub(crate) fn check(&mut self, offsets_ms: Vec<i64>, ctx: &mut Context) -> bool {
+        if let Comparison { offset_ms: Some(lead_ms), apart, .. } = self.compare(offsets_ms.clone()) {
+            ctx.clock.record_comparison(lead_ms, apart);
+        }
         // Every new link is pinged at once, so all linked peers have sent their time within one interval.
         let interval = ctx.config.heartbeat_interval;
         let is_wrong = self.update(offsets_ms.clone(), ctx.now.time, interval);

@@ -191,6 +191,12 @@ impl Session {
         ]
     }
 
+    /// How long the remote peer has not been heard, without the time for which a quiet link has put off its ping.
+    pub(crate) fn silence(&self, now: Time, interval: Duration) -> Duration {
+        now.since(self.liveness.last_received.time)
+            .saturating_sub(self.liveness.idle(now).saturating_sub(interval))
+    }
+
     pub(crate) fn view(&self, now: Time, interval: Duration) -> LinkView {
         LinkView {
             link: self.link,
@@ -201,9 +207,7 @@ impl Session {
             rtt: self.rtt.smoothed(),
             since: self.since.wall,
             clock_fault: self.clock_offset_ms.and_then(peer_fault),
-            silence: now
-                .since(self.liveness.last_received.time)
-                .saturating_sub(self.liveness.idle(now).saturating_sub(interval)),
+            silence: self.silence(now, interval),
             lacks: self.capabilities.lacks(),
         }
     }

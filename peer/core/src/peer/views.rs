@@ -5,9 +5,11 @@ use std::sync::Arc;
 use super::Peer;
 use super::register_views::RegisterViews;
 use crate::ban::Ban;
+use crate::clock_trust::TimeBounds;
 use crate::dissemination::PENDING_MAX;
 use crate::erasure::ErasuresView;
 use crate::event::TransportKind;
+use crate::failover::SILENCE_MAX;
 use crate::failure_domain::FailureDomain;
 use crate::links::budget::LOADS_MAX;
 use crate::register::RegisterId;
@@ -69,6 +71,17 @@ impl Views<'_> {
             registers: self.register_views().counts(),
             refused_registers: ctx.refusals.views(&ctx.registers, ctx.now.time),
         }
+    }
+
+    /// What time it may really be.
+    pub fn time_bounds(&self, now: Now) -> TimeBounds {
+        self.peer.context.clock.bounds(now)
+    }
+
+    /// Whether a linked peer was heard within [`SILENCE_MAX`]. A silent link stays open for much longer.
+    pub fn hears_any_peer(&self, now: Now) -> bool {
+        let interval = self.peer.context.config.heartbeat_interval;
+        self.peer.links.active().any(|session| session.silence(now.time, interval) < SILENCE_MAX)
     }
 
     fn register_views(&self) -> RegisterViews<'_> {

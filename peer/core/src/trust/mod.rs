@@ -19,6 +19,8 @@ use crate::types::{Address, PeerId, WallTime};
 
 /// Ban expiry is checked at least this often, because the wall clock may have been changed.
 const EXPIRY_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// Between two checks while the wall clock may be ahead. That doubt can end at any time.
+const DOUBTED_CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The trust subsystem.
 #[derive(Debug, Default)]
@@ -62,8 +64,11 @@ impl Trust {
     /// Schedules the next check for expired bans.
     pub(crate) fn plan_end_of_bans(&self, ctx: &mut Context) {
         if let Some(end) = self.bans.next_end() {
-            let left = Duration::from_millis(end.as_unix_ms().saturating_sub(ctx.now.wall.as_unix_ms()));
-            ctx.wake_in(Timer::Bans, left.min(EXPIRY_CHECK_INTERVAL_MAX));
+            let now = ctx.clock.bounds(ctx.now).earliest;
+            let left = Duration::from_millis(end.as_unix_ms().saturating_sub(now.as_unix_ms()));
+            let interval =
+                if now < ctx.now.wall { DOUBTED_CLOCK_CHECK_INTERVAL } else { EXPIRY_CHECK_INTERVAL_MAX };
+            ctx.wake_in(Timer::Bans, left.min(interval));
         }
     }
 

@@ -296,6 +296,8 @@ impl Driver {
             }
             Command::Quarantine(sender) => reply(sender, self.core.view().quarantine()),
             Command::Status(sender) => reply(sender, self.core.view().status()),
+            Command::TimeBounds(sender) => reply(sender, self.core.view().time_bounds(self.clock.now())),
+            Command::HearsAnyPeer(sender) => reply(sender, self.core.view().hears_any_peer(self.clock.now())),
             Command::Peers(sender) => reply(sender, self.peers()),
             Command::OwnedRegisters(sender) => reply(sender, self.core.view().owned_registers()),
             Command::RegisterNames(sender) => reply(sender, self.core.view().register_names()),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
+use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::erasure::{ErasuresView, SignedErasure};
 use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
 use sorcha_peer_core::failover::SharedKey;
@@ -88,6 +89,8 @@ pub enum Command {
         reply: oneshot::Sender<Result<Accepted, SubmitRefused>>,
     },
     Status(oneshot::Sender<StatusView>),
+    TimeBounds(oneshot::Sender<TimeBounds>),
+    HearsAnyPeer(oneshot::Sender<bool>),
     /// Counts the other peers that hold a transaction durably, as soon as `wanted` do or after `wait`.
     AwaitHolders {
         id: TxId,

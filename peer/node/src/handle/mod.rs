@@ -23,6 +23,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
+use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::erasure::ErasuresView;
 use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
 use sorcha_peer_core::failover::ServingPeers;
@@ -374,6 +375,16 @@ impl NodeHandle {
     /// The status of the peer.
     pub async fn status(&self) -> Result<StatusView, Stopped> {
         self.ask(Command::Status).await
+    }
+
+    /// What time it may really be, for actions that cannot be undone.
+    pub async fn time_bounds(&self) -> Result<TimeBounds, Stopped> {
+        self.ask(Command::TimeBounds).await
+    }
+
+    /// Whether a linked peer was heard in the last few seconds.
+    pub async fn hears_any_peer(&self) -> Result<bool, Stopped> {
+        self.ask(Command::HearsAnyPeer).await
     }
 
     /// The full names of the private registers that this peer is or was a member of, in order.

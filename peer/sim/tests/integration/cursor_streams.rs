@@ -1,24 +1,26 @@
-//! Tests which stream of a cursor `CursorService` lets read and acknowledge.
+//! Tests which stream of a cursor `CursorService` lets read and acknowledge, and how long a stream holds transactions back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::delivery::{CursorState, StoredErasure};
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{CursorReplica, Replicas, ReplicatedCursor, Selection};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Now, PeerId, Time, TxId, WallTime};
 use sorcha_peer_cursors::{
-    ClientKind, CursorError, CursorService, CursorWrite, Filter, Input, Mark, Members, Output, RegisterRule,
-    RemovedRanges, Reply, Request, RequestId, SUBSCRIPTIONS_MAX, Start, StoreView, Subscription,
+    ClientKind, CursorError, CursorService, CursorWrite, Filter, Input, Mark, Members, Notice, Output,
+    RegisterRule, RemovedRanges, Reply, Request, RequestId, SUBSCRIPTIONS_MAX, Start, StoreView,
+    Subscription,
 };
 
 const NOW: Now = Now { time: Time::ZERO, wall: WallTime::CLOCK_SET_MIN };
 
-/// A store in which every local cursor exists.
+/// A store in which every local cursor exists. All cursors have the same replica, if any.
 #[derive(Default)]
-struct Cursors(BTreeMap<Arc<str>, CursorState>);
+struct Cursors(BTreeMap<Arc<str>, CursorState>, Option<Arc<CursorReplica>>);
 
 impl StoreView for Cursors {
     fn head(&self) -> u64 {
@@ -40,7 +42,7 @@ impl StoreView for Cursors {
         None
     }
     fn replica(&self, _: &str) -> Option<Arc<CursorReplica>> {
-        None
+        self.1.clone()
     }
     fn replicas(&self) -> Replicas {
         Replicas::new()
@@ -209,4 +211,22 @@ fn the_oldest_ended_readers_are_evicted_at_the_limit() {
     let is_known = |name: &String| peer.reader(name).1 > 0;
     assert!(!names[..excess].iter().any(is_known) && names[excess..].iter().all(is_known));
     assert_eq!(peer.reader("open"), (true, open));
+}
+
+#[test]
+fn only_a_trusted_time_ends_the_holding_back() {
+    let adopted = WallTime::from_unix_ms(NOW.wall.as_unix_ms() - 25 * 3_600_000);
+    let mut replica = CursorReplica::default();
+    replica.history.adopt(&Selection::default(), 1, adopted);
+    for (earliest, is_steady, passes) in
+        [(NOW.wall, false, false), (adopted, true, false), (NOW.wall, true, true)]
+    {
+        let mut peer = Peer::start(1);
+        peer.store.1 = Some(Arc::new(replica.clone()));
+        let (_, generation) = peer.open("a");
+        peer.handle(Input::Time(TimeBounds { earliest, latest: NOW.wall, is_steady }));
+        peer.handle(Input::Streamed { cursor: "a".into(), generation, mark: Mark::Held((1, 1)) });
+        let mut outputs = std::iter::from_fn(|| peer.service.poll_output());
+        assert_eq!(outputs.any(|output| matches!(output, Output::Notice(Notice::Passes(_)))), passes);
+    }
 }

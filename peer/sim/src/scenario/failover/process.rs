@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::config::INCARNATION_SPREAD_MS;
 use sorcha_peer_core::delivery::position_before_start;
 use sorcha_peer_core::event::StoreFault;
@@ -171,6 +172,9 @@ impl Process {
             has_links: self.environment.isolated.get() != Some(self.index),
             has_store_fault: now < self.faulty_until.get(),
         }));
+        // Skipped time stands for time that has really passed, so it is no jump.
+        let wall = self.now().wall;
+        self.handle(Input::Time(TimeBounds { earliest: wall, latest: wall, is_steady: true }));
         self.schedule(
             now + if self.service.borrow().has_started() { SECOND } else { 200 * MS },
             Pending::Health,

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use sorcha_peer_core::event::Event;
+use sorcha_peer_core::ban::{Ban, BannedBy, Subject};
+use sorcha_peer_core::event::{Event, Input};
 use sorcha_peer_core::message::Message;
-use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_core::view::{ClockView, State};
 
 use super::Network;
@@ -114,5 +115,22 @@ fn the_clock_offset_of_an_older_peer_is_unknown() {
     network.run_for(30 * SECOND);
     for machine in &network.machines {
         assert_eq!(machine.peer().view().status().clock, ClockView::default());
+    }
+}
+
+#[test]
+fn a_jump_of_the_clock_does_not_end_a_ban() {
+    let mut network = with_clocks(&[0, 0]);
+    let since = network.now_at(0).wall;
+    for (name, length_ms) in [("short", 10_000), ("long", 60_000)] {
+        let subject = Subject::Peer(PeerId::of_uri(name));
+        let until = Some(WallTime::from_unix_ms(since.as_unix_ms() + length_ms));
+        let (name, reason) = (name.to_owned(), String::new());
+        network.input(0, Input::Ban(Ban { subject, name, by: BannedBy::Person, reason, since, until }));
+    }
+    network.machines[0].wall_ahead_ms = 60 * MINUTE_MS;
+    for remaining in [1, 0] {
+        network.run_for(40 * SECOND);
+        assert_eq!(network.machines[0].peer().view().status().bans, remaining);
     }
 }

@@ -304,3 +304,14 @@ fn a_peer_whose_clock_alone_is_ahead_gives_no_waiting_transaction_a_future_date(
         network.machines[0].peer().view().status().outbox == 0
     });
 }
+
+#[test]
+fn a_clock_that_stays_ahead_of_two_peers_expires_by_their_time() {
+    let mut network = keeping(3, &[(0, 15 * MINUTE)]);
+    submit_every_second(&mut network, 1, 0..5);
+    network.machines[0].wall_ahead_ms = DAY_MS;
+    network.run_for(12 * MINUTE);
+    assert_eq!(held(&network), [5, 5, 5]);
+    network.run_for(4 * MINUTE);
+    assert_eq!(held(&network), [0, 5, 5]);
+}
