@@ -1,4 +1,5 @@
-//! Stores transactions from a backup. They pass the same checks as transactions from another peer.
+//! Stores transactions from a backup. They pass the same checks as transactions from another peer, except that they may be dated in the
+//! future: other peers delay such a transaction until its date, so the backup may have its only copy.
 //!
 //! A batch goes through three steps: lookup in the store, verification, and writing. Each step finishes for the whole batch
 //! before the next begins, which preserves the order of the transactions. Other peers fetch them when they next compare their
@@ -16,7 +17,7 @@ use crate::event::{
     Output, RestoreOutcome, RestoreRefusal, RestoredTransaction, StoreFault, Verdict, Verifiable,
 };
 use crate::register::{RegisterId, StoredAs};
-use crate::types::bounds::{BODY_BYTES_MAX, PUBLISHED_AHEAD_MS_MAX};
+use crate::types::bounds::BODY_BYTES_MAX;
 use crate::types::{OpId, PeerId, WallTime};
 
 /// Batches under way; a further one fails. The caller bounds their size.
@@ -187,9 +188,6 @@ fn check(
         _ => {}
     }
     check_retention(header, published, ctx)?;
-    if published.as_unix_ms() > ctx.now.wall.as_unix_ms().saturating_add(PUBLISHED_AHEAD_MS_MAX) {
-        return Err(RestoreRefusal::Future);
-    }
     if body.is_none() && !ctx.erasures.covers(envelope) {
         return Err(RestoreRefusal::UnknownErasure(register()));
     }
@@ -214,13 +212,26 @@ fn check_retention(header: &Header, published: WallTime, ctx: &Context) -> Resul
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::time::Duration;
 
     use super::*;
     use crate::config::{Identity, ProtocolConfig};
     use crate::context::StoreStatus;
     use crate::testing::envelope;
+    use crate::tree::Body;
+    use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
     use crate::types::{Now, Time};
+
+    #[test]
+    fn a_transaction_from_a_clock_that_was_ahead_is_restored() {
+        let identity = Identity { uri: "spiffe://test/test/me".to_owned() };
+        let now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(0) };
+        let ctx = Context::new(ProtocolConfig::default(), identity, 1, 1, StoreStatus::new(0, now.wall), now);
+        let (envelope, body) = (envelope(1, 1), Some(Arc::new(Body::new(vec![1_u8].into()))));
+        assert!(envelope.key().published.as_unix_ms() > PUBLISHED_AHEAD_MS_MAX);
+        assert_eq!(check(&RestoredTransaction { envelope, body, is_vouched: false }, &ctx), Ok(()));
+    }
 
     #[test]
     fn ordinary_expiry_is_told_from_that_of_an_earlier_retention() {

@@ -75,7 +75,9 @@ pub fn verdict(item: &Verifiable) -> Verdict {
             (envelope.signature(), envelope.certificate())
         }
         Verifiable::Record(record) => (&record.signature, &record.certificate),
-        Verifiable::Declaration(signed, _) => (&signed.signature, &signed.certificate),
+        Verifiable::Declaration(signed, _) | Verifiable::RestoredDeclaration(signed, _) => {
+            (&signed.signature, &signed.certificate)
+        }
         Verifiable::Erasure(signed, _) => (&signed.signature, &signed.certificate),
     };
     if holds(signature) && signature.ends_with(key(certificate)) {

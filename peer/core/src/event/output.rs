@@ -322,6 +322,8 @@ pub enum Verifiable {
     Record(Arc<SignedRecord>),
     /// A register's declaration: the certificate must have been valid when it was issued, and must pass this check now.
     Declaration(Arc<SignedDeclaration>, SignerCheck),
+    /// As `Declaration`, but it may be dated in the future, because it comes from a backup.
+    RestoredDeclaration(Arc<SignedDeclaration>, SignerCheck),
     /// An erasure: as for a declaration.
     Erasure(Arc<SignedErasure>, SignerCheck),
 }

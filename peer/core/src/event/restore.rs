@@ -56,11 +56,6 @@ pub enum RestoreRefusal {
     /// This peer is partial, and does not hold this open register.
     #[error("this peer does not hold register '{0}': restore at another peer, or add it to registers.hold")]
     NotHeld(String),
-    /// It was published after this peer's present time.
-    #[error(
-        "published in the future: check this peer's clock; if it is right, restore again after that date"
-    )]
-    Future,
     /// It has no body, and this peer no erasure for it.
     #[error("erased in register {0} by an erasure that this peer has not accepted")]
     UnknownErasure(String),
@@ -79,7 +74,6 @@ impl RestoreRefusal {
             Self::RemovedWriter(_) => "writer",
             Self::OtherNetwork(_) => "network",
             Self::NotHeld(_) => "not-held",
-            Self::Future => "clock",
             Self::UnknownErasure(_) => "erased",
             Self::Invalid(_) => "invalid",
         }

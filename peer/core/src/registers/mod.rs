@@ -201,7 +201,11 @@ impl Registers {
             }
             _ => {
                 let op = self.operations.begin(DeclarationOperation::Verify(signed.clone(), source), ctx);
-                ctx.output(Output::Verify { op, item: Verifiable::Declaration(signed, check) });
+                let item = match source {
+                    DeclarationSource::Backup { .. } => Verifiable::RestoredDeclaration(signed, check),
+                    _ => Verifiable::Declaration(signed, check),
+                };
+                ctx.output(Output::Verify { op, item });
             }
         }
     }

@@ -219,7 +219,12 @@ impl Verifier {
                 self.verify_envelope(envelope, &self.tls.current().vouched_chains, previous)
             }
             Verifiable::Record(record) => self.verify_record(record),
-            Verifiable::Declaration(signed, check) => self.verify_declaration(signed, *check),
+            Verifiable::Declaration(signed, check) => {
+                // A removed member may see no later declaration, so it never gets one with a corrected date.
+                let is_notice = is_notice_for(&signed.declaration, self.tls.current().uri.as_str());
+                self.verify_declaration(signed, *check, is_notice)
+            }
+            Verifiable::RestoredDeclaration(signed, check) => self.verify_declaration(signed, *check, true),
             Verifiable::Erasure(signed, check) => self.verify_erasure(signed, *check),
         }
     }
@@ -263,16 +268,19 @@ impl Verifier {
         verify_message(&chain, &[ERASURE_DOMAIN, &signed.signed].concat(), &signed.signature)
     }
 
-    fn verify_declaration(&self, signed: &SignedDeclaration, check: SignerCheck) -> Result<(), Verdict> {
+    fn verify_declaration(
+        &self,
+        signed: &SignedDeclaration,
+        check: SignerCheck,
+        may_be_ahead: bool,
+    ) -> Result<(), Verdict> {
         let credentials = self.tls.current();
         let chain = check_declaration_signer(&credentials, signed, check)?;
         verify_message(&chain, &[DECLARATION_DOMAIN, &signed.signed].concat(), &signed.signature)?;
         let ahead_ms = signed.declaration.issued_unix_ms.saturating_sub(wall_now().as_unix_ms());
-        // A removed member may see no later declaration, so it never gets one with a corrected date. But it must not delete
-        // transactions by an expiry that the wrong clock has set.
-        let is_safe_notice = is_notice_for(&signed.declaration, credentials.uri.as_str())
-            && signed.declaration.expired_before_unix_ms == 0;
-        if ahead_ms > PUBLISHED_AHEAD_MS_MAX && !is_safe_notice {
+        // No peer may delete transactions by an expiry that a wrong clock has set.
+        let is_exempt = may_be_ahead && signed.declaration.expired_before_unix_ms == 0;
+        if ahead_ms > PUBLISHED_AHEAD_MS_MAX && !is_exempt {
             let (uri, seconds) = (&chain.uri, ahead_ms / 1000);
             let detail = format!("{uri} dated it {seconds} s ahead of this peer's clock: check both clocks");
             return Err(Verdict::Untrusted(detail));

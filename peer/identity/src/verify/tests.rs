@@ -440,6 +440,19 @@ fn only_the_removed_member_accepts_a_removal_that_is_dated_ahead() {
 }
 
 #[test]
+fn a_restored_declaration_may_be_dated_ahead_unless_it_expires_transactions() {
+    let (folder, ca) = (tempfile::tempdir().expect("dir"), authority("one.test"));
+    let alice = state(folder.path(), &ca, ca.certificate_pem(), ALICE);
+    let ahead = declaration(&alice, ALICE, wall_now().as_unix_ms() + 2 * PUBLISHED_AHEAD_MS_MAX);
+    for (expired_before_unix_ms, is_valid) in [(0, true), (1, false)] {
+        let content = Declaration { expired_before_unix_ms, ..Declaration::clone(&ahead.declaration) };
+        let signed = sign_declaration(&alice.current(), content).expect("signed");
+        let item = Verifiable::RestoredDeclaration(signed, SignerCheck::Current);
+        assert_eq!(verdict_of(&pool(&alice), item) == Verdict::Valid, is_valid);
+    }
+}
+
+#[test]
 fn a_declaration_is_valid_only_with_the_certificate_that_its_signer_had_then() {
     let [one, two] = [(); 2].map(|()| tempfile::tempdir().expect("dir"));
     let (ca, operator_uri) = (authority("one.test"), operator_uri("one.test", "net"));
