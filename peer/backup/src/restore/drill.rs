@@ -155,6 +155,7 @@ fn add_further_peer(mut sum: Restored, further: Restored) -> Restored {
     sum.stored += further.stored;
     sum.present += further.present;
     sum.expired += further.expired;
+    sum.void += further.void;
     sum.registers += further.registers;
     sum.erasures += further.erasures;
     sum.add_refusals(further.refusals);

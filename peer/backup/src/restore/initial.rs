@@ -13,7 +13,7 @@ use sorcha_text::parse_fingerprint;
 use tokio::sync::watch;
 
 use super::backup::Backup;
-use super::outcome::Restored;
+use super::outcome::{REMOVED_WRITER, Restored};
 use super::target::RestoreTarget;
 use crate::calls::describe;
 use crate::inspect::fingerprint_of;
@@ -270,7 +270,7 @@ pub(super) async fn restore_awaiting_roles(
     let repository = backup.repository;
     let mut restored = Box::pin(backup.restore(target, args, &on_progress)).await?;
     for pause in pauses {
-        if restored.refusals.iter().all(|refusal| refusal.cause != "writer") {
+        if restored.refusals.iter().all(|refusal| refusal.cause != REMOVED_WRITER) {
             break;
         }
         tokio::time::sleep(*pause).await;

@@ -5,7 +5,7 @@
 //! | `manual`, `drill`, `initial` | `backup restore`, `backup drill` and `backup write --restore` |
 //! | `networks` | what `recover` reads from a backup |
 //! | `backup` | the steps of one restore |
-//! | `copies`, `selection`, `revocations` | decide which series, registers and transactions come back |
+//! | `copies`, `selection`, `revocations`, `void` | decide which series, registers and transactions come back |
 //! | `records`, `transactions`, `resume` | send them, and record the progress |
 //! | `target`, `outcome` | the calls to the peer, and the result |
 
@@ -22,6 +22,7 @@ mod revocations;
 mod selection;
 mod target;
 mod transactions;
+mod void;
 
 #[cfg(test)]
 mod tests;

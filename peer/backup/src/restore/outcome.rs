@@ -8,6 +8,8 @@ use sorcha_proto::v1::RestoreRefusal;
 
 /// Different reasons that are counted; further ones count as one for each cause.
 const REASONS_MAX: usize = 200;
+/// The cause with which a peer refuses the transactions of a removed writer.
+pub(super) const REMOVED_WRITER: &str = "writer";
 
 /// What a restore has done so far.
 #[derive(Debug, Default, Serialize)]
@@ -23,6 +25,8 @@ pub(crate) struct Restored {
     pub(crate) missed: u64,
     /// Transactions that the present retention no longer keeps.
     pub(crate) expired: u64,
+    /// Transactions that the removal of their writer has made void, both in the backup and at the peer.
+    pub(crate) void: u64,
     /// Transactions that were sent although the peer has revoked their signer. The other peers do not fetch these.
     pub(crate) of_revoked_signers: u64,
     pub(crate) registers: u64,
@@ -96,7 +100,7 @@ impl Restored {
 
     /// Fails if the options have left out every transaction.
     pub(crate) fn check_selection(&self) -> Result<(), Failure> {
-        if self.stored + self.present + self.expired == 0 && self.left_out > 0 {
+        if self.stored + self.present + self.expired + self.void == 0 && self.left_out > 0 {
             return Err(Failure::Refused(
                 "no transaction in the backup matches --register and --until".to_owned(),
             ));
@@ -106,7 +110,8 @@ impl Restored {
 
     /// What was restored, as one line.
     pub(super) fn summary(&self) -> String {
-        let Self { stored, present, left_out, missed, expired, registers, erasures, cursors, .. } = *self;
+        let Self { stored, present, left_out, missed, expired, void, registers, erasures, cursors, .. } =
+            *self;
         let parts = [
             Some(format!("Restored {stored} transactions; {present} were there already")),
             (left_out > 0).then(|| format!(", {left_out} were left out as asked")),
@@ -115,6 +120,11 @@ impl Restored {
             (expired > 0).then(|| {
                 format!(
                     " {expired} transactions have expired: if you need them, increase the retention, then restore with --include-expired."
+                )
+            }),
+            (void > 0).then(|| {
+                format!(
+                    " {void} transactions are void, because their writer was removed: if you need them, make it a writer again, then restore again."
                 )
             }),
         ];

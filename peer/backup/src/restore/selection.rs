@@ -8,6 +8,7 @@ use sorcha_registers::{Declaration, Role, full_name, trust_domain_of};
 
 use super::outcome::Restored;
 use super::revocations::{Revocations, SignerStanding};
+use super::void::FinalRemovals;
 use crate::journal::ErasedIds;
 use crate::loaded::LoadedSeries;
 use crate::options::RestoreArgs;
@@ -27,6 +28,7 @@ pub(super) struct Selection<'a> {
     elsewhere: BTreeSet<String>,
     erased: ErasedIds,
     revocations: Revocations<'a>,
+    pub(super) removals: FinalRemovals,
 }
 
 /// The URIs of the members of each private register, by its full name.
@@ -71,7 +73,16 @@ impl<'a> Selection<'a> {
         }
         let erased = ErasedIds::of(sources.iter().flat_map(|source| source.journal.erasures.values()));
         let revocations = Revocations::new(peer, sources, args);
-        Self { args, uri, registers, left, elsewhere, erased, revocations }
+        Self {
+            args,
+            uri,
+            registers,
+            left,
+            elsewhere,
+            erased,
+            revocations,
+            removals: FinalRemovals::of(sources),
+        }
     }
 
     pub(super) fn has_register(&self, name: &str) -> bool {

@@ -9,14 +9,15 @@ use futures::{StreamExt as _, stream};
 use sorcha_cli::Failure;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_wire::{BATCH_TRANSACTIONS_MAX, add_to_batch};
-use sorcha_proto::v1::TransactionBatch;
+use sorcha_proto::v1::{RestoreRefusal, TransactionBatch};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
 
-use super::outcome::Restored;
+use super::outcome::{REMOVED_WRITER, Restored};
 use super::resume::{PackId, SAVE_INTERVAL, TakenPacks};
 use super::selection::Selection;
 use super::target::RestoreTarget;
+use super::void::FinalRemovals;
 use crate::loaded::LoadedSeries;
 use crate::names::{PackName, SeriesName};
 use crate::objects::{ObjectFault, Repository};
@@ -65,6 +66,8 @@ async fn download<'a>(
 #[derive(Default)]
 struct PendingBatch {
     batch: TransactionBatch,
+    /// The part of the batch that is void by the declarations in the backup.
+    void: TransactionBatch,
     ids: BTreeSet<TxId>,
     bytes: u64,
     /// The packs that a resumed restore can skip once the peer has accepted the whole batch.
@@ -80,12 +83,15 @@ impl PendingBatch {
     }
 
     /// Returns how many transactions the pack repeats, as a merged pack does after a restore of expired transactions.
-    fn add(&mut self, name: PackName, pack: &Pack) -> u64 {
+    fn add(&mut self, name: PackName, pack: &Pack, removals: &FinalRemovals) -> u64 {
         self.bytes += name.checksum.bytes;
         let mut repeated = 0;
         for (envelope, transaction) in pack.transactions() {
             if self.ids.insert(envelope.id()) {
                 add_to_batch(&mut self.batch, transaction.position, envelope, transaction.body.clone());
+                if removals.voids(envelope.header()) {
+                    add_to_batch(&mut self.void, transaction.position, envelope, transaction.body.clone());
+                }
             } else {
                 repeated += 1;
             }
@@ -212,7 +218,7 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         }
         self.handled.insert(id);
         self.restored.missed = self.restored.missed.saturating_add(missed);
-        self.restored.present += self.pending.add(name, &pack);
+        self.restored.present += self.pending.add(name, &pack, &selection.removals);
         self.pending.batch.accept_revoked |= has_revoked;
         // A resumed restore must read any other pack again, in order to report on it.
         if missed == 0 && !has_revoked && pack.batch.transactions.len() == name.transactions as usize {
@@ -222,17 +228,40 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
     }
 
     async fn flush(&mut self) -> Result<(), Failure> {
-        let PendingBatch { batch, packs, .. } = std::mem::take(&mut self.pending);
+        let PendingBatch { batch, mut void, packs, .. } = std::mem::take(&mut self.pending);
         if batch.transactions.is_empty() {
             return Ok(());
         }
-        let result = self.target.restore_transactions(batch).await?;
+        void.accept_revoked = batch.accept_revoked;
+        let mut result = self.target.restore_transactions(batch).await?;
         if result.refusals.is_empty() {
             self.taken.extend(packs);
         }
         self.restored.stored += result.stored;
         self.restored.present += result.present;
+        self.deduct_void(void, &mut result.refusals).await?;
         self.restored.add_refusals(result.refusals);
+        Ok(())
+    }
+
+    /// Counts the `void` part of a batch as void instead of as refused. A peer only answers with sums, so that part is offered again
+    /// by itself.
+    async fn deduct_void(
+        &mut self,
+        void: TransactionBatch,
+        refusals: &mut Vec<RestoreRefusal>,
+    ) -> Result<(), Failure> {
+        if void.transactions.is_empty() || refusals.iter().all(|it| it.cause != REMOVED_WRITER) {
+            return Ok(());
+        }
+        let of_void = self.target.restore_transactions(void).await?.refusals;
+        for part in of_void.iter().filter(|it| it.cause == REMOVED_WRITER) {
+            if let Some(sum) = refusals.iter_mut().find(|it| it.reason == part.reason) {
+                sum.count = sum.count.saturating_sub(part.count);
+                self.restored.void += part.count;
+            }
+        }
+        refusals.retain(|it| it.count > 0);
         Ok(())
     }
 }
