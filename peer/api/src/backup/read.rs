@@ -8,6 +8,7 @@ use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::{Basis, RegisterUpdate, Role};
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_core::types::bounds::CLOCK_OFFSET_MS_MAX;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::lag::measure_lag;
 use sorcha_peer_store::{LogItem, Store, StoredTransaction};
@@ -43,6 +44,8 @@ pub(crate) async fn describe(
     let current_roots =
         credentials.iter().flat_map(|it| it.bundle.roots()).filter(|root| root.trust_domain() == own_domain);
     let revoked = credentials.as_ref().map_or_else(BTreeMap::new, |it| it.deny_list.denied.revoked.clone());
+    let clock_offset_ms = node.status().await?.clock.offset_ms;
+    let time = node.time_bounds().await?;
     Ok(v1::BackupSource {
         uri: node.identity().uri.clone(),
         head,
@@ -54,6 +57,9 @@ pub(crate) async fn describe(
         behind_for_ms: Some(lag.map_or(0, |lag| lag.duration_ms.unwrap_or(u64::MAX))),
         behind_reason: lag.map(|lag| lag.cause.to_string()).unwrap_or_default(),
         current_roots: current_roots.map(|root| Bytes::copy_from_slice(root.der())).collect(),
+        earliest_unix_ms: Some(time.earliest.as_unix_ms()),
+        latest_unix_ms: Some(time.latest.as_unix_ms()),
+        clock_confirmed: clock_offset_ms.is_some_and(|ms| ms.unsigned_abs() <= CLOCK_OFFSET_MS_MAX),
     })
 }
 

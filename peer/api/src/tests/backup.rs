@@ -33,6 +33,7 @@ async fn the_only_peer_of_a_network_is_caught_up_and_a_peer_that_has_lost_its_li
     let peer = TestPeer::start().await;
     let alone = describe_source(&peer.node).await;
     assert_eq!((alone.behind_for_ms, alone.current_roots.len()), (Some(0), 1));
+    assert!(alone.earliest_unix_ms > Some(0) && !alone.clock_confirmed, "{alone:?}");
 
     let mut other = peer.add_linked_peer("other").await;
     until("it catches up", async || describe_source(&peer.node).await.behind_for_ms == Some(0)).await;

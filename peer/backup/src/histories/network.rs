@@ -14,7 +14,7 @@ use sorcha_proto::v1::{
     BackedUpRegister, BackupRecords, BackupSource, CursorUpdate, DescribeSourceRequest, ParkedEntry,
     PositionRun, ReadTransactionsRequest, SignedErasure, TransactionBatch,
 };
-use sorcha_registers::{Declaration, Edit, Roles};
+use sorcha_registers::{Cutoff, Declaration, Edit, Roles, TransactionNumber};
 
 use super::signer::{MARKER, NETWORK, PEERS, SIGNERS, START_UNIX_MS, body_of};
 use crate::calls::Peer;
@@ -133,6 +133,32 @@ impl Network {
                 self.stores[0] = new;
             }
         }
+    }
+
+    /// Changes the first register, by a clock that shows this time.
+    pub(super) fn edit_register(&mut self, now_unix_ms: u64, change: impl FnOnce(&mut Edit)) {
+        let (declaration, register) = &mut self.registers[0];
+        let mut edit = Edit::of(declaration);
+        change(&mut edit);
+        *declaration = declaration.edited(&edit, PEERS[0], now_unix_ms).unwrap();
+        register.declarations = vec![SIGNERS[self.signer].sign_declaration(declaration)];
+    }
+
+    /// Forces the removal of the publisher from the first register. Its transactions after this sequence number become void.
+    pub(super) fn force_removal(&mut self, sequence: u64) {
+        let last_valid = Some(TransactionNumber { incarnation: 1, sequence });
+        self.edit_register(START_UNIX_MS, |edit| {
+            edit.members.insert(PEERS[0].to_owned(), Roles { is_writer: false, is_owner: true });
+            edit.cutoffs.insert(PEERS[0].to_owned(), Cutoff { last_valid, is_final: true });
+        });
+    }
+
+    /// Whether a transaction comes after the last valid one of its publisher.
+    pub(super) fn is_void(&self, envelope: &Envelope) -> bool {
+        let header = envelope.header();
+        self.registers
+            .iter()
+            .any(|(it, _)| it.name == header.register && Some(header.number()) > it.last_valid(PEERS[0]))
     }
 
     /// Everything that a peer holds now.

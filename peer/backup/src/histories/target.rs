@@ -1,5 +1,5 @@
 //! A model of the empty peer into which a backup is restored. Like a real peer, it refuses a private transaction without its declaration,
-//! and a missing body without its erasure.
+//! a void one, and a missing body without its erasure.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -86,6 +86,7 @@ impl RestoreTarget for ModelTarget<'_> {
         let (network, mut result) = (self.network.borrow(), RestoreResult::default());
         let refusal =
             |cause: &str| RestoreRefusal { cause: cause.to_owned(), count: 1, ..RestoreRefusal::default() };
+        let mut void = 0;
         for (envelope, transaction) in batch_envelopes(&batch).unwrap().iter().zip(&batch.transactions) {
             let (header, body) = (envelope.header(), transaction.body.as_deref());
             let (sequence, is_erased) = (header.sequence, self.holds(&Item::Erasure(header.sequence)));
@@ -93,6 +94,8 @@ impl RestoreTarget for ModelTarget<'_> {
             assert!(!is_erased || body.is_none(), "the restore sends the erased body {sequence}");
             if header.private.is_some() && !self.holds(&Item::Declaration(header.register.clone(), 1)) {
                 result.refusals.push(refusal("register"));
+            } else if network.is_void(envelope) {
+                void += 1;
             } else if body.is_none() && !is_erased {
                 result.refusals.push(refusal("erased"));
             } else if self.items.borrow_mut().insert(Item::Transaction(sequence)) {
@@ -101,6 +104,7 @@ impl RestoreTarget for ModelTarget<'_> {
                 result.present += 1;
             }
         }
+        result.refusals.extend((void > 0).then(|| RestoreRefusal { count: void, ..refusal("writer") }));
         Ok(result)
     }
 

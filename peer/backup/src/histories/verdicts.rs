@@ -142,15 +142,42 @@ async fn packs_without_their_root_cannot_be_checked_until_the_writer_copies_it_a
 }
 
 #[tokio::test]
-async fn a_backup_is_not_whole_while_a_peer_would_refuse_its_dates() {
-    let scene = Scene::start(&[]).await;
-    let mut evidence = scene.examine().await;
+async fn a_backup_with_dates_in_the_future_is_whole_with_a_warning() {
+    let mut evidence = Scene::start(&[1]).await.examine().await;
     evidence.now_unix_ms = Some(START_UNIX_MS - PUBLISHED_AHEAD_MS_MAX - 1);
     let verdict = judge(&evidence);
-    assert_eq!(kinds(&verdict.problems), ["future", "future"], "transactions and register definitions");
-    assert!(verdict.losses.is_empty());
+    assert!(verdict.is_whole());
+    assert_eq!(kinds(&verdict.warnings), ["future"]);
     evidence.now_unix_ms = Some(START_UNIX_MS - PUBLISHED_AHEAD_MS_MAX);
-    assert!(judge(&evidence).is_whole());
+    assert_eq!(kinds(&judge(&evidence).warnings), NONE);
+}
+
+#[tokio::test]
+async fn the_writer_reports_a_retention_cutoff_from_the_future_until_its_date() {
+    let mut scene = Scene::start(&[]).await;
+    let date_unix_ms = START_UNIX_MS + 60 * RUN_INTERVAL_MS;
+    for age_ms in [Some(RUN_INTERVAL_MS), None] {
+        scene.network.borrow_mut().edit_register(date_unix_ms, |edit| edit.retention_age_ms = age_ms);
+    }
+    assert_eq!(scene.back_up(&[]).await, ["future"]);
+    scene.now_unix_ms = date_unix_ms;
+    assert_eq!(scene.back_up(&[]).await, NONE);
+}
+
+#[tokio::test]
+async fn a_restore_is_complete_without_the_transactions_that_the_backup_knows_as_void() {
+    let is_restored = async |scene: &Scene| {
+        ModelTarget::new(&scene.network).restore(&scene.repository).await.unwrap().is_complete
+    };
+    let mut scene = Scene::start(&[]).await;
+    scene.network.borrow_mut().force_removal(3);
+    assert!(!is_restored(&scene).await, "only the restored peer knows of the removal");
+    assert_eq!(scene.back_up(&[]).await, NONE);
+    assert!(is_restored(&scene).await);
+
+    scene.network.borrow_mut().apply(Change::EditRegister(0));
+    scene.network.borrow_mut().force_removal(0);
+    assert!(!is_restored(&scene).await, "the restored peer also refuses what is valid in the backup");
 }
 
 #[tokio::test]

@@ -176,6 +176,19 @@ impl Scene {
         self.write(&mut self.start_writer("production", false), &self.peer(0)).await
     }
 
+    /// A run as from cron, while the peers agree on the time. Both times are in hours since the start.
+    async fn write_at(&self, writer_hours: u64, peers_hours: u64) -> BackupReport {
+        self.state().now_unix_ms = START_UNIX_MS + writer_hours * HOUR_MS;
+        let now = Some(START_UNIX_MS + peers_hours * HOUR_MS);
+        let add_time = |source: BackupSource| BackupSource {
+            earliest_unix_ms: now,
+            latest_unix_ms: now,
+            clock_confirmed: true,
+            ..source
+        };
+        self.write(&mut self.start_writer("production", false), &AlteredPeer(self.peer(0), add_time)).await
+    }
+
     async fn write_small_runs(&self, count: usize) {
         for _ in 0..count {
             self.apply(Change::Publish(1));
@@ -428,6 +441,34 @@ async fn a_clock_that_was_ahead_neither_keeps_the_backup_fresh_nor_delays_an_era
 }
 
 #[tokio::test]
+async fn a_clock_that_was_ahead_postpones_the_retention_only_until_the_peers_confirm_the_time() {
+    let scene = Scene::new();
+    scene.write_small_runs(2).await;
+    scene.apply(Change::Remove { one_in: 2 });
+    scene.write_at(1000, 1).await;
+    scene.state().now_unix_ms = START_UNIX_MS + 2 * HOUR_MS;
+    assert!(has_kind(&scene.write_once().await.warnings, "retention-postponed"));
+
+    assert!(!has_kind(&scene.write_at(4, 4).await.warnings, "retention-postponed"));
+    assert!(scene.holds(&body_of(2)));
+    scene.write_at(6, 6).await;
+    assert!(scene.holds(&body_of(1)) && !scene.holds(&body_of(2)));
+}
+
+#[tokio::test]
+async fn a_wrong_clock_of_the_writer_does_not_shorten_the_retention() {
+    let scene = Scene::new();
+    scene.write_small_runs(2).await;
+    scene.apply(Change::Remove { one_in: 2 });
+    for writer_hours in [1, 10, 1000] {
+        scene.write_at(writer_hours, 10).await;
+        assert!(scene.holds(&body_of(2)), "at {writer_hours} hours");
+    }
+    scene.write_at(12, 12).await;
+    assert!(!scene.holds(&body_of(2)));
+}
+
+#[tokio::test]
 async fn the_warning_about_a_foreign_series_says_what_a_restore_does_with_it() {
     // A restore recognises only a copy that has the name of production's peer.
     for (index, effect) in [(0, "leaves it out"), (1, "includes it")] {
@@ -441,13 +482,14 @@ async fn the_warning_about_a_foreign_series_says_what_a_restore_does_with_it() {
     }
 }
 
-/// A peer with a roster that was cut off from its network an hour ago.
-struct IsolatedPeer<'a>(ModelPeer<'a>);
+/// A peer with a roster, whose description of itself a test changes.
+struct AlteredPeer<'a, F>(ModelPeer<'a>, F);
 
-impl Peer for IsolatedPeer<'_> {
+impl<F: Fn(BackupSource) -> BackupSource> Peer for AlteredPeer<'_, F> {
     async fn describe_source(&self, request: DescribeSourceRequest) -> Result<BackupSource, Failure> {
         let roster = Bytes::from(if request.with_roster { "roster" } else { "" });
-        Ok(BackupSource { behind_for_ms: Some(HOUR_MS), roster, ..self.0.describe_source(request).await? })
+        let source = self.0.describe_source(request).await?;
+        Ok((self.1)(BackupSource { roster, ..source }))
     }
 
     async fn read_transactions(&self, request: ReadTransactionsRequest) -> Result<TransactionBatch, Failure> {
@@ -462,8 +504,9 @@ impl Peer for IsolatedPeer<'_> {
 #[tokio::test]
 async fn the_backup_of_an_isolated_peer_has_its_roster_and_is_as_old_as_the_isolation() {
     let scene = Scene::new();
+    let isolate = |source: BackupSource| BackupSource { behind_for_ms: Some(HOUR_MS), ..source };
     let report =
-        scene.write(&mut scene.start_writer("production", false), &IsolatedPeer(scene.peer(0))).await;
+        scene.write(&mut scene.start_writer("production", false), &AlteredPeer(scene.peer(0), isolate)).await;
     assert_eq!(report.completed_unix_ms, scene.state().now_unix_ms - HOUR_MS);
     assert!(has_kind(&report.warnings, "behind"));
     assert_eq!(Evidence::read(&scene.repo).await.unwrap().series[0].journal.roster, "roster");

@@ -285,19 +285,22 @@ impl<'a> SeriesRules<'a> {
         }
     }
 
-    /// A peer refuses what is dated too far ahead of its clock. That ends by itself, so there is no loss to accept.
+    /// Both findings end by themselves, so there is no loss to accept.
     fn judge_dates(&mut self) {
         let Some(now_unix_ms) = self.evidence.now_unix_ms else { return };
+        let is_future = |unix_ms: &u64| unix_ms.saturating_sub(now_unix_ms) > PUBLISHED_AHEAD_MS_MAX;
         let checked = self.loaded.series.packs.iter().filter_map(|pack| self.find_checked(*pack));
         let published = checked.map(|pack| pack.latest_unix_ms).max();
-        let declared = self.loaded.journal.registers.values().filter_map(find_definition_date).max();
-        for (items, latest) in [("transactions", published), ("register definitions", declared)] {
-            if let Some(latest) = latest.filter(|it| it.saturating_sub(now_unix_ms) > PUBLISHED_AHEAD_MS_MAX)
-            {
-                let date = text::second(latest);
-                let message = format!("has {items} dated in the future, up to {date}, which a peer refuses");
-                self.verdict.problems.push(finding("future", &self.name, &message, AWAIT_DATE));
-            }
+        if let Some(date) = published.filter(is_future).map(text::second) {
+            let message = format!("has transactions dated in the future, up to {date}");
+            let advice = "A restore brings them back, but the other peers accept them only at their date.";
+            self.verdict.warnings.push(finding("future", &self.name, &message, advice));
+        }
+        let declared = self.loaded.journal.registers.values().filter_map(find_awaited_date).max();
+        if let Some(date) = declared.filter(is_future).map(text::second) {
+            let message =
+                format!("has register definitions dated in the future, up to {date}, which a peer refuses");
+            self.verdict.problems.push(finding("future", &self.name, &message, AWAIT_DATE));
         }
     }
 
@@ -327,11 +330,12 @@ impl<'a> SeriesRules<'a> {
     }
 }
 
-/// The date of a register's latest declaration. A restore does not fail over the earlier ones.
-fn find_definition_date(register: &BackedUpRegister) -> Option<u64> {
+/// The date of a register's latest declaration, if a restore must wait for it: a clock that was ahead may have decided which
+/// transactions count as expired. A restore does not fail over the earlier declarations.
+fn find_awaited_date(register: &BackedUpRegister) -> Option<u64> {
     let all = register.declarations.iter().filter_map(|signed| declaration::from_proto(signed).ok());
     let latest = all.min_by_key(|it| Reverse((it.declaration.recoveries, it.declaration.number)))?;
-    Some(latest.declaration.issued_unix_ms)
+    (latest.declaration.expired_before_unix_ms > 0).then_some(latest.declaration.issued_unix_ms)
 }
 
 fn judge_erasures(evidence: &Evidence, verdict: &mut Verdict) {

@@ -87,7 +87,7 @@ pub(super) struct CheckedPack {
     pub(super) unchecked: u64,
     /// The publication times of its first and last transaction.
     pub(super) times: Option<(u64, u64)>,
-    /// The latest publication time, by which a peer decides whether it accepts all of them yet.
+    /// The latest publication time, by which the other peers decide whether they accept all of them yet.
     pub(super) latest_unix_ms: u64,
     pub(super) missed: u64,
     /// The register and the id of each private transaction without a body.

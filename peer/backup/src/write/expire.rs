@@ -1,6 +1,9 @@
 //! The retention of a backup. It counts from when the peer removed a transaction, so a wrong retention at the peers can still be undone.
 //!
 //! An *expiry* records which positions the peer held. Once it is as old as the retention, the other transactions leave the packs.
+//!
+//! A wrong clock must not shorten the retention. Where the clocks of the writer and the peers differ, the latest dates an expiry, and the
+//! earliest decides its age.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use roaring::RoaringTreemap;
 use sorcha_cli::Failure;
-use sorcha_proto::v1::{BackupExpiry, BackupJournalEntry, DescribeSourceRequest};
+use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
+use sorcha_proto::v1::{BackupExpiry, BackupJournalEntry, BackupSource, DescribeSourceRequest};
 use sorcha_proto::{declaration, erasure};
 
 use super::network::{NetworkIdentity, NetworkRelation};
@@ -62,11 +66,23 @@ impl HeldPositions {
     }
 }
 
+/// How the writer's clock compares with the clocks of the peers.
+#[derive(Debug, Default)]
+struct ClockComparison {
+    /// How far it may be ahead.
+    ahead_ms: u64,
+    /// How far it may be behind.
+    behind_ms: u64,
+    /// Whether several peers agree on the time.
+    is_confirmed: bool,
+}
+
 /// Applies `--retention` to the writer's own series.
 #[derive(Debug)]
 pub(super) struct Retention {
     period: Duration,
     clock: Clock,
+    comparison: ClockComparison,
     /// When the writer last asked the peer what it holds.
     asked_unix_ms: u64,
     /// The latest expiry that is as old as the period.
@@ -81,11 +97,51 @@ impl Retention {
     /// Without a period, nothing ever expires.
     pub(super) fn new(period: Option<Duration>, clock: Clock) -> Self {
         let period = period.unwrap_or(Duration::MAX);
-        Self { period, clock, asked_unix_ms: 0, due: None, held: HeldPositions::default(), is_applied: false }
+        Self {
+            period,
+            clock,
+            comparison: ClockComparison::default(),
+            asked_unix_ms: 0,
+            due: None,
+            held: HeldPositions::default(),
+            is_applied: false,
+        }
+    }
+
+    /// Compares the writer's clock with the time in an answer that the peer has just given.
+    pub(super) fn compare_clocks(&mut self, source: &BackupSource) {
+        let now = self.clock.now_unix_ms();
+        self.comparison = ClockComparison {
+            ahead_ms: source.earliest_unix_ms.map_or(0, |earliest| now.saturating_sub(earliest)),
+            behind_ms: source.latest_unix_ms.map_or(0, |latest| latest.saturating_sub(now)),
+            is_confirmed: source.clock_confirmed,
+        };
     }
 
     fn has_passed_since(&self, unix_ms: u64) -> bool {
-        self.clock.since(unix_ms) >= self.period
+        self.clock.since(unix_ms.saturating_add(self.comparison.ahead_ms)) >= self.period
+    }
+
+    /// The latest that the present time can be.
+    pub(super) fn latest_unix_ms(&self) -> u64 {
+        self.clock.now_unix_ms().saturating_add(self.comparison.behind_ms)
+    }
+
+    fn is_future(&self, unix_ms: u64) -> bool {
+        unix_ms.saturating_sub(self.latest_unix_ms()) > PUBLISHED_AHEAD_MS_MAX
+    }
+
+    /// The expiry that the next one follows. Those from the future are passed over only if the time is confirmed: to a clock that is
+    /// behind, correct dates look the same.
+    fn find_last(&self, series: &Series) -> Option<RecordName> {
+        let is_misdated = |expiry: &RecordName| self.comparison.is_confirmed && self.is_future(expiry.number);
+        series.records(RecordKind::Expiry).into_iter().rfind(|expiry| !is_misdated(expiry))
+    }
+
+    /// The date in the future before which the writer records no further removals, if there is one.
+    pub(super) fn find_postponement(&self, series: &Series) -> Option<u64> {
+        let date = self.find_last(series)?.number;
+        (self.period != Duration::MAX && self.is_future(date)).then_some(date)
     }
 
     /// Writes an expiry if the peer has removed more since the last one. It does so eight times in a period, and at least daily.
@@ -95,24 +151,27 @@ impl Retention {
         series: &mut Series,
         peer: &impl Peer,
     ) -> Result<(), Failure> {
-        let last = series.records(RecordKind::Expiry).pop();
+        let last = self.find_last(series);
         let interval = (self.period / 8).min(Duration::from_secs(24 * 3600));
         let has_asked = self.clock.is_near(self.asked_unix_ms, interval)
-            || last.is_some_and(|last| self.clock.since(last.number) < interval);
+            || last.is_some_and(|last| {
+                Duration::from_millis(self.latest_unix_ms().saturating_sub(last.number)) < interval
+            });
         if self.period == Duration::MAX || has_asked {
             return Ok(());
         }
         let position = series.last_position();
         let request = DescribeSourceRequest { position, with_held: true, ..DescribeSourceRequest::default() };
-        let (source, now) = (peer.describe_source(request).await?, self.clock.now_unix_ms());
+        let (source, now) = (peer.describe_source(request).await?, self.latest_unix_ms());
         let expiry = BackupExpiry { written_unix_ms: now, head: source.head, held: source.held };
         let before = HeldPositions::read(repo, series, last).await?;
         let count =
             |held: &HeldPositions| series.packs.iter().map(|pack| held.count_removed(pack)).sum::<u64>();
         if source.knows_position && count(&HeldPositions::decode(&expiry)?) > count(&before) {
-            series.write_record(repo, RecordKind::Expiry, &expiry, now).await?;
+            let number = last.map_or(now, |last| now.max(last.number.saturating_add(1)));
+            series.write_numbered_record(repo, RecordKind::Expiry, number, &expiry).await?;
         }
-        self.asked_unix_ms = now;
+        self.asked_unix_ms = self.clock.now_unix_ms();
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use sorcha_cli::text;
 use sorcha_proto::v1::BackupFinding;
 
 fn finding(kind: &str, path: &impl Display, message: String, advice: &str) -> BackupFinding {
@@ -66,6 +67,19 @@ pub(super) fn delete_denied(location: &impl Display, right: &str) -> BackupFindi
 /// The writer cannot extend the locks, for the reason in this sentence.
 pub(super) fn lock(location: &impl Display, reason: &str) -> BackupFinding {
     finding("lock", location, format!("may lose its protection: {reason}"), "")
+}
+
+/// An expiry is dated in the future, and no other peer confirms the present time.
+pub(super) fn postponed(location: &impl Display, date_unix_ms: u64) -> BackupFinding {
+    let date = text::second(date_unix_ms);
+    finding(
+        "retention-postponed",
+        location,
+        format!(
+            "keeps deleted transactions too long, because its retention counts from {date}, which is in the future"
+        ),
+        "Check this machine's clock. If it is right, the writer corrects this once its peer is connected to peers with the same time.",
+    )
 }
 
 /// The series of another peer is kept beyond the retention.

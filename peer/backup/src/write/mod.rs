@@ -242,6 +242,7 @@ impl Writer {
         let (own, seen_before) = (&open.own().series.name.clone(), self.find_erasure_cutoff());
         let run = UpkeepRun { own, seen_before, is_listed: open.is_listed, tidying_max };
         let upkeep = Box::pin(self.upkeep.run(repo, &mut open.evidence, &mut self.retention, run)).await;
+        open.evidence.now_unix_ms = Some(self.retention.latest_unix_ms());
         describe_content(open, report);
         let Acknowledgement { copied, complete_unix_ms, warnings } = backed_up?;
         report.completed_unix_ms = report.completed_unix_ms.max(complete_unix_ms);
@@ -270,6 +271,7 @@ impl Writer {
         let started_unix_ms = self.clock.now_unix_ms();
         let request = DescribeSourceRequest { with_roster: true, ..DescribeSourceRequest::default() };
         let source = peer.describe_source(request).await?;
+        self.retention.compare_clocks(&source);
         let Some(mut copied) = open.copy(repo, peer, &source, self.find_erasure_cutoff()).await? else {
             return Ok(None);
         };
@@ -286,6 +288,9 @@ impl Writer {
         let behind_for_ms = source.behind_for_ms.unwrap_or(0);
         let mut warnings: Vec<BackupFinding> = Vec::new();
         warnings.extend((behind_for_ms > 0).then(|| findings::behind(repo, &source.behind_reason)));
+        warnings.extend(
+            self.retention.find_postponement(&own.series).map(|date| findings::postponed(repo, date)),
+        );
         let mut news = evidence.news_for(own, self.find_erasure_cutoff());
         for other in self.retention.find_superseded(evidence, own, &identity) {
             match find_lacking_register(other, own) {
