@@ -4,9 +4,14 @@
 use std::sync::Arc;
 
 use crate::sha256::sha256;
+use crate::types::WallTime;
 
 /// In a peer's name, stands for the number of a peer in its pool.
 pub(crate) const ORDINAL: &str = "{ordinal}";
+/// Times that differ by less count as equal. Guess: far below the shortest duplicate window, which is 30 s.
+const TIME_TOLERANCE_MS: u64 = 1_000;
+/// The end of the year 9999. Consumers can subtract times up to this one in SQL and in JavaScript.
+const TIME_MAX: WallTime = WallTime::from_unix_ms(253_402_300_799_999);
 
 /// A keyed hash of an application's idempotency key, and the peers at which the submission may be retried.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,11 +20,28 @@ pub struct SharedKey {
     pub hash: [u8; 16],
     /// Their names, separated by commas.
     pub peers: Arc<str>,
+    /// When the application sent the submission, by its own clock. A transaction and its retry are published by two peers, whose clocks
+    /// may differ, so only this time tells a retry from a later reuse of the key. `None`: the time of publication counts.
+    pub submitted: Option<WallTime>,
 }
 
 impl SharedKey {
     /// Bytes of [`Self::peers`], which every such header carries.
     pub const PEERS_BYTES_MAX: usize = 512;
+
+    /// Reads an untrusted value for [`Self::submitted`]. `None` if no clock that has been set shows this time.
+    pub fn check_time(unix_ms: u64) -> Option<WallTime> {
+        Some(WallTime::from_unix_ms(unix_ms))
+            .filter(|time| (WallTime::CLOCK_SET_MIN..=TIME_MAX).contains(time))
+    }
+
+    /// Leaves out the application's time if it agrees with the header's, so that it usually takes no space.
+    pub(crate) fn for_header(&self, published: WallTime) -> Self {
+        let submitted = self
+            .submitted
+            .filter(|time| time.as_unix_ms().abs_diff(published.as_unix_ms()) >= TIME_TOLERANCE_MS);
+        Self { submitted, ..self.clone() }
+    }
 
     /// The idempotency key under which a serving peer stores the transaction. A caller cannot send it over REST, whose keys are visible
     /// ASCII, nor as an application, whose keys are hashed.
@@ -50,9 +72,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_header_has_the_time_of_the_application_only_if_the_clocks_differ() {
+        let submitted = Some(WallTime::from_unix_ms(5_000));
+        let key = SharedKey { hash: [7; 16], peers: "berlin".into(), submitted };
+        let times =
+            [4_000, 4_001, 5_999, 6_000].map(|ms| key.for_header(WallTime::from_unix_ms(ms)).submitted);
+        assert_eq!(times, [submitted, None, None, submitted]);
+    }
+
+    #[test]
     fn only_the_named_peers_can_mark_a_transaction_as_a_duplicate() {
         let mark = |peers: &str, origin: &str, register: &str| {
-            SharedKey { hash: [7; 16], peers: peers.into() }
+            SharedKey { hash: [7; 16], peers: peers.into(), submitted: None }
                 .duplicate_mark(&format!("spiffe://{origin}"), register)
         };
         let peers = "berlin,pool-{ordinal}";

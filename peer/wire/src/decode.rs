@@ -38,8 +38,8 @@ use crate::fields::{at_most, exactly, list, value_at_most};
 use crate::registers;
 use crate::traversal;
 
-/// The field number of `headers` in `TransactionHeader`.
-const HEADERS_FIELD: u32 = 14;
+/// The field numbers of `headers` and `submitted_unix_ms` in `TransactionHeader`.
+const NEWER_FIELDS: [u32; 2] = [14, 15];
 
 /// Decodes one frame from its wire bytes (at most `FRAME_BYTES_MAX`).
 pub fn decode_frame(bytes: Bytes) -> Result<Frame, FrameError> {
@@ -57,7 +57,7 @@ pub fn frame_from_proto(frame: v1::Frame) -> Result<Frame, FrameError> {
 pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
     at_most("envelope.header", signed.len(), HEADER_BYTES_MAX)?;
     let mut header = v1::TransactionHeader::decode(signed.clone())
-        .or_else(|_| decode_without_headers(signed))
+        .or_else(|_| decode_without_newer_fields(signed))
         .map_err(|error| malformed("TransactionHeader", &error))?;
     at_most("header.network", header.network.len(), NETWORK_BYTES_MAX)?;
     let mut private = None;
@@ -82,9 +82,11 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
     let hash = header.idempotency_hash[..].try_into().ok();
     let has_peers = (1..=SharedKey::PEERS_BYTES_MAX).contains(&header.serving_peers.len());
     Ok(Header {
-        shared_key: hash
-            .filter(|_| has_peers)
-            .map(|hash| SharedKey { hash, peers: header.serving_peers.into() }),
+        shared_key: hash.filter(|_| has_peers).map(|hash| SharedKey {
+            hash,
+            peers: header.serving_peers.into(),
+            submitted: SharedKey::check_time(header.submitted_unix_ms),
+        }),
         headers: Headers::decode(&header.headers).unwrap_or_default(),
         network: header.network,
         origin: PeerId::from_bytes(exactly("header.origin", &header.origin)?),
@@ -99,13 +101,13 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
     })
 }
 
-/// Skips the field `headers`, as peers up to 0.2.0 do. They store and relay a header in which that field has another wire type, so such a
+/// Skips [`NEWER_FIELDS`], as peers up to 0.2.0 do. They store and relay a header in which one of them has another wire type, so such a
 /// header must stay valid.
-fn decode_without_headers(mut rest: Bytes) -> Result<v1::TransactionHeader, prost::DecodeError> {
+fn decode_without_newer_fields(mut rest: Bytes) -> Result<v1::TransactionHeader, prost::DecodeError> {
     let mut header = v1::TransactionHeader::default();
     while !rest.is_empty() {
         let (number, wire_type) = decode_key(&mut rest)?;
-        if number == HEADERS_FIELD {
+        if NEWER_FIELDS.contains(&number) {
             skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
         } else {
             header.merge_field(number, wire_type, &mut rest, DecodeContext::default())?;

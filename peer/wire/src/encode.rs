@@ -63,6 +63,12 @@ pub fn encode_header(header: &Header) -> Bytes {
             .unwrap_or_default(),
         serving_peers: header.shared_key.as_ref().map(|key| key.peers.to_string()).unwrap_or_default(),
         headers: Bytes::copy_from_slice(header.headers.encoded().as_bytes()),
+        submitted_unix_ms: header
+            .shared_key
+            .as_ref()
+            .and_then(|key| key.submitted)
+            .unwrap_or_default()
+            .as_unix_ms(),
     }
     .encode_to_vec()
     .into()

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use http::Extensions;
 use sha2::{Digest as _, Sha256};
+use sorcha_peer_core::failover::SharedKey;
+use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::types::bounds::IDEMPOTENCY_KEY_BYTES_MAX;
 use sorcha_peer_node::handle::SubmissionKey;
 use sorcha_peer_store::CursorFilter;
@@ -205,13 +207,13 @@ impl Access {
 
     /// The idempotency key to submit. An application's key is hashed with its name, so that keys of different applications do not collide. A
     /// key that is too long stays unchanged, so that the core refuses it.
-    pub(crate) fn submission_key(&self, key: String) -> SubmissionKey {
+    pub(crate) fn submission_key(&self, key: String, submitted: Option<WallTime>) -> SubmissionKey {
         let Some(grant) = self.grant().filter(|_| (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()))
         else {
             return SubmissionKey::Local(key);
         };
         if let Some(shared) = grant.shared_key(&key) {
-            return SubmissionKey::Shared(shared);
+            return SubmissionKey::Shared(SharedKey { submitted, ..shared });
         }
         SubmissionKey::Local(hex::encode(Sha256::digest(format!("{}:{key}", grant.caller.application.name))))
     }

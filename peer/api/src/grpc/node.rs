@@ -76,13 +76,15 @@ impl NodeService {
         privacy: Privacy,
     ) -> GrpcResult<v1::SubmitResponse> {
         let context = self.context(&request);
+        let submitted = submit::read_caller_time(request.metadata().as_ref());
         let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms, outside, headers } =
             request.into_inner();
         let level = AckLevel::new(&self.api.node, holders, &outside, wait_ms.into())?;
         let headers = Headers::new(headers).map_err(ApiError::from)?;
         context.access.admit_submission()?;
         let body = self.api.body_budget.reserve(&context.access, body)?;
-        let submission = CompleteSubmission { register, body, headers, idempotency_key, level, privacy };
+        let submission =
+            CompleteSubmission { register, body, headers, idempotency_key, submitted, level, privacy };
         let durable = submit::accept(&context, &self.api.holder_waits, submission, None, || ()).await?;
         Ok(Response::new(durable.response(&context.node).await))
     }

@@ -202,5 +202,13 @@ async fn read_transaction(
     }
     let level = AckLevel::new(&context.node, start.holders, &start.outside, start.wait_ms.into())?;
     let SubmitStart { register, idempotency_key, .. } = start;
-    Ok(Some(CompleteSubmission { register, body: body.finish(), headers, idempotency_key, level, privacy }))
+    Ok(Some(CompleteSubmission {
+        register,
+        body: body.finish(),
+        headers,
+        idempotency_key,
+        submitted: None,
+        level,
+        privacy,
+    }))
 }

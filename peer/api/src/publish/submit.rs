@@ -7,10 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::HeaderMap;
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
+use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::{Headers, HeadersError};
 use sorcha_peer_core::register::StoredAs;
-use sorcha_peer_core::types::TxId;
+use sorcha_peer_core::types::{TxId, WallTime};
 use sorcha_peer_node::handle::{NewSubmission, NodeHandle, SubmissionSeries};
 use sorcha_peer_node::registers::ShutOut;
 use sorcha_proto::v1;
@@ -86,9 +88,16 @@ pub(crate) struct CompleteSubmission {
     pub(crate) body: BufferedBody,
     pub(crate) headers: Headers,
     pub(crate) idempotency_key: String,
+    /// See [`SharedKey::submitted`].
+    pub(crate) submitted: Option<WallTime>,
     pub(crate) level: AckLevel,
     /// Whether the submission is refused unless its register is private.
     pub(crate) privacy: Privacy,
+}
+
+/// The caller's clock in the header or gRPC metadata `Sorcha-Time`. A wrong value is ignored, because the peer's clock can stand in.
+pub(crate) fn read_caller_time(headers: &HeaderMap) -> Option<WallTime> {
+    SharedKey::check_time(headers.get("sorcha-time")?.to_str().ok()?.parse().ok()?)
 }
 
 /// Submits a transaction and returns when it is durable. That frees the body's share of the memory budget, before any wait for holders.
@@ -100,7 +109,8 @@ pub(crate) async fn accept(
     series: Option<SubmissionSeries>,
     on_queued: impl FnOnce(),
 ) -> Result<DurableSubmission, ApiError> {
-    let CompleteSubmission { register, body, headers, idempotency_key, mut level, privacy } = submission;
+    let CompleteSubmission { register, body, headers, idempotency_key, submitted, mut level, privacy } =
+        submission;
     let RequestContext { node, access, .. } = context;
     access.check_write(&register)?;
     let privacy = if access.may_write_only_privately(&register) { Privacy::Required } else { privacy };
@@ -116,7 +126,7 @@ pub(crate) async fn accept(
         ApiError::new(ErrorKind::Busy, message)
     })?;
     // The keys of different applications must not collide.
-    let key = access.submission_key(idempotency_key);
+    let key = access.submission_key(idempotency_key, submitted);
     let has_headers = !headers.encoded().is_empty();
     let new = NewSubmission {
         register: register.clone(),
@@ -127,11 +137,11 @@ pub(crate) async fn accept(
         privacy,
         series,
     };
-    let submitted = node.submit_for(new, on_queued).await;
-    if matches!(submitted, Err(SubmitRefused::Busy { .. })) {
+    let result = node.submit_for(new, on_queued).await;
+    if matches!(result, Err(SubmitRefused::Busy { .. })) {
         share.note_refusal();
     }
-    let mut accepted = submitted.map_err(|refused| match refused {
+    let mut accepted = result.map_err(|refused| match refused {
         // This refusal names a private register, of which a caller without rights to it must not learn.
         SubmitRefused::NearPrivate { register, private } if !access.may_know(&private) => {
             SubmitRefused::Undeclared { register }

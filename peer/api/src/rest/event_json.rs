@@ -24,7 +24,7 @@ pub(super) struct BatchJson {
     /// Explains why the batch is empty although transactions are waiting, or why failing transactions are not being parked.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) warning: String,
-    /// Treat transactions with the same `idempotencyHash` as duplicates if they were published less than this many milliseconds apart.
+    /// Treat transactions with the same `idempotencyHash` as duplicates if they were submitted less than this many milliseconds apart.
     pub(super) duplicate_window_ms: u64,
     /// As in `/v1/subscribe`, each with its name in `event`. A transaction also has `attempt`, from 1.
     events: Vec<NamedEvent>,
@@ -72,11 +72,16 @@ struct DeliveryJson {
     /// The same for a transaction and for a retry that overtook it at another peer.
     #[serde(skip_serializing_if = "String::is_empty")]
     idempotency_hash: String,
+    /// With `idempotencyHash`: when it was submitted, by the application's clock. If it is absent, use `publishedUnixMs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "u64")]
+    submitted_unix_ms: Option<u64>,
 }
 
 impl From<v1::Delivery> for DeliveryJson {
     fn from(delivery: v1::Delivery) -> Self {
-        let v1::Delivery { position, transaction, more, late, attempt, idempotency_hash } = delivery;
+        let v1::Delivery { position, transaction, more, late, attempt, idempotency_hash, submitted_unix_ms } =
+            delivery;
         let transaction = v1::Transaction { position, ..transaction.unwrap_or_default() };
         let has_body = !transaction.body.is_empty() || transaction.body_bytes == 0;
         Self {
@@ -86,6 +91,7 @@ impl From<v1::Delivery> for DeliveryJson {
             late,
             attempt: (attempt > 0).then_some(attempt),
             idempotency_hash: hex::encode(idempotency_hash),
+            submitted_unix_ms: (submitted_unix_ms > 0).then_some(submitted_unix_ms),
         }
     }
 }

@@ -190,6 +190,7 @@ mod tests {
             transaction: Some(transaction),
             attempt: 1,
             idempotency_hash: "hash".into(),
+            submitted_unix_ms: 1,
             ..Default::default()
         };
         for (name, event) in [

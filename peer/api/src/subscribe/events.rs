@@ -74,6 +74,7 @@ async fn encode_transaction(
     };
     let (rest, idempotency_hash) =
         (rest.filter(|rest| !rest.is_complete()), duplicate_mark(&stored, &transaction));
+    let submitted = stored.envelope.header().shared_key.as_ref().and_then(|key| key.submitted);
     let delivery = v1::Delivery {
         position,
         transaction: Some(transaction),
@@ -81,6 +82,7 @@ async fn encode_transaction(
         late,
         attempt,
         idempotency_hash,
+        submitted_unix_ms: submitted.unwrap_or_default().as_unix_ms(),
     };
     Ok(Encoded::Message(Box::new(Message::Delivery(delivery)), rest))
 }

@@ -56,6 +56,7 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
                 body,
                 headers: sorcha_peer_core::headers::Headers::default(),
                 idempotency_key,
+                submitted: None,
                 level,
                 privacy,
             },

@@ -283,6 +283,26 @@ async fn a_key_is_shared_as_its_keyed_hash_and_a_duplicate_names_another_registe
 }
 
 #[tokio::test]
+async fn consumers_get_the_time_of_a_shared_key_by_the_clock_of_its_application() {
+    let failover = "failover: {keyFile: failover.key, peers: {'test-peers-{ordinal}': 'p{ordinal}:7453'}}";
+    let port = PeerWithPort::start_on(|_| {}, |it| it.swap_files(&format!("{APPLICATIONS}{failover}"))).await;
+    let mut connection = port.rest().await;
+    for (key, time, expected) in [
+        ("1", "4000000000000", json!(4_000_000_000_000_u64)),
+        ("2", "noon", json!(null)),
+        ("", "4000000000000", json!(null)),
+    ] {
+        let headers = [("Idempotency-Key", key), ("Sorcha-Time", time)];
+        let submit = format!("/v1/transactions?register=r{key}");
+        assert_eq!(connection.call("payroll", Method::POST, &submit, &headers).await.code, 201);
+        let take = format!("/v1/cursors/c{key}/take?from=earliest&register=r{key}&wait=20s");
+        let batch = http(Method::POST, &port.local, &take, &[], "").await.json();
+        assert_eq!(batch["events"][0]["event"], "transaction", "{batch}");
+        assert_eq!(batch["events"][0]["submittedUnixMs"], expected, "{batch}");
+    }
+}
+
+#[tokio::test]
 async fn the_two_ports_keep_their_cursors_apart_and_the_local_file_takes_the_new_keys() {
     let port = PeerWithPort::start().await;
     let digest = hex::encode(Sha256::digest("hashed"));

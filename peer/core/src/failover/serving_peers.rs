@@ -94,7 +94,7 @@ impl ServingPeers {
 
     /// The key for the header of a transaction that is submitted here.
     pub fn shared_key(&self, hash: [u8; 16]) -> SharedKey {
-        SharedKey { hash, peers: Arc::clone(&self.names) }
+        SharedKey { hash, peers: Arc::clone(&self.names), submitted: None }
     }
 }
 

@@ -273,7 +273,7 @@ impl Submissions {
             published: ctx.now.wall,
             body_bytes: body.bytes().len() as u64,
             body_root: body.root(),
-            shared_key: shared_key.clone(),
+            shared_key: shared_key.as_ref().map(|key| key.for_header(ctx.now.wall)),
             headers: headers.clone(),
         };
         let op = self.wait(submission, ctx);

@@ -99,7 +99,9 @@ pub(crate) fn digest_key(key: &str) -> KeyDigest {
 
 /// From when the lifetime of a transaction's idempotency key counts. A key of another peer may arrive long after it was used.
 pub(crate) fn key_accepted_at(header: &Header, received: WallTime) -> WallTime {
-    if header.shared_key.is_some() { received.min(header.published) } else { received }
+    let Some(key) = &header.shared_key else { return received };
+    // The later time counts, so that one clock that is behind does not make the key expire early.
+    received.min(header.published.max(key.submitted.unwrap_or_default()))
 }
 
 /// An idempotency key, and the transaction that was accepted under it.

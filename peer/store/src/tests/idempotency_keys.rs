@@ -2,7 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use sorcha_peer_core::failover::SharedKey;
+
 use super::*;
+use crate::log::record::key_accepted_at;
 
 const KEY_AGE_MS: u64 = KEY_AGE.as_millis() as u64;
 
@@ -65,4 +68,17 @@ fn a_key_outlives_its_transaction_and_leaves_the_disk_once_it_has_expired() {
         "only the open segment"
     );
     close_and_check(&store, directory.path());
+}
+
+#[test]
+fn one_clock_that_is_behind_does_not_shorten_the_life_of_a_shared_key() {
+    let mut header = small(1).0.header().clone();
+    for (published, submitted, accepted) in
+        [(10, Some(80), 80), (80, Some(10), 80), (80, None, 80), (80, Some(500), 90)]
+    {
+        header.published = at(published);
+        header.shared_key =
+            Some(SharedKey { hash: [1; 16], peers: "a".into(), submitted: submitted.map(at) });
+        assert_eq!(key_accepted_at(&header, at(90)), at(accepted));
+    }
 }

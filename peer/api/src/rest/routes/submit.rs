@@ -34,10 +34,12 @@ pub(super) const WAIT: Parameter = Parameter::query("wait", millis(WAIT_MS_MAX, 
     .description("How long to wait for the copies that `ack` requires; 0 selects the default");
 const IDEMPOTENCY_KEY: Parameter = Parameter::header("Idempotency-Key", text(KEY_CHARS_MAX, None))
     .description("At most 64 characters of visible ASCII. A second submission with the same key creates no second transaction");
+pub(super) const TIME: Parameter = Parameter::header("Sorcha-Time", ValueType::Pattern("^[0-9]+$"))
+    .description("On the port for applications: the caller's clock in milliseconds since the Unix epoch. It lets consumers recognise a retry at another peer even if a peer's clock is wrong");
 const HEADER: Parameter = Parameter::query("header", ValueType::Pattern("^[^:]+:"))
     .description("`NAME:VALUE`, which consumers get with the transaction; at most 1 KiB in all. An erasure cannot remove headers, so keep personal data out of them")
     .repeated(Headers::COUNT_MAX);
-const SUBMISSION: &[Parameter] = &[REGISTER, ACK, WAIT, HEADER, IDEMPOTENCY_KEY];
+const SUBMISSION: &[Parameter] = &[REGISTER, ACK, WAIT, HEADER, IDEMPOTENCY_KEY, TIME];
 
 const OTHER_SUCCESSES: &[(u16, &str)] = &[
     (200, "The idempotency key was known"),
@@ -113,6 +115,7 @@ async fn read_and_submit(
         body,
         headers: attached,
         idempotency_key: key.to_owned(),
+        submitted: submit::read_caller_time(headers),
         level,
         privacy,
     };

@@ -9,6 +9,7 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use http::HeaderMap;
 use sorcha_peer_core::event::Privacy;
+use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::types::bounds::HEADERS_PER_SIGNATURE_MAX;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_text::excerpt;
@@ -19,11 +20,11 @@ use crate::error::{ApiError, JsonResult};
 use crate::publish::ack_level::{AckLevel, HolderWaits};
 use crate::publish::body_budget::BufferedBody;
 use crate::publish::pipeline::{Pipeline, is_temporary};
-use crate::publish::submit::{CompleteSubmission, DurableSubmission};
+use crate::publish::submit::{CompleteSubmission, DurableSubmission, read_caller_time};
 use crate::rest::extractors::parse_json;
 use crate::rest::query::Query;
 use crate::rest::route::{ApiState, Route};
-use crate::rest::routes::submit::{ACK, KEY_CHARS_MAX, WAIT, declared_length, read_body, status_of};
+use crate::rest::routes::submit::{ACK, KEY_CHARS_MAX, TIME, WAIT, declared_length, read_body, status_of};
 use crate::rest::submissions_json::{
     AcceptedSubmission, SubmissionJson, SubmissionList, SubmissionResult, SubmissionResults,
 };
@@ -43,7 +44,7 @@ pub(super) fn routes() -> Vec<Route> {
             .description("Takes at most 1,000 submissions and 4 MiB of JSON. Each result has the `status` and the fields of the response to a single submission. After a result with 429, 503 or 507, the later submissions get that status too: send them again with the same keys. Any other refusal affects only its own submission. Peers up to 0.2.0 respond with 404.")
             .json_body::<SubmissionList>()
             .schema::<SubmissionResults>()
-            .parameters(&[ACK, WAIT])
+            .parameters(&[ACK, WAIT, TIME])
             .errors(&[408, 413, 429])
             .example(r#"curl --json '{"submissions":[{"register":"R","body":"aGVsbG8=","key":"1"}]}' http://HOST/v1/submissions"#),
     ]
@@ -61,7 +62,8 @@ async fn submit_many(
     let mut request = read_body(body, incoming).await?;
     // The text is freed here. Its share of the budget covers the bodies until they are durable.
     let list: SubmissionList = parse_json(&std::mem::take(&mut request.bytes))?;
-    let mut outcomes = accept_all(&context, &api.holder_waits, list.submissions, level).await;
+    let mut outcomes =
+        accept_all(&context, &api.holder_waits, list.submissions, level, read_caller_time(&headers)).await;
     drop(request);
     repeat_temporary_refusal(&mut outcomes);
     let results = join_all(outcomes.into_iter().map(|outcome| await_result(&context.node, outcome)));
@@ -74,12 +76,13 @@ async fn accept_all(
     holder_waits: &HolderWaits,
     submissions: Vec<SubmissionJson>,
     level: AckLevel,
+    submitted: Option<WallTime>,
 ) -> Vec<Outcome> {
     let has_room = context.node.store().room_bytes().is_none_or(|bytes| bytes >= WINDOW_ROOM_BYTES_MIN);
     let (pipeline, access) = (&Pipeline::new(context, holder_waits), &context.access);
-    let submitted = futures::stream::iter(submissions)
-        .map(move |next| pipeline.submit(move || admit(access, next, level)));
-    let outcomes = submitted.buffered(if has_room { WINDOW } else { 1 }).boxed();
+    let started = futures::stream::iter(submissions)
+        .map(move |next| pipeline.submit(move || admit(access, next, level, submitted)));
+    let outcomes = started.buffered(if has_room { WINDOW } else { 1 }).boxed();
     outcomes.collect().await
 }
 
@@ -88,6 +91,7 @@ fn admit(
     access: &Access,
     submission: SubmissionJson,
     level: AckLevel,
+    submitted: Option<WallTime>,
 ) -> Result<CompleteSubmission, ApiError> {
     let SubmissionJson { register, body, key, headers, private } = submission;
     let (register, key) = (register.unwrap_or_default(), key.unwrap_or_default());
@@ -106,7 +110,7 @@ fn admit(
     access.admit_submission()?;
     let privacy = if private == Some(true) { Privacy::Required } else { Privacy::Optional };
     let body = BufferedBody::within_batch(body.into());
-    Ok(CompleteSubmission { register, body, headers, idempotency_key: key, level, privacy })
+    Ok(CompleteSubmission { register, body, headers, idempotency_key: key, submitted, level, privacy })
 }
 
 /// Gives the first temporary refusal to all later submissions that were refused, so that the caller can send the whole rest again.
