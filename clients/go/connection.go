@@ -26,6 +26,8 @@ const (
 	// silenceMin and silenceMax bound how long a peer may be silent beyond the time for which it was asked to wait.
 	silenceMin = 3 * time.Second
 	silenceMax = 30 * time.Second
+	// pauseMax bounds how late a client notices that its peer has recovered.
+	pauseMax = 5 * time.Second
 	// failoverWait is the longest time for which a peer is asked to wait if another one could take its place.
 	failoverWait = 2 * time.Second
 	// failoverPeriod is the beginning of an outage, in which attempts follow each other quickly.
@@ -178,6 +180,10 @@ func (connection *connection) send(ctx context.Context, what request) (io.ReadCl
 	}
 	if what.key != "" {
 		outgoing.Header.Set("Idempotency-Key", what.key)
+	}
+	if what.contentType != "" && connection.client.tls != nil {
+		// Lets consumers recognise a retry at another peer even if a peer's clock is wrong.
+		outgoing.Header.Set("Sorcha-Time", strconv.FormatInt(time.Now().UnixMilli(), 10))
 	}
 	if what.contentType != "" {
 		outgoing.Header.Set("Content-Type", what.contentType)
@@ -345,7 +351,7 @@ func (connection *connection) prepareRetry(err error) (time.Duration, bool) {
 		connection.client.warnRarely("the peer is unavailable, and is tried again", "error", err)
 	}
 	if connection.client.tls == nil || connection.last.status == http.StatusTooManyRequests {
-		return max(connection.backOff(100*time.Millisecond, 30*time.Second), unavailable.RetryAfter), true
+		return max(connection.backOff(100*time.Millisecond, pauseMax), unavailable.RetryAfter), true
 	}
 	if connection.last.servedBy != "" {
 		connection.follow()
@@ -355,7 +361,7 @@ func (connection *connection) prepareRetry(err error) (time.Duration, bool) {
 	if outage < failoverPeriod {
 		return connection.backOff(40*time.Millisecond, 250*time.Millisecond), true
 	}
-	return connection.backOff(250*time.Millisecond, 5*time.Second), true
+	return connection.backOff(250*time.Millisecond, pauseMax), true
 }
 
 // isStandby says that the cursor is in use at a peer which this connection has failed to reach.

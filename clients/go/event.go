@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 )
@@ -27,6 +28,7 @@ type event struct {
 	Late            bool
 	Attempt         int
 	IdempotencyHash string
+	SubmittedUnixMs int64
 	Headers         Headers
 	Body            []byte
 
@@ -64,6 +66,7 @@ func (event *event) transaction(run *delivery, index int) *Transaction {
 		ID: event.ID, Register: event.Register, Origin: event.Origin, Published: time.UnixMilli(event.PublishedUnixMs),
 		Position: event.Position, Size: event.BodyBytes, Late: event.Late, Private: event.Private, Attempt: event.Attempt,
 		Headers: event.Headers, index: index, delivery: run, idempotencyHash: event.IdempotencyHash, body: event.Body,
+		submittedMs: cmp.Or(event.SubmittedUnixMs, event.PublishedUnixMs),
 	}
 }
 

@@ -94,7 +94,7 @@ func (records recorder) record(ctx context.Context, batch Batch) (Batch, error) 
 	byKey := func(one, other *Transaction) int { return cmp.Compare(one.idempotencyHash, other.idempotencyHash) }
 	for _, transaction := range slices.SortedStableFunc(slices.Values(batch), byKey) {
 		if hash, run := transaction.idempotencyHash, transaction.delivery; isNew[transaction] && hash != "" {
-			isNew[transaction] = records.changesRows(ctx, addKey, hash, run.cursor, transaction.Published.UnixMilli(), run.duplicateWindowMs)
+			isNew[transaction] = records.changesRows(ctx, addKey, hash, run.cursor, transaction.submittedMs, run.duplicateWindowMs)
 		}
 	}
 	if records.err != nil {
@@ -136,7 +136,7 @@ func (records recorder) restore(ctx context.Context, transaction *Transaction) e
 	records.changesRows(ctx, addID, transaction.ID)
 	records.changesRows(ctx, addFirstCursor, transaction.ID, run.cursor)
 	if hash := transaction.idempotencyHash; hash != "" {
-		records.changesRows(ctx, addKey, hash, run.cursor, transaction.Published.UnixMilli(), run.duplicateWindowMs)
+		records.changesRows(ctx, addKey, hash, run.cursor, transaction.submittedMs, run.duplicateWindowMs)
 	}
 	return records.err
 }
@@ -145,7 +145,7 @@ func (records recorder) restore(ctx context.Context, transaction *Transaction) e
 func (records recorder) forget(ctx context.Context, transaction *Transaction) error {
 	cursor := transaction.delivery.cursor
 	if hash := transaction.idempotencyHash; hash != "" {
-		records.changesRows(ctx, forgetKey, hash, cursor, transaction.Published.UnixMilli())
+		records.changesRows(ctx, forgetKey, hash, cursor, transaction.submittedMs)
 	}
 	records.changesRows(ctx, forgetID, transaction.ID, cursor)
 	records.changesRows(ctx, forgetCursor, transaction.ID, cursor)

@@ -42,6 +42,8 @@ type Transaction struct {
 	index           int
 	delivery        *delivery
 	idempotencyHash string
+	// submittedMs is by the clock of the submitting application if that is known, because the clocks of two peers may differ.
+	submittedMs int64
 	// body is nil if the peer left it out because of its size.
 	body []byte
 	// onces are the calls of Once that have returned it.

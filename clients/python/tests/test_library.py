@@ -17,9 +17,11 @@ import subprocess
 import tempfile
 import threading
 import unittest
+import unittest.mock
 import uuid
 
 from sorcha import AsyncPeer, Closed, Peer, Pending, Refused, Unavailable, UsageError
+from sorcha.route import Route
 
 FILM = bytes(range(256)) * 8192
 
@@ -31,6 +33,12 @@ def setUpModule():
     unittest.addModuleCleanup(process.communicate)
     unittest.addModuleCleanup(process.terminate)
     address = process.stdout.readline().strip()
+
+
+class RouteTest(unittest.TestCase):
+    def test_pauses_stay_short_in_a_long_outage_of_the_local_peer(self):
+        route = Route(unittest.mock.Mock(hosts=["peer"], preferred=0, tls=None))
+        self.assertLessEqual(max(route.plan_retry(Unavailable("away"), None) for _ in range(20)), 5)
 
 
 class AsyncioTest(unittest.IsolatedAsyncioTestCase):

@@ -12,6 +12,8 @@ import { isUnfit, UnfitPeers } from "./unfit.js";
 /** How long a peer may be silent beyond the time for which it was asked to wait. */
 const SILENCE_MS_MIN = 3_000;
 const SILENCE_MS_MAX = 30_000;
+/** Bounds how late a client notices that its peer has recovered. */
+const PAUSE_MS_MAX = 5_000;
 /** The longest time for which a peer is asked to wait if another one could take its place. */
 export const FAILOVER_WAIT_MS = 2_000;
 /** The beginning of an outage, in which attempts follow each other quickly. */
@@ -144,7 +146,9 @@ export class Connection {
   async send(request: Request): Promise<Answer> {
     const token = this.endpoint.readToken();
     const credentials = token ? { Authorization: `Bearer ${token}` } : {};
-    const headers = { ...request.headers, ...credentials };
+    // Lets consumers recognise a retry at another peer even if a peer's clock is wrong.
+    const time = request.body && this.endpoint.tls ? { "Sorcha-Time": `${Date.now()}` } : {};
+    const headers = { ...request.headers, ...credentials, ...time };
     this.#last = { token, status: 0, servedBy: "", inUse: false, isSent: false };
     let answer: Answer;
     let problem: Problem;
@@ -323,14 +327,14 @@ export class Connection {
       this.endpoint.warnRarely("the peer is unavailable, and is tried again", `: ${error.message}`);
     }
     if (!this.endpoint.tls || status === 429) {
-      return Math.max(this.#backOff(100, 30_000), error.retryAfterMs);
+      return Math.max(this.#backOff(100, PAUSE_MS_MAX), error.retryAfterMs);
     }
     if (servedBy) {
       this.#follow(servedBy);
     } else {
       this.#failOver();
     }
-    return outageMs < FAILOVER_PERIOD_MS ? this.#backOff(40, 250) : this.#backOff(250, 5_000);
+    return outageMs < FAILOVER_PERIOD_MS ? this.#backOff(40, 250) : this.#backOff(250, PAUSE_MS_MAX);
   }
 
   /** Goes to the peer that serves the cursor, or stays and takes the cursor over if that has not helped for long. */

@@ -41,7 +41,8 @@ export interface Entry<T> {
   cursor: string;
   /** The same for a transaction and for a retry of its submission that overtook it at another peer. */
   keyHash: string | undefined;
-  publishedMs: number;
+  /** By the clock of the submitting application if that is known, because the clocks of two peers may differ. */
+  submittedMs: number;
   duplicateWindowMs: number;
 }
 
@@ -142,15 +143,15 @@ export async function recordNewAsync<T>(
   };
 }
 
-function toRecord({ id, cursor, keyHash, publishedMs, duplicateWindowMs }: Entry<unknown>): Statement[] {
+function toRecord({ id, cursor, keyHash, submittedMs, duplicateWindowMs }: Entry<unknown>): Statement[] {
   const key: Statement[] = keyHash
-    ? [[ADD_KEY, keyHash, cursor, `${publishedMs}`, `${duplicateWindowMs}`]]
+    ? [[ADD_KEY, keyHash, cursor, `${submittedMs}`, `${duplicateWindowMs}`]]
     : [];
   return [[ADD_FIRST_CURSOR, id, cursor], [ADD_ID, id], ...key];
 }
 
-function toForget({ id, cursor, keyHash, publishedMs }: Entry<unknown>): Statement[] {
-  const key: Statement[] = keyHash ? [[FORGET_KEY, keyHash, cursor, `${publishedMs}`]] : [];
+function toForget({ id, cursor, keyHash, submittedMs }: Entry<unknown>): Statement[] {
+  const key: Statement[] = keyHash ? [[FORGET_KEY, keyHash, cursor, `${submittedMs}`]] : [];
   return [...key, [FORGET_ID, id, cursor], [FORGET_CURSOR, id, cursor]];
 }
 
@@ -190,8 +191,8 @@ export function* record<T>(entries: Entry<T>[]): Generator<Statement, Entry<T>[]
     }
   }
   for (const entry of sortBy([...fresh], "keyHash")) {
-    const { cursor, keyHash, publishedMs, duplicateWindowMs } = entry;
-    if (keyHash && !(yield [ADD_KEY, keyHash, cursor, `${publishedMs}`, `${duplicateWindowMs}`])) {
+    const { cursor, keyHash, submittedMs, duplicateWindowMs } = entry;
+    if (keyHash && !(yield [ADD_KEY, keyHash, cursor, `${submittedMs}`, `${duplicateWindowMs}`])) {
       fresh.delete(entry);
     }
   }

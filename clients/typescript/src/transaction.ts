@@ -20,6 +20,7 @@ export interface TransactionFields {
   late: boolean;
   attempt?: number;
   idempotencyHash?: string;
+  submittedUnixMs?: number;
   headers?: Record<string, string>;
   /** In base64; large bodies are left out. */
   body?: string;
@@ -52,9 +53,10 @@ export class Transaction {
 
   static {
     toEntry = (item) => {
-      const { id, idempotencyHash: keyHash, publishedUnixMs: publishedMs } = item.#fields;
+      const { id, idempotencyHash: keyHash, submittedUnixMs, publishedUnixMs } = item.#fields;
       const { cursor, duplicateWindowMs } = item.#delivery;
-      return { item, id, cursor, keyHash, publishedMs, duplicateWindowMs };
+      const submittedMs = submittedUnixMs ?? publishedUnixMs;
+      return { item, id, cursor, keyHash, submittedMs, duplicateWindowMs };
     };
   }
 

@@ -57,6 +57,9 @@ public sealed class Transaction
     /// <summary>The same for a transaction and for a retry of its submission that overtook it at another peer.</summary>
     internal string? KeyHash => fields.IdempotencyHash is "" ? null : fields.IdempotencyHash;
 
+    /// <summary>By the clock of the submitting application if that is known, because the clocks of two peers may differ.</summary>
+    internal long SubmittedMs => fields.SubmittedUnixMs ?? fields.PublishedUnixMs;
+
     /// <summary>
     /// Marks it as processed, whatever happens to the rest of its batch. It has no effect after <see cref="Fail"/>, in a handler, whose
     /// return acknowledges, or after <see cref="Batch.OnceAsync"/>, where the commit decides.

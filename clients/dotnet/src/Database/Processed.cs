@@ -37,9 +37,9 @@ internal sealed class Processed(DbTransaction database, Delivery delivery, Cance
         var fresh = await RecordIdsAsync(transactions.OrderBy(each => each.Id, StringComparer.Ordinal)).ConfigureAwait(false);
         foreach (var transaction in transactions.OrderBy(each => each.KeyHash, StringComparer.Ordinal).Where(fresh.Contains))
         {
-            var publishedMs = transaction.Published.ToUnixTimeMilliseconds();
+            var submittedMs = transaction.SubmittedMs;
             if (transaction.KeyHash is { } hash
-                && !await ChangesRowsAsync(AddKey, hash, delivery.Cursor, publishedMs, delivery.DuplicateWindowMs).ConfigureAwait(false))
+                && !await ChangesRowsAsync(AddKey, hash, delivery.Cursor, submittedMs, delivery.DuplicateWindowMs).ConfigureAwait(false))
             {
                 fresh.Remove(transaction);
             }
@@ -87,14 +87,14 @@ internal sealed class Processed(DbTransaction database, Delivery delivery, Cance
         && TryExecute(database, AddId, transaction.Id)
         && TryExecute(database, AddFirstCursor, transaction.Id, delivery.Cursor)
         && (transaction.KeyHash is not { } hash
-            || TryExecute(database, AddKey, hash, delivery.Cursor, transaction.Published.ToUnixTimeMilliseconds(), delivery.DuplicateWindowMs));
+            || TryExecute(database, AddKey, hash, delivery.Cursor, transaction.SubmittedMs, delivery.DuplicateWindowMs));
 
     /// <summary>Deletes a record within the database transaction, or without one if that has ended.</summary>
     public bool TryForget(Transaction transaction)
     {
         bool TryWithin(DbTransaction? open) =>
             (transaction.KeyHash is not { } hash
-                || TryExecute(open, ForgetKey, hash, delivery.Cursor, transaction.Published.ToUnixTimeMilliseconds()))
+                || TryExecute(open, ForgetKey, hash, delivery.Cursor, transaction.SubmittedMs))
             && TryExecute(open, ForgetId, transaction.Id, delivery.Cursor)
             && TryExecute(open, ForgetCursor, transaction.Id, delivery.Cursor);
         return TryWithin(database) || TryWithin(null);

@@ -30,7 +30,7 @@ internal sealed record Taken(
 internal sealed record TakenEvent(
     string Event, string Id, string Register, bool Private, string Origin, long PublishedUnixMs, ulong Position, long BodyBytes, bool Late,
     int Attempt, string? IdempotencyHash, byte[]? Body, ulong From, ulong To, ulong FromSequence, ulong ToSequence, bool Removed,
-    string Signer, long IssuedUnixMs, string Reason, string[] Transactions, Dictionary<string, string>? Headers)
+    string Signer, long IssuedUnixMs, string Reason, string[] Transactions, Dictionary<string, string>? Headers, long? SubmittedUnixMs)
 {
     [JsonIgnore]
     public bool IsTransaction => Event == "transaction";

@@ -59,6 +59,11 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         {
             message.Headers.TryAddWithoutValidation("Idempotency-Key", request.Key);
         }
+        if (request.Body is not null && message.RequestUri?.Scheme == Uri.UriSchemeHttps)
+        {
+            // Lets consumers recognise a retry at another peer even if a peer's clock is wrong.
+            message.Headers.TryAddWithoutValidation("Sorcha-Time", $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}");
+        }
         HttpResponseMessage response;
         try
         {

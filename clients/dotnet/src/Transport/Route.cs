@@ -18,6 +18,9 @@ internal sealed class Route
 
     public static readonly TimeSpan SilenceMin = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan SilenceMax = TimeSpan.FromSeconds(30);
+
+    /// <summary>Bounds how late a client notices that its peer has recovered.</summary>
+    private const double PauseSecondsMax = 5;
     private static readonly TimeSpan WarnAfter = TimeSpan.FromSeconds(5);
 
     /// <summary>The peers need 3 s to notice that one is gone, and then name its successor.</summary>
@@ -89,7 +92,7 @@ internal sealed class Route
         }
         if (!endpoint.IsSecure || error.Status == 429)
         {
-            var pause = BackOff(0.1, 30);
+            var pause = BackOff(0.1, PauseSecondsMax);
             return (pause > error.RetryAfter ? pause : error.RetryAfter, false);
         }
         if (Uri.TryCreate($"https://{error.ServedBy}", UriKind.Absolute, out var url))
@@ -105,7 +108,7 @@ internal sealed class Route
             (failingSince, pauseSeconds) = (null, 0);
             return (StandbyPause, true);
         }
-        return (outage < FailoverPeriod ? BackOff(0.04, 0.25) : BackOff(0.25, 5), !TakesOver);
+        return (outage < FailoverPeriod ? BackOff(0.04, 0.25) : BackOff(0.25, PauseSecondsMax), !TakesOver);
     }
 
     /// <summary>Goes to the peer that serves the cursor, or stays and takes the cursor over if that has not helped for long.</summary>

@@ -70,7 +70,8 @@ class Identity(NamedTuple):
     cursor: str
     #: The same for a transaction and for a retry of its submission that overtook it at another peer.
     key_hash: str | None
-    published_ms: int
+    #: By the clock of the submitting application if that is known, because the clocks of two peers may differ.
+    submitted_ms: int
     duplicate_window_ms: int
 
 
@@ -164,15 +165,15 @@ class Tables:
     async def forget(self, identities: Sequence[Identity]) -> None:
         # A rollback may have taken the tables away, and in PostgreSQL an error would abort a later transaction.
         await self.create(identities)
-        for transaction, cursor, key_hash, published_ms, _ in identities:
+        for transaction, cursor, key_hash, submitted_ms, _ in identities:
             if key_hash:
-                await self.statements.change(_FORGET_KEY, key_hash, cursor, published_ms)
+                await self.statements.change(_FORGET_KEY, key_hash, cursor, submitted_ms)
             await self.statements.change(_FORGET_ID, transaction, cursor)
             await self.statements.change(_FORGET_CURSOR, transaction, cursor)
 
     async def _add_key(self, identity: Identity) -> bool:
-        _, cursor, key_hash, published_ms, window_ms = identity
-        return not key_hash or await self.statements.change(_ADD_KEY, key_hash, cursor, published_ms, window_ms) > 0
+        _, cursor, key_hash, submitted_ms, window_ms = identity
+        return not key_hash or await self.statements.change(_ADD_KEY, key_hash, cursor, submitted_ms, window_ms) > 0
 
 
 def _list_literals(values: Iterable[str]) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import time
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import quote_plus
@@ -149,7 +150,7 @@ class Publisher:
         connection, uploads = self.connection, self._unanswered
         body = b'{"submissions":[%b]}' % b",".join([each.encode_item() for each in uploads])
         try:
-            target, headers = f"POST {SHARED_ROUTE}?{query}", "Content-Type: application/json\r\n"
+            target, headers = f"POST {SHARED_ROUTE}?{query}", f"{self._format_time()}Content-Type: application/json\r\n"
             results = (await connection.json(target, "results", headers, body, wait))["results"]
         except Unavailable:
             self._note_lost_answer(uploads)
@@ -191,9 +192,13 @@ class Publisher:
                 connection.route.end_outage()
             raise failure
 
+    def _format_time(self) -> str:
+        """Lets consumers recognise a retry at another peer even if a peer's clock is wrong."""
+        return f"Sorcha-Time: {round(time.time() * 1000)}\r\n" if self.connection.endpoint.tls else ""
+
     async def _send_alone(self, upload: Upload, query: str, wait: float) -> dict[str, Any]:
         target = f"POST {PRIVATE_ROUTE if upload.private else '/v1/transactions'}?{upload.encode_query()}&{query}"
-        headers = f"Idempotency-Key: {upload.key}\r\nContent-Type: application/octet-stream\r\n"
+        headers = f"Idempotency-Key: {upload.key}\r\n{self._format_time()}Content-Type: application/octet-stream\r\n"
         try:
             return await self.connection.json(target, "id", headers, upload.open_body(), wait)
         except Refused as refused:

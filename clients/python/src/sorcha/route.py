@@ -16,6 +16,8 @@ FAILOVER_PERIOD = 15.0
 # The peers need 3 s to notice that one is gone, and then name its successor.
 TAKE_OVER_AFTER = 4.0
 STANDBY_PAUSE = 1.0
+# Bounds how late a client notices that its peer has recovered.
+PAUSE_MAX = 5.0
 WARN_AFTER = 5.0
 # Connections to a single address before a refusal is final. With one unfit peer of three, all reach it once in 729.
 SINGLE_ADDRESS_ATTEMPTS = 6
@@ -107,7 +109,7 @@ class Route:
         if now - self.failing_since > WARN_AFTER and not self.is_standby:
             endpoint.warn_rarely("the peer is unavailable, and is tried again", f": {error}")
         if endpoint.tls is None or (rejection is not None and rejection.status == 429):
-            return max(self._back_off(0.1, 30), error.retry_after)
+            return max(self._back_off(0.1, PAUSE_MAX), error.retry_after)
         if rejection is not None and rejection.served_by:
             self._follow(rejection)
             if self.is_standby:
@@ -115,7 +117,9 @@ class Route:
                 return STANDBY_PAUSE
         else:
             self._fail_over(has_answered=rejection is not None)
-        return self._back_off(0.04, 0.25) if now - self.failing_since < FAILOVER_PERIOD else self._back_off(0.25, 5)
+        if now - self.failing_since < FAILOVER_PERIOD:
+            return self._back_off(0.04, 0.25)
+        return self._back_off(0.25, PAUSE_MAX)
 
     def _count_unfit_attempt(self, refusal: Exception, is_last: bool) -> None:
         self._unfit_attempts += self.redirect is None

@@ -166,8 +166,9 @@ class Transaction:
             once.note_read(self.id)
 
     def _identify(self) -> Identity:
-        key_hash, published_ms = self._fields.get("idempotencyHash"), self._fields.get("publishedUnixMs", 0)
-        return Identity(self.id, self.cursor, key_hash, published_ms, self._delivery.duplicate_window_ms)
+        key_hash = self._fields.get("idempotencyHash")
+        submitted_ms = self._fields.get("submittedUnixMs") or self._fields.get("publishedUnixMs", 0)
+        return Identity(self.id, self.cursor, key_hash, submitted_ms, self._delivery.duplicate_window_ms)
 
     def __repr__(self) -> str:
         return f"Transaction({self.id[:8]}, register={self.register!r}, size={self.size})"

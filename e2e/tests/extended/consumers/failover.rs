@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
@@ -45,6 +45,11 @@ pub(crate) fn only_the_port_for_applications_moves_a_client(client: &Client) -> 
         "{:?}",
         stopping.requests()
     );
+    for head in busy.requests() {
+        let time = head.lines().find_map(|line| line.strip_prefix("Sorcha-Time: ")?.parse().ok());
+        let submitted = UNIX_EPOCH + Duration::from_millis(time.context("a submission lacks Sorcha-Time")?);
+        ensure!(submitted.elapsed()? < Duration::from_secs(1_000), "{head}");
+    }
 
     let problem = json!({"detail": "another peer serves it", "peer": busy.address}).to_string();
     let plain = Mock::start(move |_| answer(MISDIRECTED, &problem))?;

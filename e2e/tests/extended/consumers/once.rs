@@ -120,20 +120,26 @@ pub(crate) fn a_driver_that_counts_no_rows_is_an_error(client: &Client) -> anyho
 
 /// Delivers a batch twice, of which `once` must leave `first`, `reused`, `other` and `keyless`, and waits until both are acknowledged.
 pub(crate) fn consume_duplicates(client: &Client, cursor: &str, database: &str) -> anyhow::Result<()> {
-    let began = 1_800_000_000_000_u64;
+    let began = 1_800_000_000_000_i64;
     let all = [
-        ("first", "aa", 10),
-        ("earlier duplicate", "aa", 0),
-        ("later duplicate", "aa", 60_009),
-        ("reused", "aa", 60_010),
-        ("duplicate of reused", "aa", 60_020),
-        ("other", "bb", 10),
-        ("keyless", "", 10),
+        ("first", "aa", 10, 0),
+        ("earlier duplicate", "aa", 0, 0),
+        ("later duplicate", "aa", 60_009, 0),
+        ("duplicate by a clock that is ahead", "aa", 20, 600_000),
+        ("duplicate by a clock that is behind", "aa", 30, -600_000),
+        ("reused", "aa", 60_010, 0),
+        ("duplicate of reused", "aa", 60_020, 0),
+        ("other", "bb", 10, 600_000),
+        ("duplicate of other", "bb", 20, 0),
+        ("keyless", "", 10, 0),
     ];
-    let event = |(number, (body, hash, after_ms)): (usize, (&str, &str, u64))| {
+    let event = |(number, (body, hash, after_ms, clock_error_ms)): (usize, (&str, &str, i64, i64))| {
         let mut event = transaction(body.len(), Some(&BASE64_STANDARD.encode(body)));
         event["id"] = format!("{number:064x}").into();
-        event["publishedUnixMs"] = (began + after_ms).into();
+        event["publishedUnixMs"] = (began + after_ms + clock_error_ms).into();
+        if clock_error_ms != 0 {
+            event["submittedUnixMs"] = (began + after_ms).into();
+        }
         if !hash.is_empty() {
             event["idempotencyHash"] = hash.repeat(16).into();
         }
@@ -150,7 +156,7 @@ pub(crate) fn consume_duplicates(client: &Client, cursor: &str, database: &str) 
     })?;
     let worker = client.start(["consume", &mock.address, cursor, database])?;
     await_while(&mut [worker], "both batches are acknowledged", |_| {
-        mock.requests().iter().any(|request| request.contains("&done=7-2&processed=7"))
+        mock.requests().iter().any(|request| request.contains("&done=7-2&processed=10"))
     })
 }
 
