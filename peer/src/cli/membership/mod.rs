@@ -19,6 +19,7 @@ mod recover;
 mod remove;
 mod roles;
 mod running_peer;
+mod slow_clock;
 mod service;
 
 use std::path::{Path, PathBuf};

@@ -16,6 +16,7 @@ use super::audit::{find_transactions, parse_since};
 use super::issuers::{CodeArgs, active_issuers_of};
 use super::readmit::undoing_command;
 use super::roles::RegisterRoles;
+use super::slow_clock::SlowClock;
 use super::{ConfigArgs, admin_log, running_peer};
 
 /// How long each part of the report may delay a removal, and how long it may take with `--dry-run` (guesses).
@@ -55,8 +56,12 @@ pub(in crate::cli) async fn remove(args: &RemoveArgs, console: &mut Console<'_>)
     let issuers = active_issuers_of(&roster, &name);
     let key = if issuers.is_empty() { None } else { Some(args.code.network_key(&roster, console)?) };
     let network = (config.trust_domain.as_str(), config.network_id.as_str());
+    let status = running_peer::ask_within(config, REPORT_TIMEOUT, async |client| client.status().await).await;
+    // If the clock was never set, the issuer takes the date from the roster.
+    let is_clock_set = issuer.check_clock(Timestamp::now()).is_ok();
+    let slow_clock = status.ok().and_then(|status| SlowClock::detect(&status)).filter(|_| is_clock_set);
     let apply = |roster: &mut Roster| -> Result<bool, IssueError> {
-        let now = Timestamp::now();
+        let now = Timestamp::now() + slow_clock.map(|clock| clock.correction).unwrap_or_default();
         let is_removed = issuer.remove(roster, &name, now)?;
         for removed in &issuers {
             let key = key.as_ref().expect("read for issuers");
@@ -70,7 +75,7 @@ pub(in crate::cli) async fn remove(args: &RemoveArgs, console: &mut Console<'_>)
         return Err(no_member(&roster, &name, is_invited));
     }
     let timeout = if args.dry_run { DRY_RUN_TIMEOUT } else { REPORT_TIMEOUT };
-    let plan = RemovalPlan { name: &name, before: &roster, after: &planned, since };
+    let plan = RemovalPlan { name: &name, before: &roster, after: &planned, since, slow_clock };
     let report = escape::lines(&plan.describe(config, timeout).await.join("\n"));
     if args.dry_run {
         return Ok(writeln!(console.out, "{report}\nNothing was changed.")?);
@@ -111,12 +116,14 @@ struct RemovalPlan<'a> {
     before: &'a Roster,
     after: &'a Roster,
     since: Option<Timestamp>,
+    slow_clock: Option<SlowClock>,
 }
 
 impl RemovalPlan<'_> {
     /// What the removal ends, as lines.
     async fn describe(&self, config: &Config, timeout: Duration) -> Vec<String> {
         let mut lines = self.describe_members();
+        lines.extend(self.slow_clock.map(SlowClock::warning));
         match running_peer::ask_within(config, timeout, running_peer::read_registers).await {
             Ok(registers) => {
                 lines.extend(registers.iter().flat_map(|register| self.describe_roles(register)));
