@@ -208,15 +208,21 @@ impl OrderCheck<'_> {
             if !has_plausible_date && latest_date_ms + NOTICE_MS > calm.period.from_ms + CLOCK_TOLERANCE_MS {
                 return Some("dated in the future");
             }
-            // The removal has the date of the issuer's clock (docs/operating/members.md).
-            let issuer_behind_ms =
-                facts.network(order.firm).map(|peer| peer.clock_behind_ms(life)).max().unwrap_or(0);
-            let until_dated = order.life_until(latest_date_ms + issuer_behind_ms + REMOVAL_PRECISION_MS);
-            if !facts.is_private(order)
-                && !origin.was_in_network(calm.period)
-                && !origin.was_in_network(until_dated)
-            {
+            if facts.is_private(order) || origin.was_in_network(calm.period) {
+                continue;
+            }
+            let dated_ms = latest_date_ms + REMOVAL_PRECISION_MS;
+            if !origin.was_in_network(order.life_until(dated_ms)) {
                 return Some("dated after its origin's removal");
+            }
+            // An issuer cannot always tell that its clock is behind (docs/internals/clocks.md).
+            let is_backdated = |at_ms: u64| {
+                let command = Period::new(at_ms, at_ms + NOTICE_MS);
+                let mut issuers = facts.network(order.firm).filter(|peer| peer.name != origin.name);
+                issuers.any(|peer| at_ms <= dated_ms + peer.clock_behind_ms(command))
+            };
+            if origin.removals_ms.iter().any(|at_ms| life.contains(*at_ms) && is_backdated(*at_ms)) {
+                return Some("a slow clock may have backdated its origin's removal");
             }
         }
         let has_source = self.members.iter().any(|peer| {

@@ -45,12 +45,13 @@ fn excuse_retry(facts: &Facts, order: &Order, consumer: &str, at_ms: u64) -> Opt
     // The keys of the local API stay at their peer, and consumers do not see them.
     let is_local = order.submission.peers.len() == 1;
     let call = order.call.with_lead(NOTICE_MS);
-    let had_wrong_clock = facts
+    let clock_jumped = facts
         .origins(order)
+        .filter(|peer| peer.clock_jumped(call))
         .any(|peer| peer.clock_ahead_ms(call) + peer.clock_behind_ms(call) >= DUPLICATE_WINDOW_MS);
     if order.call.length_ms() >= DUPLICATE_WINDOW_MS {
         Some("retried after the duplicate window")
-    } else if is_local && (facts.week_passed(order.call) || had_wrong_clock) {
+    } else if is_local && (facts.week_passed(order.call) || clock_jumped) {
         Some("a jump of the clock made its key at the local API expire")
     } else if facts.serving(consumer).any(|peer| peer.ran_release(order.life_until(at_ms)))
         || (!is_local && facts.origins(order).any(|peer| peer.ran_release(order.call)))
@@ -87,9 +88,15 @@ mod tests {
     }
 
     #[test]
+    fn a_clock_that_stays_wrong_excuses_no_retry() {
+        let script = Script::new().impair("a", Impairment::Clock { ahead_ms: 600_000 }).wait(20);
+        assert_eq!(script.submit(Ack::Local).process("id").process("retry").broken(check), 1);
+    }
+
+    #[test]
     fn a_wrong_clock_excuses_no_retry_at_another_peer() {
         for (peers, broken) in [(&["a", "b"][..], 1), (&["a"][..], 0)] {
-            let script = Script::new().impair("a", Impairment::Clock { ahead_ms: 600_000 });
+            let script = Script::new().wait(20).impair("a", Impairment::Clock { ahead_ms: 600_000 });
             let script = script.submit_at(peers, Ack::Local, 1, acknowledged());
             assert_eq!(script.process("id").process("retry").broken(check), broken);
         }

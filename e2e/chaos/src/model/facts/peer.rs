@@ -17,6 +17,7 @@ pub(crate) struct PeerFacts<'a> {
     pub(crate) firm: &'a str,
     pub(crate) impairments: Timeline<Impairment>,
     pub(crate) starts_ms: Vec<u64>,
+    pub(crate) removals_ms: Vec<u64>,
     /// The periods whose writes were lost when the disk was replaced.
     pub(super) lost_writes: Vec<Period>,
     /// When the peer reported that transactions had expired before it could fetch them.
@@ -51,6 +52,7 @@ impl<'a> PeerFacts<'a> {
     pub(super) fn impair(&mut self, at_ms: u64, impairment: Impairment) {
         self.impairments.begin(at_ms, impairment);
         if impairment == Impairment::Removed {
+            self.removals_ms.push(at_ms);
             self.roles.end(at_ms, |_| true);
             for register in self.admissions_ms.keys() {
                 self.withdrawals.begin(at_ms, register);
@@ -160,6 +162,13 @@ impl<'a> PeerFacts<'a> {
     /// The most that the peer's clock was behind in the period.
     pub(crate) fn clock_behind_ms(&self, period: Period) -> u64 {
         self.clock_offsets_ms(period).fold(0, i64::min).unsigned_abs()
+    }
+
+    /// Whether the peer's clock became wrong or was corrected in the period.
+    pub(crate) fn clock_jumped(&self, period: Period) -> bool {
+        let lasting =
+            self.impairments.throughout(period).filter(|had| matches!(had, Impairment::Clock { .. }));
+        self.clock_offsets_ms(period).count() > lasting.count()
     }
 
     fn clock_offsets_ms(&self, period: Period) -> impl Iterator<Item = i64> {
