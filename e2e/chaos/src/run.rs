@@ -36,7 +36,7 @@ const POLLS_PER_REVIEW: usize = 4;
 /// Plays the history in a folder, until its end or the first round that breaks a promise. An error means that the harness has failed.
 pub(crate) fn play(folder: &Path) -> Result<()> {
     let history = History::read(&folder.join(HISTORY_FILE))?;
-    let programs = Programs::build()?;
+    let programs = Programs::load()?;
     let journal = &Journal::create(&folder.join(JOURNAL_FILE))?;
     let world = &World::start(folder, &history.released, journal).context("cannot start the firms")?;
     let mut admin = Admin::set_up(world, journal).context("cannot set up the registers")?;

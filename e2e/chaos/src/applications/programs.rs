@@ -5,30 +5,48 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, anyhow};
+use serde::{Deserialize, Serialize};
 use sorcha_e2e::libraries::{CURRENT, Language, Sources};
 
+/// Says how to start the programs of the last build.
+const LIST_FILE: &str = "programs.json";
+
 /// The program of the applications in each language.
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Programs {
     pub(super) python: Program,
     pub(super) typescript: Program,
 }
 
 impl Programs {
-    /// Builds the programs beside this executable, unless they are up to date. A build downloads packages, so the first call must come
-    /// from outside a run's network namespace.
-    pub(crate) fn build() -> Result<Self> {
-        let folder = std::env::current_exe()?.with_file_name("chaos-applications");
-        std::fs::create_dir_all(&folder)?;
-        let lock = File::create(folder.join("lock"))?;
-        lock.lock()?;
-        Ok(Self {
+    /// Builds the programs beside this executable, unless they are up to date. A build downloads packages, so it cannot happen in a
+    /// run's network namespace.
+    pub(crate) fn build() -> Result<()> {
+        let (folder, _lock) = lock_folder()?;
+        let programs = Self {
             python: Program::build(Language::Python, folder.join("python"))?,
             typescript: Program::build(Language::TypeScript, folder.join("typescript"))?,
-        })
+        };
+        Ok(std::fs::write(folder.join(LIST_FILE), serde_json::to_vec(&programs)?)?)
+    }
+
+    /// The programs of the last build, even if their sources have been edited since.
+    pub(crate) fn load() -> Result<Self> {
+        let (folder, _lock) = lock_folder()?;
+        Ok(serde_json::from_slice(&std::fs::read(folder.join(LIST_FILE))?)?)
     }
 }
 
+fn lock_folder() -> Result<(PathBuf, File)> {
+    let folder = std::env::current_exe()?.with_file_name("chaos-applications");
+    std::fs::create_dir_all(&folder)?;
+    let lock = File::create(folder.join("lock"))?;
+    lock.lock()?;
+    Ok((folder, lock))
+}
+
 /// A script with its interpreter and its library.
+#[derive(Serialize, Deserialize)]
 pub(super) struct Program {
     folder: PathBuf,
     command_line: Vec<PathBuf>,
