@@ -80,7 +80,8 @@ fn few_links(facts: &Facts) -> Option<Problem> {
     } else if facts.serves_alone {
         (
             "hears none of the other peers that serve its applications",
-            "Check that the peers in failover.peers serve applications, and that this command lists them:",
+            "If a peer has left the network, delete it from failover.peers in applications.yaml. Check that the others there serve \
+             applications, and that this command lists them:",
         )
     } else {
         return None;

@@ -235,6 +235,13 @@ fn a_peer_that_is_away_is_named_with_what_it_lacks() {
 }
 
 #[test]
+fn the_last_serving_peer_is_told_to_delete_those_that_have_left() {
+    let mut facts = healthy();
+    facts.serves_alone = true;
+    assert!(find_problems(&facts)[0].next_step.contains("delete it from failover.peers"));
+}
+
+#[test]
 fn a_peer_that_is_alone_on_purpose_or_awaits_its_first_certificate_has_no_problem() {
     let mut facts = healthy();
     facts.status.peers_linked = 0;
