@@ -101,7 +101,8 @@ impl<'a, 'w> Repair<'a, 'w> {
 
     fn is_settled(&self, peer: Peer) -> bool {
         !self.members.is_returning(peer)
-            && self.terminal.get(peer, "/v1/status")["peersLinked"].as_u64() > Some(0)
+            && (self.find_other_peer(peer).is_none()
+                || self.terminal.get(peer, "/v1/status")["peersLinked"].as_u64() > Some(0))
             && self.list_problems(peer).is_empty()
             && self.read_warnings(peer).is_empty()
             && erasures::has_confirmed_all(self.terminal, peer)
@@ -126,6 +127,11 @@ impl<'a, 'w> Repair<'a, 'w> {
                 if message.contains("dated more than 5 minutes ahead") =>
             {
                 true
+            }
+            "RegisterSingleHolder" => self.find_other_peer(peer).is_none(),
+            // The depot stays in `failover.peers`, because the history may readmit it.
+            "FewLinks" if message.contains("serve its applications") => {
+                peer == HEAD_OFFICE && self.members.is_removed(Peer::Depot)
             }
             "TransactionsQuarantined" => self.members.has_removed_any(),
             "TransactionsNotDelivered" => {
@@ -188,13 +194,18 @@ impl<'a, 'w> Repair<'a, 'w> {
     }
 
     fn add_member(&self, at: Peer, register: Register) -> Result<()> {
-        match self.members.list_present().into_iter().find(|&peer| peer != at && peer.firm() == at.firm()) {
+        match self.find_other_peer(at) {
             Some(peer) if register == manifest::REGISTER => {
                 manifest::grant(self.terminal, peer, Role::Member)
             }
             Some(peer) => registers::grant(self.terminal, at, register, peer, Role::Member),
             None => Ok(()),
         }
+    }
+
+    /// Another peer of the same network, unless all have been removed.
+    fn find_other_peer(&self, peer: Peer) -> Option<Peer> {
+        self.members.list_present().into_iter().find(|&other| other != peer && other.firm() == peer.firm())
     }
 
     fn record_followed(&self, peer: Peer, problem: &Value, failure: Option<String>) {

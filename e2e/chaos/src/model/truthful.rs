@@ -161,6 +161,17 @@ fn excuse_remaining(facts: &Facts, peer: &PeerFacts, at_ms: u64, problem: &Probl
         "ConfigFaulty" if problem.text.contains("is not encrypted") => {
             Some("the backup is searchable on purpose")
         }
+        "RegisterSingleHolder"
+            if network().all(|other| other.name == peer.name || other.had(Impairment::Removed, now)) =>
+        {
+            Some("all other peers are removed")
+        }
+        "FewLinks"
+            if problem.text.contains("serve its applications")
+                && network().any(|other| other.name == "depot" && other.had(Impairment::Removed, now)) =>
+        {
+            Some("the other serving peer is removed")
+        }
         "TransactionsQuarantined" if network().any(|other| other.had(Impairment::Removed, now)) => {
             Some("a removed peer has published")
         }
@@ -225,7 +236,7 @@ mod tests {
 
     #[test]
     fn no_problem_outlasts_the_repairs() {
-        for (code, broken) in [("StoreRefuses", 1), ("CursorParked", 0)] {
+        for (code, broken) in [("StoreRefuses", 1), ("RegisterSingleHolder", 1), ("CursorParked", 0)] {
             let calm = Script::new().then(Event::CalmBegan { orders_before_ms: 0 });
             assert_eq!(show(calm, &[code]).then(Event::CalmEnded).broken(check), broken);
         }
