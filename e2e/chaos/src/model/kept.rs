@@ -89,7 +89,7 @@ struct OrderCheck<'a> {
 impl OrderCheck<'_> {
     fn check_copies(&self, verdict: &mut Verdict) {
         for peer in &self.members {
-            if self.calm.found(peer.name, self.order) {
+            if self.calm.found(peer.name, self.order) || self.holds_other_attempt(peer) {
                 verdict.pass();
             } else if self.facts.may_have_expired(self.order, self.life.to_ms) {
                 verdict.excuse("expired");
@@ -106,6 +106,19 @@ impl OrderCheck<'_> {
                 );
             }
         }
+    }
+
+    /// Whether the order's last attempt stayed pending at a removed writer, and the peer holds the transaction of another attempt.
+    fn holds_other_attempt(&self, peer: &PeerFacts) -> bool {
+        let Self { facts, calm, order, life, .. } = *self;
+        let is_stranded_at = |origin: &PeerFacts| {
+            self.is_former_writer(origin, life) && calm.listed(origin.name, order).is_some()
+        };
+        let mut attempts = facts.processed_ids.get(&order.submission.order).into_iter().flatten();
+        !order.is_acknowledged()
+            && facts.origins(order).any(is_stranded_at)
+            && !self.members.iter().any(|member| calm.found(member.name, order))
+            && attempts.any(|id| calm.listed_id(peer.name, order.register, id) == Some(Listed::WithBody))
     }
 
     fn check_delivery(&self, name: &str, consumer: &ConsumerFacts, gaps: &mut [Gap], verdict: &mut Verdict) {
@@ -318,7 +331,7 @@ impl OrderCheck<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::{Event, Impairment};
+    use crate::journal::{Event, Impairment, Outcome};
     use crate::model::script::{REGISTER, Script, set};
 
     fn gap(length: u64) -> Event {
@@ -355,6 +368,18 @@ mod tests {
             Script::new().submit(Ack::Local).calm(&["a", "b", "c"]).lose_disk("a").calm(&[]).broken(check),
             3
         );
+    }
+
+    #[test]
+    fn an_earlier_attempt_stands_for_a_retry_that_is_pending_at_a_removed_writer() {
+        let broken = |outcome, holders: &[&str]| {
+            let script = Script::new().start_consumer().impair("a", Impairment::Removed);
+            let script = script.submit_at(&["a", "b"], Ack::Peers(2), 1, outcome).process("id");
+            script.calm_with(holders, vec![listing("a", &[], &["retry"])]).broken(check)
+        };
+        assert_eq!(broken(Outcome::Pending { id: "retry".into() }, &["b", "c"]), 0);
+        assert_eq!(broken(Outcome::Pending { id: "retry".into() }, &["b"]), 1);
+        assert_eq!(broken(Outcome::Acknowledged { id: "retry".into() }, &["b", "c"]), 2);
     }
 
     #[test]

@@ -44,7 +44,12 @@ type Listings<'a> = [(Listed, &'a BTreeSet<String>); 3];
 impl CalmCheck<'_> {
     /// How the peer listed the order.
     pub(super) fn listed(&self, peer: &str, order: &Order) -> Option<Listed> {
-        let (listings, id) = (self.holdings.get(peer)?.get(order.register)?, order.id()?);
+        self.listed_id(peer, order.register, order.id()?)
+    }
+
+    /// How the peer listed one transaction.
+    pub(super) fn listed_id(&self, peer: &str, register: &str, id: &str) -> Option<Listed> {
+        let listings = self.holdings.get(peer)?.get(register)?;
         listings.iter().find(|(_, ids)| ids.contains(id)).map(|(listed, _)| *listed)
     }
 
@@ -64,6 +69,8 @@ struct ForcedRemoval<'a> {
 /// Everything that the model knows of a run.
 #[derive(Default)]
 pub(super) struct Facts<'a> {
+    /// The transactions that consumers have processed for each order. A retry at another peer can create a second one.
+    pub(super) processed_ids: BTreeMap<u64, BTreeSet<&'a str>>,
     pub(super) entries: &'a [Entry],
     pub(super) peers: BTreeMap<&'a str, PeerFacts<'a>>,
     pub(super) orders: BTreeMap<u64, Order<'a>>,
@@ -170,7 +177,8 @@ impl<'a> Facts<'a> {
                 consumer.registers.extend(registers.iter().map(String::as_str));
                 consumer.peers.extend(peers.iter().map(String::as_str));
             }
-            Event::Processed { consumer, order, .. } => {
+            Event::Processed { consumer, order, id, .. } => {
+                self.processed_ids.entry(*order).or_default().insert(id);
                 self.consumer_mut(consumer).processed_ms.entry(*order).or_insert(at_ms);
             }
             Event::Gap { consumer, length } => {
