@@ -28,8 +28,8 @@ use crate::journal::{Event, Impairment, Journal};
 
 /// How long a request, or the start of a peer, may hold up the harness. It is the default timeout of the product's commands.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
-/// Advised commands have `sudo` because they use the machine's configuration. This stand-in gives them the peer's file instead.
-const SUDO: &str = r#"PATH="$PWD:$PATH"; sudo() { "$@" --config "$PWD/peer.yaml"; }"#;
+/// Advised commands have `sudo` because they use the machine's configuration. This stand-in adds the peer's file if they name none.
+const SUDO: &str = r#"PATH="$PWD:$PATH"; sudo() { case "$*" in *" --config "*) "$@";; *) "$@" --config "$PWD/peer.yaml";; esac; }"#;
 const READ_ERRORS_FILE: &str = "read-errors";
 
 /// A peer's machine, whether or not the peer has joined.
