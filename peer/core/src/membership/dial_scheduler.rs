@@ -46,7 +46,7 @@ pub(crate) enum DialPurpose {
         address: Address,
         visit: bool,
     },
-    /// A visit to a peer that was forgotten here, and that another peer still lists.
+    /// A visit to a peer that was forgotten here.
     Forgotten,
 }
 

@@ -12,6 +12,7 @@
 //! | `Gossip` | records and reports that wait to be forwarded | `News` |
 //! | `Exchange` | the comparison of records with linked peers | `Exchange` |
 //! | `MissingReports` | other peers' reports of missing members | |
+//! | `Search` | the schedule of dials to forgotten peers | `Forget` |
 //! | `Duplicates` | the detection of two processes with one identity | |
 //!
 //! `Membership` holds the parts and handles what concerns several of them: above all, that a member joins, renews its record or is
@@ -34,6 +35,7 @@ mod missing;
 mod near_links;
 mod own_record;
 mod renewals;
+mod search;
 mod site_links;
 mod tombstones;
 mod verification;
@@ -54,6 +56,7 @@ use self::gossip::Gossip;
 use self::member_table::Change;
 use self::missing::MissingReports;
 use self::own_record::OwnRecord;
+use self::search::Search;
 use self::verification::RecordVerifications;
 use crate::context::{Context, Phase};
 use crate::envelope::{Record, SignedRecord};
@@ -95,6 +98,7 @@ pub(crate) struct Membership {
     pub(crate) gossip: Gossip,
     pub(crate) exchange: Exchange,
     missing: MissingReports,
+    search: Search,
     pub(crate) duplicates: Duplicates,
 }
 
@@ -108,6 +112,7 @@ impl Membership {
             gossip: Gossip::default(),
             exchange: Exchange::default(),
             missing: MissingReports::default(),
+            search: Search::default(),
             duplicates: Duplicates::new(wall),
         }
     }
@@ -397,6 +402,7 @@ impl Membership {
     }
 
     /// Forgets members that have been unreachable for too long, and reports undialable members that have not reconnected.
+    /// Also looks for the peers that were forgotten earlier.
     pub(crate) fn forget_unreachable(&mut self, links: &Links, ctx: &mut Context) {
         let (now, forget_after) = (ctx.now.time, ctx.config.forget_after);
         if !links.is_cut_off() {
@@ -411,12 +417,14 @@ impl Membership {
             let earliest = now + forget_after / 32;
             ctx.wake_at(Timer::Forget, earliest.max(since + forget_after / RECONNECT_DIVISOR));
         }
+        self.search.advance(&self.directory, &mut self.connector, ctx);
     }
 
     fn forget(&mut self, peer: PeerId, reason: &str, links: &Links, ctx: &mut Context) {
         self.connector.dial_scheduler.contacts.forget(&peer);
         let Some(record) = self.directory.members.forget(&peer, ctx.now.time) else { return };
         self.own_record.note_member_forgotten();
+        self.search.begin(&self.directory, ctx);
         self.drop_member(&record, reason, true, ctx);
         self.update_rows(ctx);
         self.connector.dial_scheduler.changed(&peer, &self.directory, links, ctx);

@@ -4,7 +4,7 @@
 //! adding the peer again. The tombstone is removed when a newer record arrives or the peer itself connects.
 //!
 //! After a network partition, each side has dropped peers that are still alive. So a dropped peer is dialled again when another
-//! peer still offers its record.
+//! peer still offers its record, and now and then by `Search`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,6 +75,15 @@ impl Tombstones {
         self.all.get(peer)?.record.as_ref()
     }
 
+    /// The last record of each forgotten peer that can be dialled, and how long ago it was forgotten.
+    pub(super) fn list_dialable(&self, sites: &Sites, now: Time) -> Vec<(&SignedRecord, Duration)> {
+        self.all
+            .values()
+            .filter_map(|tombstone| Some((tombstone.record.as_deref()?, now.since(tombstone.at))))
+            .filter(|(last, _)| sites.can_dial(last.record.location(), !last.record.addresses.is_empty()))
+            .collect()
+    }
+
     /// The short id and the report of each peer.
     pub(super) fn reports(&self) -> impl Iterator<Item = ([u8; 8], Missing)> {
         self.all.values().map(|tombstone| (tombstone.mark, tombstone.last))
@@ -132,6 +141,7 @@ mod tests {
             let mut tombstones = Tombstones::default();
             tombstones.add(&gone, [0; 8], at(0));
             assert_eq!(tombstones.begin_recheck(&gone.peer, &Sites::default(), at(1)), None);
+            assert!(tombstones.list_dialable(&Sites::default(), at(1)).is_empty());
         }
     }
 

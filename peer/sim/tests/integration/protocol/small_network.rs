@@ -398,6 +398,24 @@ fn a_dead_peer_is_forgotten_after_a_while_and_comes_back_with_a_restart() {
 }
 
 #[test]
+fn a_peer_behind_a_nat_finds_a_forgotten_peer_that_returns_while_the_bootstrap_peer_is_away() {
+    let mut network = Network::with(3, |at, config| {
+        if at == 2 {
+            config.advertise.clear();
+        }
+    });
+    network.run_until(10 * SECOND, "all are linked to all", |network| all_linked(network, 3));
+    network.kill(1);
+    network.run_for(90 * SECOND);
+    assert_eq!(network.machines[2].peer().view().status().peers_known, 1);
+    network.kill(0);
+    network.start(1);
+    network.run_until(15 * SECOND, "it is found", |network| {
+        network.machines[1].peer().view().status().peers_linked == 1
+    });
+}
+
+#[test]
 fn a_partition_heals_without_loss() {
     let mut network = linked(5);
     let across = [(0, 3), (0, 4), (1, 3), (1, 4), (2, 3), (2, 4)];
