@@ -252,6 +252,18 @@ fn a_peer_that_is_alone_on_purpose_or_awaits_its_first_certificate_has_no_proble
 }
 
 #[test]
+fn a_removed_peer_is_told_that_its_transactions_wait_because_of_the_removal() {
+    for (is_removed, cause) in [(true, "removed from the network"), (false, "removed as a writer")] {
+        let mut facts = healthy();
+        wait_in_outbox(&mut facts, Some(SECRET), 60);
+        facts.outbox[0].is_returned = true;
+        facts.status.removed = is_removed;
+        let problems = find_problems(&facts);
+        assert!(problems.iter().any(|problem| problem.next_step.contains(cause)), "{problems:?}");
+    }
+}
+
+#[test]
 fn a_failing_renewal_grows_more_urgent_as_the_certificate_ages() {
     let severity_after = |days: u64| {
         let mut facts = healthy();

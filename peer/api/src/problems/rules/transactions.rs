@@ -47,13 +47,16 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
         Some(register) => (register, format!("transactions in {register}")),
         None => (name, count(facts.outbox_open.max(1), "transaction")),
     };
-    let (state, step) = if oldest.held_back_for.is_zero() || oldest.is_returned {
-        (
-            format!("has waited for {}", span(age_ms)),
-            format!(
-                "Check that the peers that should store them are running, and see on {name} why they wait:"
-            ),
-        )
+    let is_shut_out = facts.status.removed || oldest.is_returned;
+    let (state, step) = if oldest.held_back_for.is_zero() || is_shut_out {
+        let advice = if facts.status.removed {
+            "This peer was removed from the network. Keep its disk until it is a member again or you have submitted them elsewhere"
+        } else if oldest.is_returned {
+            "This peer was removed as a writer. Have it added again or submit them elsewhere"
+        } else {
+            "Check that the peers that should store them are running"
+        };
+        (format!("has waited for {}", span(age_ms)), format!("{advice}, and see on {name} why they wait:"))
     } else {
         let wait = span(oldest.held_back_for.as_millis() as u64);
         (
