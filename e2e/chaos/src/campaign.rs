@@ -25,6 +25,8 @@ pub(crate) struct Campaign {
 impl Campaign {
     /// Runs the histories, also after one of them has failed, until too many have.
     pub(crate) fn run(&self, histories: impl Iterator<Item = History> + Send) -> Totals {
+        let output = self.sandbox.output().display();
+        print(&format!("Each run has a folder in {output}, which stays if you interrupt the run."));
         let (histories, totals) = (Mutex::new(histories), Mutex::new(Totals::default()));
         let next = || {
             let may_continue = totals.lock().expect("no job panics").failures() < FAILURES_MAX;

@@ -42,6 +42,8 @@ pub(crate) enum Event {
     CalmEnded,
     /// The wall clocks of all peers are about to jump forward by a week. The journal's clock does not.
     WeekPassed,
+    /// The run has made its last check. A journal without this event is incomplete.
+    Finished,
 
     /// A peer's process has started. `released` says that it is the program of an earlier release.
     PeerStarted { peer: String, firm: String, released: bool },
@@ -281,14 +283,39 @@ impl Journal {
     }
 }
 
-/// Reads the file of an earlier run's journal.
+/// Reads the file of an earlier run's journal. Skips blank lines, and a last entry that was cut off.
 pub(crate) fn read(path: &Path) -> Result<Vec<Entry>> {
+    ensure!(!path.is_dir(), "{} is a folder: name the journal.jsonl of a run", path.display());
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let mut entries = Vec::new();
-    for (index, line) in BufReader::new(file).lines().enumerate() {
+    let mut lines = BufReader::new(file).split(b'\n').enumerate().peekable();
+    while let Some((index, line)) = lines.next() {
         ensure!(index < ENTRIES_MAX, "{} has more than {ENTRIES_MAX} entries", path.display());
-        let place = || format!("line {} of {} is no journal entry", index + 1, path.display());
-        entries.push(serde_json::from_str(&line.with_context(place)?).with_context(place)?);
+        let line = line.with_context(|| format!("cannot read {}", path.display()))?;
+        match serde_json::from_slice(&line) {
+            Ok(entry) => entries.push(entry),
+            Err(error) if error.is_eof() && (line.trim_ascii().is_empty() || lines.peek().is_none()) => {}
+            Err(error) => bail!("line {} of {} is not a journal entry: {error}", index + 1, path.display()),
+        }
     }
     Ok(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_entry_may_be_cut_off() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let entry = r#"{"at_ms":12,"event":{"Note":"5 µs"}}"#.as_bytes();
+        let read_lines = |lines: &[&[u8]]| {
+            std::fs::write(file.path(), lines.join(&b'\n')).unwrap();
+            read(file.path())
+        };
+        for length in 1..entry.len() {
+            assert_eq!(read_lines(&[entry, b"", &entry[..length]]).unwrap().len(), 1);
+            assert!(read_lines(&[&entry[..length], entry]).is_err());
+        }
+    }
 }

@@ -24,6 +24,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Result;
+use clap::error::ErrorKind;
 use clap::{Parser, value_parser};
 
 use campaign::Campaign;
@@ -37,6 +38,7 @@ use sandbox::Sandbox;
 #[command(bin_name = "cargo xtask chaos")]
 #[command(after_help = "\
 It needs Linux, root, Python, Node.js, and what `cargo xtask test --install=tools,released --no-run` installs.
+docs/internals/how-it-is-tested.md explains the promises and the report.
 
 Exit codes: 0 all promises held, 1 a promise is broken, 2 usage, 3 the harness failed.")]
 struct Cli {
@@ -89,7 +91,7 @@ impl Cli {
             return Ok(Conclusion::Passed);
         }
         if let Some(path) = &self.journal {
-            let report = Report::judge(&journal::read(path)?, None);
+            let report = Report::judge(&or_usage_error(journal::read(path)), None);
             print(&report.to_string());
             return Ok(report.conclusion());
         }
@@ -116,7 +118,7 @@ impl Cli {
 
     fn histories(&self) -> Result<Box<dyn Iterator<Item = History> + Send + '_>> {
         if let Some(path) = &self.history {
-            return Ok(Box::new(std::iter::once(History::read(path)?)));
+            return Ok(Box::new(std::iter::once(or_usage_error(History::read(path)))));
         }
         if !self.seeds.is_empty() {
             return Ok(Box::new(self.seeds.iter().map(move |seed| self.choose(*seed))));
@@ -134,6 +136,11 @@ impl Cli {
             choose::episodes(seed, self.seconds, &self.only)
         }
     }
+}
+
+/// Exits as for any other invalid argument if a file that the user named cannot be used.
+fn or_usage_error<T>(input: Result<T>) -> T {
+    input.unwrap_or_else(|error| clap::Error::raw(ErrorKind::InvalidValue, format!("{error:#}\n")).exit())
 }
 
 fn main() -> ExitCode {

@@ -41,6 +41,11 @@ impl Report {
     pub(crate) fn judge(entries: &[Entry], harness_failure: Option<anyhow::Error>) -> Self {
         let verdicts = model::judge(entries);
         let harness_failure = harness_failure.or_else(|| {
+            if !entries.iter().any(|entry| matches!(entry.event, Event::Finished)) {
+                return Some(anyhow!(
+                    "the journal is incomplete: the run ended early, or the file is cut off"
+                ));
+            }
             let is_idle =
                 |verdict: &&Verdict| verdict.checked == 0 && ALWAYS_CHECKED.contains(&verdict.promise);
             verdicts
@@ -79,6 +84,9 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let conclusion = match self.conclusion() {
+            Conclusion::Passed if self.verdicts.iter().any(|verdict| verdict.checked == 0) => {
+                "The checked promises held"
+            }
             Conclusion::Passed => "All promises held",
             Conclusion::PromiseBroken => "A PROMISE IS BROKEN",
             Conclusion::HarnessFailed => "THE HARNESS FAILED",
@@ -181,8 +189,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_incomplete_journal_fails() {
+        let report = Report::judge(&[Entry { at_ms: 0, event: Event::CalmEnded }], None);
+        assert_eq!(report.conclusion(), Conclusion::HarnessFailed);
+        assert!(report.to_string().contains("the journal is incomplete"), "{report}");
+    }
+
+    #[test]
     fn a_run_that_checked_nothing_fails() {
-        let report = Report::judge(&[], None);
+        let report = Report::judge(&[Entry { at_ms: 0, event: Event::Finished }], None);
         assert!(report.to_string().contains("nothing was checked"), "{report}");
         assert!(
             ALWAYS_CHECKED.iter().all(|name| report.verdicts.iter().any(|verdict| verdict.promise == *name))

@@ -56,7 +56,9 @@ pub(crate) fn play(folder: &Path) -> Result<()> {
         }
         anyhow::Ok(())
     })?;
-    applications.stop()
+    applications.stop()?;
+    journal.record(Event::Finished);
+    Ok(())
 }
 
 /// Returns when all steps have ended. The administrator works in a separate thread, so that a command that hangs delays no mishap.

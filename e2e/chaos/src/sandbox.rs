@@ -62,6 +62,11 @@ impl Sandbox {
         Ok(Self { executable, programs, output })
     }
 
+    /// The directory in which each run gets a folder.
+    pub(crate) fn output(&self) -> &Path {
+        &self.output
+    }
+
     /// Plays a history in a new folder, and judges its journal, even if the run ends early.
     pub(crate) fn run(&self, history: &History) -> Result<FinishedRun> {
         let folder = TempDir::with_prefix_in(format!("{}-", history.seed), &self.output)?;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::step::Step;
@@ -45,18 +45,21 @@ impl History {
     /// Reads a file that [`Self::write`] wrote, and that a person may have edited.
     pub(crate) fn read(path: &Path) -> Result<Self> {
         let name = path.display();
-        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
+        ensure!(!path.is_dir(), "{name} is a folder: name the history.json of a run");
+        let bytes = std::fs::read(path).with_context(|| format!("cannot read {name}"))?;
+        let text = str::from_utf8(&bytes).ok().with_context(|| format!("{name} must be saved as UTF-8"))?;
+        // Some Windows editors begin a file with a byte order mark.
+        let text = text.trim_start_matches('\u{feff}');
         let mut history: Self =
-            serde_json::from_str(&text).with_context(|| format!("{name} is no history"))?;
+            serde_json::from_str(text).with_context(|| format!("{name} is not a valid history"))?;
         ensure!(
             (1..=SECONDS_MAX).contains(&history.seconds),
             "`seconds` in {name} must be from 1 to {SECONDS_MAX}"
         );
-        ensure!(
-            history.steps.iter().all(|timed| timed.second < history.seconds),
-            "{name} has a step after its end: raise `seconds`"
-        );
         history.steps.sort_by_key(|timed| timed.second);
+        if let Some(last) = history.steps.last().filter(|last| last.second >= history.seconds) {
+            bail!("{name} has a step after its end: raise the history's `seconds` above {}", last.second);
+        }
         Ok(history)
     }
 
@@ -120,6 +123,18 @@ mod tests {
             Round { seconds: 20, steps: vec![kill(0, 5)] },
         ];
         assert_eq!(history.rounds().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_file_from_a_windows_editor_is_read_unless_it_is_utf_16() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "\u{feff}{\"seed\": 7, \"seconds\": 20,\r\n\"released\": [], \"steps\": []}\r\n";
+        std::fs::write(file.path(), text).unwrap();
+        assert_eq!(History::read(file.path()).unwrap().seed, 7);
+
+        let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(file.path(), utf_16).unwrap();
+        assert!(History::read(file.path()).unwrap_err().to_string().contains("saved as UTF-8"));
     }
 
     #[test]
