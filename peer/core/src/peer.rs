@@ -245,7 +245,10 @@ impl Peer {
             Input::LinkUp(up) => link_events::open_link(self, up),
             Input::LinkDown { link, reason } => link_events::end_link(self, link, reason),
             Input::DialFailed { op, error } => {
-                if matches!(error, DialError::Untrusted(_)) {
+                // The address of a forgotten peer may belong to another network by now.
+                if matches!(error, DialError::Untrusted(_))
+                    && !membership.connector.dial_scheduler.is_to_forgotten(op)
+                {
                     submissions.domain_knowledge().note_untrusted(ctx.now.time);
                 }
                 traversal.dial_failed(op, links, ctx);

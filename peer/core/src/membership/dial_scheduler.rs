@@ -83,7 +83,7 @@ impl DialScheduler {
     }
 
     /// Dials a forgotten peer once, when the other dials leave room. If it answers, its hello makes it a member again.
-    pub(super) fn recheck(&mut self, peer: PeerId, address: Address, ctx: &mut Context) {
+    pub(crate) fn recheck(&mut self, peer: PeerId, address: Address, ctx: &mut Context) {
         if self.forgotten.len() < TOMBSTONES_MAX {
             self.forgotten.insert(peer, address);
             ctx.wake_in(Timer::Dial, DIAL_PAUSE);
@@ -118,6 +118,11 @@ impl DialScheduler {
     pub(crate) fn set_banned(&mut self, banned: BTreeSet<PeerId>, ctx: &mut Context) {
         (self.banned, self.list) = (banned, None);
         ctx.wake_at(Timer::Dial, ctx.now.time);
+    }
+
+    /// Whether a pending dial is to a forgotten peer.
+    pub(crate) fn is_to_forgotten(&self, op: OpId) -> bool {
+        matches!(self.operations.get(op), Some(DialPurpose::Forgotten))
     }
 
     /// Ends a dial and returns its purpose.

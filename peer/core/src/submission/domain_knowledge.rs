@@ -85,7 +85,8 @@ impl DomainKnowledge {
         (ctx.now.time < until && !self.has_met_untrusted(ctx.now.time)).then_some(until)
     }
 
-    fn has_met_untrusted(&self, now: Time) -> bool {
+    /// Whether a dial or a signature has recently failed because of an untrusted certificate.
+    pub(crate) fn has_met_untrusted(&self, now: Time) -> bool {
         self.untrusted_at.is_some_and(|at| now < at + UNTRUSTED_TTL)
     }
 }
