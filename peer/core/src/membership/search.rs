@@ -1,4 +1,4 @@
-//! Keeps looking for forgotten peers, by dialling one of them now and then.
+//! Looks for the peers that were forgotten in the last week, by dialling one of them now and then.
 //!
 //! A peer that returns may be unable to announce itself: the other peers are behind NATs or it has forgotten them too, and its bootstrap
 //! peer is away. One successful dial is enough, because gossip does the rest. So the peers of a network share the work.

@@ -22,6 +22,8 @@ pub(super) const TOMBSTONES_MAX: usize = 4096;
 const RECHECK_PAUSE_MIN: Duration = Duration::from_secs(4);
 /// The pause then ends at about a quarter of an hour, in which a living peer renews its record.
 const RECHECK_DOUBLINGS_MAX: u8 = 8;
+/// How long `Search` looks for a forgotten peer. Its address may pass to another network or service, which logs every dial. Guess.
+const SEARCH_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Debug)]
 struct Tombstone {
@@ -75,11 +77,12 @@ impl Tombstones {
         self.all.get(peer)?.record.as_ref()
     }
 
-    /// The last record of each forgotten peer that can be dialled, and how long ago it was forgotten.
+    /// The last record of each recently forgotten peer that can be dialled, and how long ago it was forgotten.
     pub(super) fn list_dialable(&self, sites: &Sites, now: Time) -> Vec<(&SignedRecord, Duration)> {
         self.all
             .values()
             .filter_map(|tombstone| Some((tombstone.record.as_deref()?, now.since(tombstone.at))))
+            .filter(|(_, absence)| *absence < SEARCH_PERIOD)
             .filter(|(last, _)| sites.can_dial(last.record.location(), !last.record.addresses.is_empty()))
             .collect()
     }
@@ -143,6 +146,14 @@ mod tests {
             assert_eq!(tombstones.begin_recheck(&gone.peer, &Sites::default(), at(1)), None);
             assert!(tombstones.list_dialable(&Sites::default(), at(1)).is_empty());
         }
+    }
+
+    #[test]
+    fn the_search_for_a_forgotten_peer_ends_after_a_week() {
+        let mut tombstones = Tombstones::default();
+        tombstones.add(&with_addresses("a", &["a:1"], false), [0; 8], at(0));
+        let count = |days: u64| tombstones.list_dialable(&Sites::default(), at(days * 24 * 3600)).len();
+        assert_eq!([6, 7].map(count), [1, 0]);
     }
 
     #[test]
