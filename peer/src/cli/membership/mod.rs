@@ -19,8 +19,8 @@ mod recover;
 mod remove;
 mod roles;
 mod running_peer;
-mod slow_clock;
 mod service;
+mod slow_clock;
 
 use std::path::{Path, PathBuf};
 
