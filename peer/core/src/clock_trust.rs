@@ -102,7 +102,7 @@ pub(crate) fn has_jumped(earlier: Now, now: Now) -> bool {
 }
 
 /// What the wall clock would show at `time` if it had kept pace since `reading`.
-fn extrapolate(reading: Now, time: Time) -> WallTime {
+pub(crate) fn extrapolate(reading: Now, time: Time) -> WallTime {
     let passed_ms = time.as_micros().saturating_sub(reading.time.as_micros()) / 1000;
     WallTime::from_unix_ms(reading.wall.as_unix_ms().saturating_add(passed_ms))
 }

@@ -16,7 +16,7 @@ use crate::links::Links;
 use crate::register::RegisterId;
 use crate::register_table::Register;
 use crate::timers::Timer;
-use crate::types::{Now, OpId, Time, WallTime};
+use crate::types::{Now, OpId, PeerId, Time, WallTime};
 
 /// How often retention runs; a run that finds nothing costs two reads. Guess: an age limit of an hour need not be exact to the second.
 const RUN_INTERVAL: Duration = Duration::from_secs(5);
@@ -146,8 +146,11 @@ pub(super) fn has_limit(register: &Register, ctx: &Context) -> bool {
 
 /// The floor of open registers once the clock is trusted. Until then, a peer that has just started still stores older transactions, but is
 /// about to remove them. Such a copy must not take a transaction out of its origin's outbox.
-pub(super) fn coming_floor(ctx: &Context) -> WallTime {
-    let by_age = ctx.config.retention_age.map(|age| before(ctx.now.wall, age));
+///
+/// The later of this peer's clock and the holder's counts, because a clock that is behind makes new transactions too old for other peers.
+pub(super) fn coming_floor(holder: &PeerId, links: &Links, ctx: &Context) -> WallTime {
+    let wall = ctx.now.wall.max(links.clock_of(holder, ctx.now.time).unwrap_or_default());
+    let by_age = ctx.config.retention_age.map(|age| before(wall, age));
     ctx.store.floor.max(by_age.unwrap_or_default())
 }
 

@@ -15,6 +15,7 @@ use super::budget::Item;
 use super::bulk_scheduler::BulkScheduler;
 use super::rtt::MeanRtt;
 use super::session::{AckTiming, Acknowledged, LinkPhase, Session, Sessions};
+use crate::clock_trust::extrapolate;
 use crate::context::Context;
 use crate::event::{EvidenceKind, Output, SendPriority, TransportKind};
 use crate::message::{Frame, GoodbyeReason, Message};
@@ -236,11 +237,15 @@ impl Links {
     /// Unlike the measured offsets, it shows a jump of the local clock at once.
     pub(crate) fn clock_lead_ms(&self, ctx: &Context) -> Option<u64> {
         let lead_ms = |session: &Session| {
-            let remote = session.remote_clock?;
-            let passed_ms = ctx.now.time.since(remote.time).as_millis() as u64;
-            Some(ctx.now.wall.as_unix_ms().saturating_sub(remote.wall.as_unix_ms()).saturating_sub(passed_ms))
+            let remote = extrapolate(session.remote_clock?, ctx.now.time);
+            Some(ctx.now.wall.as_unix_ms().saturating_sub(remote.as_unix_ms()))
         };
         self.active().map(lead_ms).min().flatten()
+    }
+
+    /// What the wall clock of a linked peer shows at `now`; `None` until that peer has sent its time.
+    pub(crate) fn clock_of(&self, peer: &PeerId, now: Time) -> Option<WallTime> {
+        Some(extrapolate(self.active_link_to(peer)?.remote_clock?, now))
     }
 
     /// The number of pushes that more than half of the answering peers have yet to acknowledge.

@@ -315,3 +315,16 @@ fn a_clock_that_stays_ahead_of_two_peers_expires_by_their_time() {
     network.run_for(4 * MINUTE);
     assert_eq!(held(&network), [0, 5, 5]);
 }
+
+#[test]
+fn a_transaction_that_a_slow_clock_made_too_old_reaches_all_peers_once_the_clock_is_set() {
+    let mut network = keeping(3, &[(0, 10 * MINUTE), (2, 10 * MINUTE)]);
+    network.run_for(11 * MINUTE);
+    network.machines[0].wall_ahead_ms = -DAY_MS;
+    network.submit(0, 1, b"dated too early".to_vec());
+    network.run_until(2 * MINUTE, "one peer has taken it", |network| held(network) == [1, 1, 0]);
+    network.run_for(MINUTE);
+    assert_eq!(network.machines[0].peer().view().status().outbox, 1);
+    network.machines[0].wall_ahead_ms = 0;
+    network.run_until(5 * MINUTE, "all peers hold it", |network| held(network) == [1, 1, 1]);
+}
