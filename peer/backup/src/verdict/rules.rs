@@ -24,6 +24,9 @@ const REPLACE_PACK: &str = "Put it back from another copy. Or move it to a safe 
     copy again what the peer still holds. If the problem remains after that, run `backup accept-loss`.";
 const KEEP_UNCHECKED: &str = "Delete nothing: a peer that trusts the missing root can restore this data. Run `backup write` at such a \
     peer to add the root, or run `backup accept-loss`.";
+const COPY_NEW_SIGNATURES: &str = "A restore refuses them. Their peer signs them again once its certificate and its clock are right. \
+    When its outbox is empty, write a backup to a new location, and keep this one for what the peer no longer holds. To do without \
+    them, run `backup accept-loss`.";
 const KEEP_INVALID: &str = "Delete nothing: a restore skips only what is invalid. Check who can write to the location, and then run \
     `backup accept-loss`.";
 const AWAIT_DATE: &str = "Check this machine's clock. If it is right, the signer's clock was ahead. Delete nothing: restore the rest \
@@ -219,10 +222,10 @@ impl<'a> SeriesRules<'a> {
     fn judge_signatures(&mut self) {
         let (evidence, loaded) = (self.evidence, self.loaded);
         let Some(journal_faults) = evidence.journal_faults.get(&loaded.series.name) else { return };
-        let mut unchecked = 0;
+        let (mut unchecked, mut outside_validity) = (0, 0);
         for (item, fault) in journal_faults {
             match fault {
-                SignatureFault::Unchecked => unchecked += 1,
+                SignatureFault::Unchecked | SignatureFault::OutsideValidity => unchecked += 1,
                 SignatureFault::Invalid(why) => {
                     let found = finding(
                         "invalid",
@@ -238,6 +241,7 @@ impl<'a> SeriesRules<'a> {
             let Some(checked) = self.find_checked(pack) else { continue };
             let path = self.path_of(pack);
             unchecked += checked.unchecked;
+            outside_validity += checked.outside_validity;
             if let missed @ 1.. = checked.missed
                 && !pack.is_partial
             {
@@ -256,11 +260,13 @@ impl<'a> SeriesRules<'a> {
         }
         if unchecked > 0 {
             let words = format!("{unchecked} signatures that cannot be checked");
-            let message = format!("has {words}, because no root in the backup confirms their certificates");
-            self.report(
-                finding("unchecked", &self.name, &message, KEEP_UNCHECKED),
-                LostPart::Described(words),
-            );
+            let (cause, advice) = if outside_validity == unchecked {
+                ("their certificates had expired or were not valid yet", COPY_NEW_SIGNATURES)
+            } else {
+                ("no root in the backup confirms their certificates", KEEP_UNCHECKED)
+            };
+            let message = format!("has {words}, because {cause}");
+            self.report(finding("unchecked", &self.name, &message, advice), LostPart::Described(words));
         }
     }
 

@@ -8,7 +8,7 @@ use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_identity::verify::{SignatureCache, check_signature};
-use sorcha_pki::{TrustBundle, VerifiedChain};
+use sorcha_pki::{CheckError, TrustBundle, VerifiedChain};
 use sorcha_proto::v1::BatchedTransaction;
 use sorcha_proto::{declaration, v1};
 use sorcha_registers::{DECLARATION_DOMAIN, ERASURE_DOMAIN, RegisterId};
@@ -21,6 +21,8 @@ use crate::pack::Pack;
 pub(super) enum SignatureFault {
     /// No root in the backup confirms its certificate. The item may well be sound.
     Unchecked,
+    /// Its certificate had expired at the item's date, or was not valid yet.
+    OutsideValidity,
     /// Says what is wrong with it.
     Invalid(String),
 }
@@ -45,8 +47,17 @@ impl Roots {
             .ok()
             .and_then(|ms| Timestamp::from_millisecond(ms).ok())
             .unwrap_or(Timestamp::MAX);
-        let found = self.0.iter().find_map(|roots| roots.check_chain(certificate, &[] as &[&[u8]], at).ok());
-        found.ok_or(SignatureFault::Unchecked)
+        let mut fault = SignatureFault::Unchecked;
+        for roots in &self.0 {
+            match roots.check_chain(certificate, &[] as &[&[u8]], at) {
+                Ok(chain) => return Ok(chain),
+                Err(CheckError::Expired(_) | CheckError::NotYetValid(_)) => {
+                    fault = SignatureFault::OutsideValidity
+                }
+                Err(_) => {}
+            }
+        }
+        Err(fault)
     }
 
     /// Checks a declaration or an erasure.
@@ -85,6 +96,8 @@ pub(super) struct CheckedPack {
     pub(super) invalid: Option<(String, u64)>,
     /// The number of transactions whose certificates no root confirms.
     pub(super) unchecked: u64,
+    /// How many of those are dated outside the validity of their certificates.
+    pub(super) outside_validity: u64,
     /// The publication times of its first and last transaction.
     pub(super) times: Option<(u64, u64)>,
     /// The latest publication time, by which the other peers decide whether they accept all of them yet.
@@ -127,6 +140,10 @@ pub(super) fn check_pack(pack: &Pack, roots: &Roots) -> CheckedPack {
         match check(envelope, transaction) {
             Ok(()) => {}
             Err(SignatureFault::Unchecked) => checked.unchecked += 1,
+            Err(SignatureFault::OutsideValidity) => {
+                checked.unchecked += 1;
+                checked.outside_validity += 1;
+            }
             Err(SignatureFault::Invalid(why)) => {
                 let id = hex::encode(envelope.id().as_bytes());
                 checked.invalid.get_or_insert_with(|| (format!("{id}: {why}"), 0)).1 += 1;
@@ -168,4 +185,28 @@ pub(super) fn check_journal(journal: &Journal, roots: &Roots) -> Vec<(String, Si
         }
     }
     faults
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::SignedDuration;
+    use sorcha_pki::{Authority, IssueRequest, certificates_from_pem};
+
+    use super::*;
+
+    #[test]
+    fn a_date_outside_the_validity_is_not_blamed_on_a_missing_root() {
+        const NOW_MS: u64 = 1_800_000_000_000;
+        let now = Timestamp::from_millisecond(NOW_MS as i64).unwrap();
+        let authority = Authority::generate("example.org", now, SignedDuration::from_hours(10_000)).unwrap();
+        let request = IssueRequest::new("spiffe://example.org/ledger/a".parse().unwrap(), now);
+        let issued = authority.issue(&request).unwrap();
+        let certificate = certificates_from_pem(issued.cert_pem.as_bytes()).unwrap().remove(0);
+        let roots = Roots::parse(&[Bytes::copy_from_slice(authority.certificate())].into());
+        assert!(roots.find_chain(&certificate, NOW_MS).is_ok());
+        for date_ms in [0, 2 * NOW_MS] {
+            assert!(matches!(roots.find_chain(&certificate, date_ms), Err(SignatureFault::OutsideValidity)));
+        }
+        assert!(matches!(Roots(Vec::new()).find_chain(&certificate, NOW_MS), Err(SignatureFault::Unchecked)));
+    }
 }
