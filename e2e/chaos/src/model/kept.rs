@@ -164,9 +164,29 @@ impl OrderCheck<'_> {
             Some(excuse)
         } else if has_expired && facts.serving(consumer).any(|peer| self.may_have_missed(peer)) {
             Some("expired before the consumer's peer could fetch it")
+        } else if self.precedes_first_right(consumer) {
+            Some("its cursor began without the right to read it")
         } else {
             self.place_in_gap(consumer, gaps)
         }
+    }
+
+    /// Whether a cursor for all registers began with restricted rights, and the order is older than its first delivery from the order's
+    /// register. A cursor holds back only what an earlier filter has selected (docs/internals/failover.md).
+    fn precedes_first_right(&self, consumer: &ConsumerFacts) -> bool {
+        let Self { facts, order, .. } = *self;
+        let Some(&began_ms) = consumer.processed_ms.values().min() else { return false };
+        let is_restricted =
+            |at_ms| facts.restricted.during(Period::at(at_ms)).any(|account| account == order.firm);
+        let of_register = facts.orders.values().filter(|other| other.register == order.register);
+        let first_ms =
+            of_register.filter_map(|other| consumer.processed_ms.get(&other.submission.order)).min();
+        consumer.registers.len() > 1
+            && is_restricted(began_ms)
+            && first_ms.map_or_else(
+                || is_restricted(order.call.from_ms.max(began_ms)),
+                |at_ms| order.call.from_ms < *at_ms,
+            )
     }
 
     /// Uses up a position of the first gap that can stand for the order.
@@ -380,6 +400,20 @@ mod tests {
         assert_eq!(broken(Outcome::Pending { id: "retry".into() }, &["b", "c"]), 0);
         assert_eq!(broken(Outcome::Pending { id: "retry".into() }, &["b"]), 1);
         assert_eq!(broken(Outcome::Acknowledged { id: "retry".into() }, &["b", "c"]), 2);
+    }
+
+    #[test]
+    fn a_cursor_owes_a_forbidden_order_only_if_it_has_had_the_right() {
+        let forbid = || Event::Rights { application: "acme".into(), complete: false };
+        let read =
+            || Event::Processed { consumer: "audit".into(), order: 2, id: "other".into(), published_ms: 0 };
+        for (first, second, broken) in [(forbid(), read(), 0), (read(), forbid(), 1)] {
+            let (registers, peers) = (set(&[REGISTER, "prices"]), set(&["b"]));
+            let script =
+                Script::new().then(Event::ConsumerStarted { consumer: "audit".into(), registers, peers });
+            let script = script.then(first).then(second).submit(Ack::Local);
+            assert_eq!(script.calm(&["a", "b", "c"]).broken(check), broken);
+        }
     }
 
     #[test]
