@@ -22,6 +22,11 @@ pub(crate) fn prefix_of(id: &[u8; 32]) -> IdPrefix {
     *id.first_chunk().expect("an id has 32 bytes")
 }
 
+/// How a journal's `accepted_items` name a transaction.
+pub(crate) fn mark_transaction(id: &[u8; 32]) -> u64 {
+    u64::from_be_bytes(prefix_of(id))
+}
+
 /// The transactions of a pack.
 #[derive(Debug)]
 pub(crate) struct Pack {

@@ -437,5 +437,7 @@ async fn a_transaction_without_body_and_erasure_is_a_problem_until_that_is_repai
             scene.back_up(&[]).await;
         }
         assert_eq!(scene.problems().await, NONE);
+        let restored = ModelTarget::new(&scene.network).restore(&scene.repository).await.unwrap();
+        assert!(restored.is_complete, "{restored:?}");
     }
 }

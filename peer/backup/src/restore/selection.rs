@@ -29,6 +29,8 @@ pub(super) struct Selection<'a> {
     erased: ErasedIds,
     revocations: Revocations<'a>,
     pub(super) removals: FinalRemovals,
+    /// The marks of what an administrator has accepted as lost.
+    pub(super) given_up: BTreeSet<u64>,
 }
 
 /// The URIs of the members of each private register, by its full name.
@@ -82,6 +84,7 @@ impl<'a> Selection<'a> {
             erased,
             revocations,
             removals: FinalRemovals::of(sources),
+            given_up: sources.iter().flat_map(|source| &source.journal.accepted_items).copied().collect(),
         }
     }
 

@@ -17,11 +17,10 @@ use super::outcome::{REMOVED_WRITER, Restored};
 use super::resume::{PackId, SAVE_INTERVAL, TakenPacks};
 use super::selection::Selection;
 use super::target::RestoreTarget;
-use super::void::FinalRemovals;
 use crate::loaded::LoadedSeries;
 use crate::names::{PackName, SeriesName};
 use crate::objects::{ObjectFault, Repository};
-use crate::pack::Pack;
+use crate::pack::{Pack, mark_transaction};
 
 /// Requests to the location at a time. Guess: enough to hide the latency of a bucket with small packs.
 const READS_MAX: usize = 16;
@@ -68,6 +67,8 @@ struct PendingBatch {
     batch: TransactionBatch,
     /// The part of the batch that is void by the declarations in the backup.
     void: TransactionBatch,
+    /// The part of the batch whose loss an administrator has accepted.
+    given_up: TransactionBatch,
     ids: BTreeSet<TxId>,
     bytes: u64,
     /// The packs that a resumed restore can skip once the peer has accepted the whole batch.
@@ -83,13 +84,20 @@ impl PendingBatch {
     }
 
     /// Returns how many transactions the pack repeats, as a merged pack does after a restore of expired transactions.
-    fn add(&mut self, name: PackName, pack: &Pack, removals: &FinalRemovals) -> u64 {
+    fn add(&mut self, name: PackName, pack: &Pack, selection: &Selection<'_>) -> u64 {
         self.bytes += name.checksum.bytes;
         let mut repeated = 0;
         for (envelope, transaction) in pack.transactions() {
             if self.ids.insert(envelope.id()) {
                 add_to_batch(&mut self.batch, transaction.position, envelope, transaction.body.clone());
-                if removals.voids(envelope.header()) {
+                if selection.given_up.contains(&mark_transaction(envelope.id().as_bytes())) {
+                    add_to_batch(
+                        &mut self.given_up,
+                        transaction.position,
+                        envelope,
+                        transaction.body.clone(),
+                    );
+                } else if selection.removals.voids(envelope.header()) {
                     add_to_batch(&mut self.void, transaction.position, envelope, transaction.body.clone());
                 }
             } else {
@@ -218,7 +226,7 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         }
         self.handled.insert(id);
         self.restored.missed = self.restored.missed.saturating_add(missed);
-        self.restored.present += self.pending.add(name, &pack, &selection.removals);
+        self.restored.present += self.pending.add(name, &pack, selection);
         self.pending.batch.accept_revoked |= has_revoked;
         // A resumed restore must read any other pack again, in order to report on it.
         if missed == 0 && !has_revoked && pack.batch.transactions.len() == name.transactions as usize {
@@ -228,40 +236,47 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
     }
 
     async fn flush(&mut self) -> Result<(), Failure> {
-        let PendingBatch { batch, mut void, packs, .. } = std::mem::take(&mut self.pending);
+        let PendingBatch { batch, mut void, mut given_up, packs, .. } = std::mem::take(&mut self.pending);
         if batch.transactions.is_empty() {
             return Ok(());
         }
         void.accept_revoked = batch.accept_revoked;
+        given_up.accept_revoked = batch.accept_revoked;
         let mut result = self.target.restore_transactions(batch).await?;
         if result.refusals.is_empty() {
             self.taken.extend(packs);
         }
         self.restored.stored += result.stored;
         self.restored.present += result.present;
-        self.deduct_void(void, &mut result.refusals).await?;
+        self.restored.void +=
+            self.deduct(void, |it| it.cause == REMOVED_WRITER, &mut result.refusals).await?;
+        self.deduct(given_up, |it| !it.by_present_retention, &mut result.refusals).await?;
         self.restored.add_refusals(result.refusals);
         Ok(())
     }
 
-    /// Counts the `void` part of a batch as void instead of as refused. A peer only answers with sums, so that part is offered again
-    /// by itself.
-    async fn deduct_void(
+    /// Takes the expected refusals of a part of a batch out of `refusals`, and returns their number. A peer only answers with sums, so
+    /// that part is offered again by itself.
+    async fn deduct(
         &mut self,
-        void: TransactionBatch,
+        part: TransactionBatch,
+        is_expected: fn(&RestoreRefusal) -> bool,
         refusals: &mut Vec<RestoreRefusal>,
-    ) -> Result<(), Failure> {
-        if void.transactions.is_empty() || refusals.iter().all(|it| it.cause != REMOVED_WRITER) {
-            return Ok(());
+    ) -> Result<u64, Failure> {
+        if part.transactions.is_empty() || !refusals.iter().any(is_expected) {
+            return Ok(0);
         }
-        let of_void = self.target.restore_transactions(void).await?.refusals;
-        for part in of_void.iter().filter(|it| it.cause == REMOVED_WRITER) {
-            if let Some(sum) = refusals.iter_mut().find(|it| it.reason == part.reason) {
-                sum.count = sum.count.saturating_sub(part.count);
-                self.restored.void += part.count;
+        let of_part = self.target.restore_transactions(part).await?.refusals;
+        let mut deducted = 0;
+        for refusal in of_part.into_iter().filter(is_expected) {
+            if let Some(sum) =
+                refusals.iter_mut().find(|it| it.cause == refusal.cause && it.reason == refusal.reason)
+            {
+                sum.count = sum.count.saturating_sub(refusal.count);
+                deducted += refusal.count;
             }
+            refusals.retain(|it| it.count > 0);
         }
-        refusals.retain(|it| it.count > 0);
-        Ok(())
+        Ok(deducted)
     }
 }

@@ -16,7 +16,7 @@ use crate::catalog::Stretch;
 use crate::encryption::KeyId;
 use crate::loaded::LoadedSeries;
 use crate::names::{ObjectName, PackName, RecordKind};
-use crate::pack::{IdPrefix, prefix_of};
+use crate::pack::{IdPrefix, mark_transaction, prefix_of};
 
 const COPY_AGAIN: &str = "`backup write` copies again what the peer still holds. If the problem remains after that, put the objects \
     back from another copy, or run `backup accept-loss`.";
@@ -75,6 +75,7 @@ pub(crate) fn judge(evidence: &Evidence) -> Verdict {
         rules.judge_damage();
         rules.judge_gaps();
         rules.judge_signatures();
+        rules.judge_validity();
         rules.judge_missing_erasures();
         rules.judge_dates();
         rules.judge_hidden_objects();
@@ -222,7 +223,7 @@ impl<'a> SeriesRules<'a> {
     fn judge_signatures(&mut self) {
         let (evidence, loaded) = (self.evidence, self.loaded);
         let Some(journal_faults) = evidence.journal_faults.get(&loaded.series.name) else { return };
-        let (mut unchecked, mut outside_validity) = (0, 0);
+        let mut unchecked = 0;
         for (item, fault) in journal_faults {
             match fault {
                 SignatureFault::Unchecked | SignatureFault::OutsideValidity => unchecked += 1,
@@ -241,7 +242,6 @@ impl<'a> SeriesRules<'a> {
             let Some(checked) = self.find_checked(pack) else { continue };
             let path = self.path_of(pack);
             unchecked += checked.unchecked;
-            outside_validity += checked.outside_validity;
             if let missed @ 1.. = checked.missed
                 && !pack.is_partial
             {
@@ -260,13 +260,26 @@ impl<'a> SeriesRules<'a> {
         }
         if unchecked > 0 {
             let words = format!("{unchecked} signatures that cannot be checked");
-            let (cause, advice) = if outside_validity == unchecked {
-                ("their certificates had expired or were not valid yet", COPY_NEW_SIGNATURES)
-            } else {
-                ("no root in the backup confirms their certificates", KEEP_UNCHECKED)
-            };
-            let message = format!("has {words}, because {cause}");
-            self.report(finding("unchecked", &self.name, &message, advice), LostPart::Described(words));
+            let message = format!("has {words}, because no root in the backup confirms their certificates");
+            self.report(
+                finding("unchecked", &self.name, &message, KEEP_UNCHECKED),
+                LostPart::Described(words),
+            );
+        }
+    }
+
+    /// A peer accepts submissions without a valid certificate, and the writer may copy them before they are signed again.
+    fn judge_validity(&mut self) {
+        let checked = self.loaded.series.packs.iter().filter_map(|pack| self.find_checked(*pack));
+        let items: BTreeSet<u64> = checked
+            .flat_map(|pack| pack.outside_validity.iter().copied())
+            .filter(|item| !self.evidence.is_accepted(*item))
+            .collect();
+        if !items.is_empty() {
+            let words =
+                format!("{} transactions whose certificates had expired or were not valid yet", items.len());
+            let found = finding("unchecked", &self.name, &format!("has {words}"), COPY_NEW_SIGNATURES);
+            self.report(found, LostPart::Items(words, items.into_iter().collect()));
         }
     }
 
@@ -280,7 +293,7 @@ impl<'a> SeriesRules<'a> {
         let items: BTreeSet<u64> = checked
             .flat_map(|pack| &pack.bodiless)
             .filter(|(register, id)| !erased.contains(*register, id))
-            .map(|(_, id)| u64::from_be_bytes(prefix_of(id)))
+            .map(|(_, id)| mark_transaction(id))
             .filter(|item| !self.evidence.is_accepted(*item))
             .collect();
         if !items.is_empty() {

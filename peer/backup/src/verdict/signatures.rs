@@ -14,7 +14,7 @@ use sorcha_proto::{declaration, v1};
 use sorcha_registers::{DECLARATION_DOMAIN, ERASURE_DOMAIN, RegisterId};
 
 use crate::journal::Journal;
-use crate::pack::Pack;
+use crate::pack::{Pack, mark_transaction};
 
 /// Why a signed item was not confirmed.
 #[derive(Debug)]
@@ -96,8 +96,8 @@ pub(super) struct CheckedPack {
     pub(super) invalid: Option<(String, u64)>,
     /// The number of transactions whose certificates no root confirms.
     pub(super) unchecked: u64,
-    /// How many of those are dated outside the validity of their certificates.
-    pub(super) outside_validity: u64,
+    /// The marks of the transactions that are dated outside the validity of their certificates.
+    pub(super) outside_validity: Vec<u64>,
     /// The publication times of its first and last transaction.
     pub(super) times: Option<(u64, u64)>,
     /// The latest publication time, by which the other peers decide whether they accept all of them yet.
@@ -141,8 +141,7 @@ pub(super) fn check_pack(pack: &Pack, roots: &Roots) -> CheckedPack {
             Ok(()) => {}
             Err(SignatureFault::Unchecked) => checked.unchecked += 1,
             Err(SignatureFault::OutsideValidity) => {
-                checked.unchecked += 1;
-                checked.outside_validity += 1;
+                checked.outside_validity.push(mark_transaction(envelope.id().as_bytes()));
             }
             Err(SignatureFault::Invalid(why)) => {
                 let id = hex::encode(envelope.id().as_bytes());
