@@ -38,6 +38,7 @@ use self::bans::BanEnforcer;
 use self::rounds::Rounds;
 pub use self::start::Start;
 pub use self::views::Views;
+use crate::clock_trust::has_jumped;
 use crate::config::{Identity, ProtocolConfig};
 use crate::context::{Context, Signal, StoreStatus};
 use crate::dissemination::{self, Dissemination};
@@ -115,6 +116,9 @@ impl Peer {
 
     /// Changes the state once; drain `poll_output` afterwards.
     pub fn handle(&mut self, now: Now, input: Input) {
+        if has_jumped(self.context.now, now) && self.dissemination.intake.next_release().is_some() {
+            self.context.wake_at(Timer::HeldBack, now.time);
+        }
         self.context.now = now;
         self.context.clock.observe(now);
         self.durability.retention.follow_clock(&mut self.context);

@@ -134,3 +134,16 @@ fn a_jump_of_the_clock_does_not_end_a_ban() {
         assert_eq!(network.machines[0].peer().view().status().bans, remaining);
     }
 }
+
+#[test]
+fn a_clock_that_is_set_before_it_was_reported_releases_what_it_held_back() {
+    let mut network = with_clocks(&[0, 0]);
+    let held_back = |network: &Network| network.machines[1].peer().view().status().held_back;
+    network.machines[1].wall_ahead_ms = -10 * MINUTE_MS;
+    network.submit(0, 1, b"an order".to_vec());
+    network.run_until(SECOND, "it is held back", |network| held_back(network) == 1);
+    // Otherwise a repeated push would deliver it.
+    network.kill(0);
+    network.machines[1].wall_ahead_ms = 0;
+    network.run_until(20 * SECOND, "it is released", |network| held_back(network) == 0);
+}
