@@ -41,8 +41,8 @@ pub(crate) struct CursorDriver {
     last_request: AtomicU64,
     /// A copy of the service's value, because every response of the port for applications needs it.
     is_alone: AtomicBool,
-    /// This peer is one of two keepers, and has lately heard some peer.
-    pub(super) is_linked_half_of_pair: AtomicBool,
+    /// Even if this peer is alone, its clients would find no better keeper.
+    pub(super) keeps_clients_alone: AtomicBool,
     /// Tells [`Self::run`] that it must wait for something else.
     wake: Notify,
 }
@@ -84,7 +84,7 @@ impl CursorDriver {
             state: Mutex::new(state),
             last_request: AtomicU64::new(0),
             is_alone: AtomicBool::new(false),
-            is_linked_half_of_pair: AtomicBool::new(false),
+            keeps_clients_alone: AtomicBool::new(false),
             wake: Notify::new(),
         })
     }
@@ -146,10 +146,9 @@ impl CursorDriver {
         self.is_alone.load(Ordering::Relaxed)
     }
 
-    /// Whether clients should look for another peer. Two keepers always lose each other together, so only their other links tell which
-    /// of them is cut off.
+    /// Whether clients should look for another peer.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.is_alone() && !self.is_linked_half_of_pair.load(Ordering::Relaxed)
+        self.is_alone() && !self.keeps_clients_alone.load(Ordering::Relaxed)
     }
 
     /// The service learns of changed settings first, so that no request is answered by outdated ones.

@@ -8,6 +8,7 @@ use sorcha_peer_core::types::PeerId;
 use sorcha_peer_cursors::{CursorService, Input, PeerHealth};
 use sorcha_peer_net::transport::{KeeperMessage, Transport};
 use sorcha_peer_node::handle::{NodeHandle, Stopped, describe_difference};
+use sorcha_peer_node::registers::ShutOut;
 use sorcha_peer_wire::exchange_from_proto;
 use tokio::sync::mpsc;
 
@@ -57,10 +58,24 @@ async fn report_health(
             }));
         }
         driver.handle(Input::Time(node.time_bounds().await?));
-        let is_linked_half = keepers.len() == 1 && node.hears_any_peer().await?;
-        driver.is_linked_half_of_pair.store(is_linked_half, Ordering::Relaxed);
+        let keeps_clients = !keepers.is_empty() && {
+            let (hears_any_peer, shut_out) = (node.hears_any_peer().await?, ShutOut::at(node));
+            !shut_out.excludes(&node.identity().uri)
+                && is_best_keeper(&keepers, |peer| shut_out.excludes_id(peer), hears_any_peer)
+        };
+        driver.keeps_clients_alone.store(keeps_clients, Ordering::Relaxed);
         let interval = if is_starting { STARTING_HEALTH_INTERVAL } else { HEALTH_INTERVAL };
         let _unchanged = tokio::time::timeout(interval, failover.changed()).await;
+    }
+}
+
+/// Whether a keeper that hears none of the `others` is still the best one for its clients.
+fn is_best_keeper(others: &[PeerId], is_shut_out: impl Fn(&PeerId) -> bool, hears_any_peer: bool) -> bool {
+    match others.iter().filter(|peer| !is_shut_out(peer)).count() {
+        0 => true,
+        // Two keepers always lose each other together, so only their other links tell which of them is cut off.
+        1 => hears_any_peer,
+        _ => false,
     }
 }
 
@@ -87,4 +102,19 @@ fn compare_settings(node: &NodeHandle, remote: &PeerId, theirs: u64) {
             tracing::warn!("{}", describe_difference(&name));
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_keeper_is_no_alternative_for_clients() {
+        let [removed, silent] = ["spiffe://acme/acme/depot", "spiffe://acme/acme/shop"].map(PeerId::of_uri);
+        let is_removed = |peer: &PeerId| *peer == removed;
+        assert!(is_best_keeper(&[removed], is_removed, false));
+        assert!(is_best_keeper(&[removed, silent], is_removed, true));
+        assert!(!is_best_keeper(&[removed, silent], is_removed, false));
+        assert!(!is_best_keeper(&[removed, silent], |_| false, true));
+    }
 }

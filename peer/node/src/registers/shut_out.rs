@@ -45,7 +45,12 @@ impl ShutOut {
 
     /// Whether a peer is shut out now.
     pub fn excludes(&self, peer: &str) -> bool {
-        self.excluded.contains(&PeerId::of_uri(peer))
+        self.excludes_id(&PeerId::of_uri(peer))
+    }
+
+    /// Whether the peer with this id is shut out now.
+    pub fn excludes_id(&self, peer: &PeerId) -> bool {
+        self.excluded.contains(peer)
     }
 
     /// When the network last removed a peer, in Unix milliseconds.
