@@ -18,6 +18,7 @@
 //!
 //! A folder imports only those listed after it.
 
+pub mod absences;
 pub mod admin_log;
 pub mod assembly;
 pub mod bans;

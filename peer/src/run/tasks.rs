@@ -6,6 +6,7 @@ use futures::future::OptionFuture;
 use sorcha_config::Config;
 use sorcha_peer_core::Input;
 use sorcha_peer_net::reach;
+use sorcha_peer_node::absences::track_absences;
 use sorcha_peer_node::assembly::Parts;
 use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::certificates::trust_log::record_trust_changes;
@@ -157,8 +158,5 @@ fn spawn_removed_while_away(config: &Config, node: &NodeHandle) -> Option<JoinHa
         return None;
     }
     let (node, start) = (node.clone(), *node.store().head().borrow());
-    Some(tokio::spawn(async move {
-        node.wait_until_caught_up().await;
-        node.removed_while_away().compute(node.store().clone(), start, node.identity().id).await;
-    }))
+    Some(tokio::spawn(track_absences(node, start, config.retention_age)))
 }

@@ -1,5 +1,5 @@
 //! Transactions that retention removed from all peers while this one was offline. Their sequence numbers will never arrive, so subscribers are
-//! told that they are gone. They are computed once in each run, when the peer has caught up, from the sequence numbers of the transactions
+//! told that they are gone. They are computed when the peer has caught up after an absence, from the sequence numbers of the transactions
 //! that it had before and of those that have arrived since. Only open registers count: each private one has its own numbers.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_store::Store;
 
-/// Transactions before this run that are read to find the last sequence number of each origin (guess: those are among the latest).
+/// Transactions before an absence that are read to find the last sequence number of each origin (guess: those are among the latest).
 const LOOK_BACK_TRANSACTIONS: usize = 16_384;
 /// Transactions read at a time.
 const PAGE_TRANSACTIONS: usize = 1_024;
@@ -36,10 +36,9 @@ impl RemovedWhileAway {
         runs.is_some_and(|runs| runs.iter().any(|(first, last)| *first <= from && to <= *last))
     }
 
-    /// Computes the removed numbers from the transactions around `start`, the last position before this run. Call this once the peer has
-    /// caught up.
-    pub async fn compute(&self, store: Store, start: u64, own: PeerId) {
-        match tokio::task::spawn_blocking(move || find_removed(&store, start, own)).await {
+    /// Computes the removed numbers of an absence, which replace those of an earlier one. Call this once the peer has caught up.
+    pub(crate) async fn compute(&self, store: Store, before: LastKnown, own: PeerId) {
+        match tokio::task::spawn_blocking(move || find_removed(&store, &before, own)).await {
             Ok(Ok(removed)) if !removed.is_empty() => {
                 *self.0.lock() = removed;
                 let removed = self.count();
@@ -56,23 +55,41 @@ impl RemovedWhileAway {
     }
 }
 
-/// The missing sequence numbers between the transactions before `start` and those after it.
-fn find_removed(store: &Store, start: u64, own: PeerId) -> Result<BTreeMap<Origin, Vec<Run>>, StoreFault> {
-    // The last incarnation and sequence number of each origin, and when this peer went offline.
-    let mut known: BTreeMap<PeerId, (u64, u64)> = BTreeMap::new();
-    let mut offline_since = 0;
-    for stored in store.transactions_around(start, LOOK_BACK_TRANSACTIONS, 0)? {
-        let header = stored.envelope.header();
-        if header.private.is_none() {
-            let last = known.entry(header.origin).or_default();
-            *last = (*last).max((header.incarnation, header.sequence));
+/// What the peer had received before an absence.
+#[derive(Debug, Default)]
+pub(crate) struct LastKnown {
+    position: u64,
+    received_unix_ms: u64,
+    /// The last incarnation and sequence number of each origin.
+    numbers: BTreeMap<PeerId, (u64, u64)>,
+}
+
+impl LastKnown {
+    /// Reads the transactions up to `position`. Call this when the absence begins, before retention removes them.
+    pub(crate) fn read(store: &Store, position: u64) -> Result<Self, StoreFault> {
+        let mut known = Self { position, ..Self::default() };
+        for stored in store.transactions_around(position, LOOK_BACK_TRANSACTIONS, 0)? {
+            let header = stored.envelope.header();
+            if header.private.is_none() {
+                let last = known.numbers.entry(header.origin).or_default();
+                *last = (*last).max((header.incarnation, header.sequence));
+            }
+            known.received_unix_ms = known.received_unix_ms.max(stored.received.as_unix_ms());
         }
-        offline_since = offline_since.max(stored.received.as_unix_ms());
+        Ok(known)
     }
+}
+
+/// The missing sequence numbers between the transactions before an absence and those after it.
+fn find_removed(
+    store: &Store,
+    before: &LastKnown,
+    own: PeerId,
+) -> Result<BTreeMap<Origin, Vec<Run>>, StoreFault> {
     let mut numbers: BTreeMap<Origin, (CursorState, u64)> = BTreeMap::new();
-    let mut after = start;
+    let mut after = before.position;
     // A new peer has missed nothing.
-    while !known.is_empty() {
+    while !before.numbers.is_empty() {
         let page = store.transactions_after(after, PAGE_TRANSACTIONS)?;
         let Some(last) = page.last() else { break };
         after = last.position;
@@ -80,11 +97,11 @@ fn find_removed(store: &Store, start: u64, own: PeerId) -> Result<BTreeMap<Origi
             if header.origin == own || header.sequence == 0 || header.private.is_some() {
                 continue;
             }
-            let last_known = match known.get(&header.origin) {
+            let last_known = match before.numbers.get(&header.origin) {
                 Some((incarnation, sequence)) if *incarnation == header.incarnation => *sequence,
                 Some((incarnation, _)) if *incarnation > header.incarnation => continue,
                 // The incarnation is the time of a start. The origin started while this peer was offline, so its first number is missing too.
-                _ if header.incarnation > offline_since => 0,
+                _ if header.incarnation > before.received_unix_ms => 0,
                 _ => header.sequence - 1,
             };
             let (seen, highest) = numbers
@@ -117,7 +134,8 @@ mod tests {
         };
         arrive(&[("a", 100, 1), ("a", 100, 2), ("b", 100, 1)]).await;
         let start = *store.head().borrow();
-        let find = || find_removed(&store, start, id("own")).expect("readable");
+        let before = LastKnown::read(&store, start).expect("readable");
+        let find = || find_removed(&store, &before, id("own")).expect("readable");
         assert_eq!(find(), BTreeMap::new(), "nothing has arrived yet");
         // An origin that started while the peer was offline begins with 1.
         let later = wall_now().as_unix_ms() + 1_000;
@@ -143,6 +161,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let (store, _) = Store::open_counting(&store_options(directory.path())).expect("the store opens");
         testing::arrive(&store, "r", ("a", 100, 9), wall_now(), "first".into()).await;
-        assert_eq!(find_removed(&store, 0, PeerId::of_uri("own")).expect("readable"), BTreeMap::new());
+        let before = LastKnown::read(&store, 0).expect("readable");
+        assert_eq!(find_removed(&store, &before, PeerId::of_uri("own")).expect("readable"), BTreeMap::new());
     }
 }
