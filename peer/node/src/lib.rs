@@ -7,6 +7,7 @@
 //! | `driver/` | the main loop: passes inputs to the core, and carries out its effects |
 //! | `members/` | keeps and exchanges the roster of a network without an operator |
 //! | `lag` | tells for how long this peer has been behind its network |
+//! | `absences` | looks for transactions that expired while this peer was stopped or cut off |
 //! | `registers/` | signs the changes of the private registers that this peer owns |
 //! | `partners` | dials the addresses of other trust domains, and asks their peers for reports |
 //! | `presence/` | decides which other peers are connected, and collects their reports |
