@@ -34,7 +34,7 @@ pub(super) fn restore(terminal: Terminal<'_>, peer: Peer) -> Result<()> {
     let (result, report) = verify_and_run(terminal, || terminal.run(peer, &line))?;
     let ids = list_ids(|path| terminal.get(peer, path));
     let is_partial = terminal.journal.inspect(|entries| {
-        items(&report["refusals"]).iter().any(|refusal| is_expected_refusal(text(&refusal["cause"]), entries))
+        items(&report["refusals"]).iter().any(|refusal| is_expected_refusal(refusal, entries))
     });
     if !had_mishap && !is_partial && !was_impaired(terminal, peer, result.began_ms) {
         terminal.journal.record(Event::Restored(Restore { ids, ..result }));
@@ -43,10 +43,12 @@ pub(super) fn restore(terminal: Terminal<'_>, peer: Peer) -> Result<()> {
 }
 
 /// Whether a running peer may refuse a part of a whole backup for this cause (docs/operating/backup.md).
-fn is_expected_refusal(cause: &str, entries: &[Entry]) -> bool {
-    match cause {
+fn is_expected_refusal(refusal: &Value, entries: &[Entry]) -> bool {
+    match text(&refusal["cause"]) {
         // The peer or the publisher has lost a role.
         "register" | "writer" => true,
+        // The backed-up peer keeps what it accepted before it learned of a removal (docs/operating/members.md).
+        "untrusted" => text(&refusal["reason"]).contains("after it or its issuer was removed"),
         // Ordinary expiry is no refusal. A run never changes a retention, so only a clock that was ahead expires anything early.
         "retention" => entries.iter().any(|entry| {
             matches!(entry.event, Event::Impaired { impairment: Impairment::Clock { ahead_ms: 1.. }, .. })
@@ -160,12 +162,13 @@ mod tests {
 
     #[test]
     fn a_refusal_for_retention_is_expected_only_after_a_clock_was_ahead() {
+        let refusal = serde_json::json!({"cause": "retention"});
         let wrong_clock = |ahead_ms| {
             let event = Event::Impaired { peer: "depot".into(), impairment: Impairment::Clock { ahead_ms } };
             [Entry { at_ms: 0, event }]
         };
-        assert!(!is_expected_refusal("retention", &[]));
-        assert!(!is_expected_refusal("retention", &wrong_clock(-60_000)));
-        assert!(is_expected_refusal("retention", &wrong_clock(60_000)));
+        assert!(!is_expected_refusal(&refusal, &[]));
+        assert!(!is_expected_refusal(&refusal, &wrong_clock(-60_000)));
+        assert!(is_expected_refusal(&refusal, &wrong_clock(60_000)));
     }
 }

@@ -234,7 +234,12 @@ impl OrderCheck<'_> {
     fn excuse_absence(&self) -> Option<Excuse> {
         let Self { facts, calm, order, life, .. } = *self;
         let has_plausible_date = self.members.iter().any(|peer| {
-            calm.found(peer.name, order) && peer.clock_ahead_ms(life) == 0 && !peer.ran_release(life)
+            // A restore also brings back transactions from the future (docs/operating/backup.md).
+            let was_restored = peer.restores_ms.iter().any(|at_ms| life.contains(*at_ms));
+            calm.found(peer.name, order)
+                && !was_restored
+                && peer.clock_ahead_ms(life) == 0
+                && !peer.ran_release(life)
         });
         for origin in facts.origins(order) {
             let latest_date_ms = order.call.to_ms + origin.clock_ahead_ms(order.call);

@@ -131,6 +131,11 @@ impl<'a> Facts<'a> {
                     peer.note_listing(at_ms, register, peers.contains(peer.name));
                 }
             }
+            Event::Command { machine, command, .. } if command.contains("backup restore") => {
+                if let Some(peer) = self.peers.get_mut(machine.as_str()) {
+                    peer.restores_ms.push(at_ms);
+                }
+            }
             Event::Problems { peer, problems, .. }
                 if problems.iter().any(|problem| problem.code == "TransactionsMissed") =>
             {
