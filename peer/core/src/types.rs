@@ -337,6 +337,9 @@ pub mod bounds {
     pub const PROOF_HASHES_MAX: usize = 32;
     /// How far ahead of the local clock a publication time may be before the transaction is held back, ms.
     pub const PUBLISHED_AHEAD_MS_MAX: u64 = 5 * 60 * 1000;
+    /// Younger transactions are kept regardless of the size limit: this peer may still have to relay them to other peers. Guess: longer than
+    /// any transaction is in flight.
+    pub const RETAINED_AGE_MIN: std::time::Duration = std::time::Duration::from_secs(60);
     /// How far the local clock may be from those of other peers before that is reported, ms. Clocks set by NTP differ by less than a
     /// second; a tenth of `PUBLISHED_AHEAD_MS_MAX` leaves time to act before transactions are held back.
     pub const CLOCK_OFFSET_MS_MAX: u64 = PUBLISHED_AHEAD_MS_MAX / 10;

@@ -84,9 +84,9 @@ pub(crate) struct Coverage<'a> {
 impl Coverage<'_> {
     /// The earliest publication time that the round compared, for open registers (`None`) or a private one; `None` if it did not compare
     /// them. The outbox does not know a transaction's open register, so a round about only some of them (`Scope::Chosen`) proves nothing.
-    fn floor_of(&self, private: Option<RegisterId>, links: &Links, ctx: &Context) -> Option<WallTime> {
+    fn floor_of(&self, private: Option<RegisterId>, open_floor: WallTime, ctx: &Context) -> Option<WallTime> {
         match (private, self.scope) {
-            (None, Scope::Open) => Some(self.floor.max(retention::coming_floor(&self.peer, links, ctx))),
+            (None, Scope::Open) => Some(self.floor.max(open_floor)),
             (Some(id), Scope::Private) if self.registers.binary_search(&id).is_ok() => ctx
                 .registers
                 .get(&id)
@@ -172,7 +172,7 @@ impl Durability {
             return;
         }
         let Some(holder) = as_holder(peer, links) else { return };
-        let open_floor = retention::coming_floor(peer, links, ctx);
+        let open_floor = retention::confirmation_floor(links, ctx);
         for id in ids {
             // A peer that was removed from the private register may still hold the transaction, but does not count.
             if matches!(self.holders.presence(id), Some(StoredAs::Private(id)) if !ctx.registers.may_disclose(Some(id), peer))
@@ -208,7 +208,8 @@ impl Durability {
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
         let Coverage { peer, began, uncovered, scope, registers, .. } = *coverage;
         let Some(holder) = as_holder(&peer, links) else { return };
-        self.outbox.covered(began, |private| coverage.floor_of(private, links, ctx), uncovered);
+        let open_floor = retention::confirmation_floor(links, ctx);
+        self.outbox.covered(began, |private| coverage.floor_of(private, open_floor, ctx), uncovered);
         self.schedule_outbox_write(ctx);
         // A round with a floor proves nothing about older transactions.
         let is_compared = |transaction: &TxId, presence: StoredAs| match presence {
@@ -216,7 +217,7 @@ impl Durability {
             StoredAs::Open => scope == Scope::Open && coverage.floor == WallTime::default(),
             // A round leaves out the void transactions of a removed writer, so both stores look equal without them.
             StoredAs::Private(id) => {
-                coverage.floor_of(Some(id), links, ctx) == Some(WallTime::default())
+                coverage.floor_of(Some(id), open_floor, ctx) == Some(WallTime::default())
                     && ctx.registers.get(&id).is_some_and(|register| register.is_writer(&ctx.me))
                     && !self.outbox.is_returned(transaction)
             }
@@ -224,7 +225,7 @@ impl Durability {
         answer_holders(self.holders.covered(holder, began, uncovered, is_compared, ctx.now.time), ctx);
         if let Some(drain) = &mut self.drain {
             // Transactions accepted here that were not compared may exist nowhere else.
-            let below = self.outbox.below(|private| coverage.floor_of(private, links, ctx));
+            let below = self.outbox.below(|private| coverage.floor_of(private, open_floor, ctx));
             let uncovered: Vec<TxId> = uncovered.iter().chain(below).copied().collect();
             if scope == Scope::Private {
                 drain.covered_private(&peer, began, registers, &uncovered);
@@ -252,7 +253,7 @@ impl Durability {
             // Every linked peer would hold back a transaction with this clock's date, and a date can never be lowered again.
             Some(lead_ms) if lead_ms > PUBLISHED_AHEAD_MS_MAX => return,
             // Another clock confirms this one, so there is no need to wait until retention trusts it.
-            Some(_) => retention::coming_floor(peer, links, ctx),
+            Some(_) => retention::coming_floor(ctx.now.wall, ctx),
             None => ctx.store.floor,
         };
         let floor = if scope == Scope::Private { self.renew_before } else { floor.max(own_floor) };

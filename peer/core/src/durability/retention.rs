@@ -16,13 +16,11 @@ use crate::links::Links;
 use crate::register::RegisterId;
 use crate::register_table::Register;
 use crate::timers::Timer;
-use crate::types::{Now, OpId, PeerId, Time, WallTime};
+use crate::types::bounds::RETAINED_AGE_MIN;
+use crate::types::{Now, OpId, Time, WallTime};
 
 /// How often retention runs; a run that finds nothing costs two reads. Guess: an age limit of an hour need not be exact to the second.
 const RUN_INTERVAL: Duration = Duration::from_secs(5);
-/// Younger transactions are kept regardless of the size limit: this peer may still have to relay them to other peers. Guess: longer than
-/// any transaction is in flight.
-const RETAINED_AGE_MIN: Duration = Duration::from_secs(60);
 
 /// Later than any deadline.
 const NEVER: Time = Time::from_micros(u64::MAX);
@@ -146,12 +144,16 @@ pub(super) fn has_limit(register: &Register, ctx: &Context) -> bool {
 
 /// The floor of open registers once the clock is trusted. Until then, a peer that has just started still stores older transactions, but is
 /// about to remove them. Such a copy must not take a transaction out of its origin's outbox.
-///
-/// The later of this peer's clock and the holder's counts, because a clock that is behind makes new transactions too old for other peers.
-pub(super) fn coming_floor(holder: &PeerId, links: &Links, ctx: &Context) -> WallTime {
-    let wall = ctx.now.wall.max(links.clock_of(holder, ctx.now.time).unwrap_or_default());
+pub(super) fn coming_floor(wall: WallTime, ctx: &Context) -> WallTime {
     let by_age = ctx.config.retention_age.map(|age| before(wall, age));
     ctx.store.floor.max(by_age.unwrap_or_default())
+}
+
+/// The floor below which another peer's copy does not count. A clock that is behind makes new transactions too old for other peers, so
+/// the time of most linked peers applies if it is later. One peer alone cannot raise this floor.
+pub(super) fn confirmation_floor(links: &Links, ctx: &Context) -> WallTime {
+    let of_peers = ctx.config.retention_age.and_then(|_| links.majority_clock(ctx.now.time));
+    coming_floor(ctx.now.wall.max(of_peers.unwrap_or_default()), ctx)
 }
 
 /// Schedules the first run, if a retention limit is configured.

@@ -243,9 +243,12 @@ impl Links {
         self.active().map(lead_ms).min().flatten()
     }
 
-    /// What the wall clock of a linked peer shows at `now`; `None` until that peer has sent its time.
-    pub(crate) fn clock_of(&self, peer: &PeerId, now: Time) -> Option<WallTime> {
-        Some(extrapolate(self.active_link_to(peer)?.remote_clock?, now))
+    /// The time that the wall clocks of most linked peers have reached at `now`; `None` until two peers have sent their time.
+    pub(crate) fn majority_clock(&self, now: Time) -> Option<WallTime> {
+        let readings = self.active().filter_map(|session| session.remote_clock);
+        let mut clocks: Vec<WallTime> = readings.map(|reading| extrapolate(reading, now)).collect();
+        let count = clocks.len();
+        (count >= 2).then(|| *clocks.select_nth_unstable((count - 1) / 2).1)
     }
 
     /// The number of pushes that more than half of the answering peers have yet to acknowledge.

@@ -328,3 +328,14 @@ fn a_transaction_that_a_slow_clock_made_too_old_reaches_all_peers_once_the_clock
     network.machines[0].wall_ahead_ms = 0;
     network.run_until(5 * MINUTE, "all peers hold it", |network| held(network) == [1, 1, 1]);
 }
+
+#[test]
+fn a_single_peer_whose_clock_is_ahead_does_not_keep_the_outbox_full() {
+    let mut network = keeping(2, &[(0, 10 * MINUTE)]);
+    network.machines[1].wall_ahead_ms = DAY_MS;
+    network.run_for(11 * MINUTE);
+    network.submit(0, 1, b"dated correctly".to_vec());
+    network.run_for(MINUTE);
+    assert_eq!(held(&network), [1, 1]);
+    assert_eq!(network.machines[0].peer().view().status().outbox, 0);
+}
