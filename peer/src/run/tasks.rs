@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::OptionFuture;
 use sorcha_config::Config;
 use sorcha_peer_core::Input;
+use sorcha_peer_core::types::bounds::RETAINED_AGE_MIN;
 use sorcha_peer_net::reach;
 use sorcha_peer_node::absences::track_absences;
 use sorcha_peer_node::assembly::Parts;
@@ -59,7 +60,7 @@ impl BackgroundTasks {
         let reach = spawn_address_detection(config, parts, stopping);
         abortable.push(tokio::spawn(Arc::clone(&parts.lan).run(config.discovers_lan)));
         abortable.extend(spawn_addresses_file(config, file, parts));
-        abortable.extend(spawn_removed_while_away(config, node));
+        abortable.push(spawn_removed_while_away(config, node));
         let traces = config.traces.clone().map(|traces| {
             tokio::spawn(export_traces(traces, node.clone(), metrics.clone(), stopping.clone()))
         });
@@ -150,13 +151,11 @@ fn spawn_addresses_file(config: &Config, file: &ConfigFile, parts: &Parts) -> Op
     Some(tokio::spawn(addresses_file::follow(path, config.advertise.clone(), parts.completions.clone())))
 }
 
-/// Finds the transactions that retention removed from all peers while this one was offline.
-fn spawn_removed_while_away(config: &Config, node: &NodeHandle) -> Option<JoinHandle<()>> {
-    let has_retention = config.retention_age.is_some() || config.retention_bytes.is_some();
-    // A partial peer sees only a part of each origin's sequence numbers.
-    if !has_retention || node.is_partial() {
-        return None;
-    }
+/// Finds the transactions that retention removed from all peers before this one got them.
+fn spawn_removed_while_away(config: &Config, node: &NodeHandle) -> JoinHandle<()> {
+    let by_size = config.retention_bytes.map(|_| RETAINED_AGE_MIN);
+    // A partial peer sees only a part of each origin's open sequence numbers.
+    let open_age = by_size.into_iter().chain(config.retention_age).min().filter(|_| !node.is_partial());
     let (node, start) = (node.clone(), *node.store().head().borrow());
-    Some(tokio::spawn(track_absences(node, start, config.retention_age)))
+    tokio::spawn(track_absences(node, start, open_age))
 }

@@ -52,8 +52,8 @@ pub(crate) use self::name_locks::NameGuard;
 use self::name_locks::NameLocks;
 pub use self::own_labels::{OwnLabels, SavedLabels};
 pub use self::problem_board::ProblemBoard;
-pub(crate) use self::removed_while_away::LastKnown;
 pub use self::removed_while_away::RemovedWhileAway;
+pub(crate) use self::removed_while_away::SeriesId;
 pub use self::serving::{
     Duty, Failover, HAND_OVER_MAX, PortState, Serving, SubmissionKey, describe_difference,
 };
