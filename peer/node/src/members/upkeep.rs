@@ -39,6 +39,8 @@ const SHARE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// otherwise the maximum applies at once.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The maximum without a valid certificate, when only a call can bring the links back. Guess.
+const CALL_INTERVAL_EXPIRED_MAX: Duration = Duration::from_secs(10);
 /// Between two rounds of calls for a new member that may wait at a known address.
 const OFFER_INTERVAL: Duration = Duration::from_secs(3);
 /// Calls at a time, and peers that are called in one round.
@@ -193,7 +195,8 @@ async fn call_unlinked_peers(
         let roster = Arc::clone(&changes.borrow());
         let peers = context.node.peers().await.unwrap_or_default();
         let is_linked = peers.iter().any(|known| known.peer.link.is_some());
-        let is_cut_off = !is_linked || !context.readiness.has_valid_certificate(wall_now());
+        let is_certified = context.readiness.has_valid_certificate(wall_now());
+        let is_cut_off = !is_linked || !is_certified;
         let unlinked = peers.iter().filter(|known| known.peer.link.is_none());
         let unlinked = unlinked.filter_map(|known| known.peer.addresses.first());
         let mut addresses: BTreeSet<String> = unlinked.map(ToString::to_string).collect();
@@ -202,7 +205,8 @@ async fn call_unlinked_peers(
         }
         let error = exchange_with(exchange, context.proxy.as_ref(), &roster, addresses).await;
         call_error.send_replace(error);
-        wait = if is_cut_off { (wait * 2).min(CALL_INTERVAL_MAX) } else { CALL_INTERVAL_MAX };
+        let wait_max = if is_certified { CALL_INTERVAL_MAX } else { CALL_INTERVAL_EXPIRED_MAX };
+        wait = if is_cut_off { (wait * 2).min(wait_max) } else { wait_max };
     }
 }
 
