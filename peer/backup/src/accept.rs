@@ -9,7 +9,7 @@ use crate::catalog::{Series, Stretch};
 use crate::encryption::Keys;
 use crate::names::ObjectName;
 use crate::objects::Repository;
-use crate::pack::Pack;
+use crate::pack::{Pack, mark_transaction};
 use crate::verdict::{Evidence, Loss, LostPart, judge};
 use crate::verify::examine;
 
@@ -69,11 +69,14 @@ pub(crate) async fn accept_losses(
         let mut entry = BackupJournalEntry::default();
         let words = match part {
             LostPart::Positions((after, until)) => {
-                close_gap(repository, &mut evidence.series[index].series, (after, until)).await?;
+                entry.accepted_items =
+                    close_gap(repository, &mut evidence.series[index].series, (after, until)).await?;
                 format!("positions {} to {until}", after + 1)
             }
             LostPart::DamagedPack(pack) => {
-                close_gap(repository, &mut evidence.series[index].series, (pack.after, pack.until)).await?;
+                entry.accepted_items =
+                    close_gap(repository, &mut evidence.series[index].series, (pack.after, pack.until))
+                        .await?;
                 ObjectName::Pack(pack).to_string()
             }
             LostPart::JournalEntries(ids) => {
@@ -101,12 +104,22 @@ pub(crate) async fn accept_losses(
 }
 
 /// Covers a stretch with ordinary packs: copies of its partial packs, and empty packs for the rest. If one of these packs is lost
-/// later, that is a new problem.
-async fn close_gap(repository: &Repository, series: &mut Series, stretch: Stretch) -> Result<(), Failure> {
+/// later, that is a new problem. Returns the marks of the transactions that no longer await signatures.
+async fn close_gap(
+    repository: &Repository,
+    series: &mut Series,
+    stretch: Stretch,
+) -> Result<Vec<u64>, Failure> {
+    let mut given_up = Vec::new();
     for name in series.partial_packs(stretch) {
         let Ok(mut pack) = Pack::read(repository, &series.name, name).await? else {
             return Err(Failure::Failed(format!("{repository} has changed meanwhile: repeat this command")));
         };
+        if name.awaits_signatures() {
+            pack = pack.cut(stretch.0, stretch.1);
+            given_up
+                .extend(pack.transactions().map(|(envelope, _)| mark_transaction(envelope.id().as_bytes())));
+        }
         pack.is_partial = false;
         let encoded = pack.encode(&repository.keys, &series.name);
         series.write_pack(repository, encoded).await?;
@@ -117,5 +130,5 @@ async fn close_gap(repository: &Repository, series: &mut Series, stretch: Stretc
         let encoded = empty.encode(&repository.keys, &series.name);
         series.write_pack(repository, encoded).await?;
     }
-    Ok(())
+    Ok(given_up)
 }

@@ -124,9 +124,17 @@ pub(crate) struct PackName {
     pub(crate) transactions: u32,
     /// Private transactions with a body, which an erasure may name.
     pub(crate) private_bodies: u32,
-    /// It stands in for a lost pack, and lacks the transactions that the peer had removed by then.
+    /// It stands in for a lost pack, and lacks the transactions that the peer had removed by then. Or it awaits signatures.
     pub(crate) is_partial: bool,
     pub(crate) checksum: Checksum,
+}
+
+impl PackName {
+    /// Whether its transactions were signed without a valid certificate, and are to be copied again with their new signatures. No other
+    /// partial pack has a transaction at each position.
+    pub(crate) fn awaits_signatures(&self) -> bool {
+        self.is_partial && self.after + u64::from(self.transactions) == self.until
+    }
 }
 
 /// The objects that are ordered by time.

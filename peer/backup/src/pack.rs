@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_cli::Failure;
 use sorcha_peer_core::envelope::Envelope;
-use sorcha_peer_wire::batch_envelopes;
+use sorcha_peer_wire::{add_to_batch, batch_envelopes};
 use sorcha_proto::v1::{BackupPack, BatchedTransaction, TransactionBatch};
 
 use crate::encryption::Keys;
@@ -84,6 +84,23 @@ impl Pack {
         (self.envelopes, self.batch.transactions) = all
             .filter_map(|(envelope, mut one)| keep(&envelope, &mut one).then_some((envelope, one)))
             .unzip();
+    }
+
+    /// The part after `after` and up to `until`. Neither may divide a run of removed positions.
+    pub(crate) fn cut(&self, after: u64, until: u64) -> Self {
+        let (after, until) = (after.max(self.batch.after), until.min(self.batch.until));
+        let positions = after + 1..=until;
+        let removed =
+            self.batch.removed.iter().filter(|run| positions.contains(&run.first)).copied().collect();
+        let mut batch = TransactionBatch { after, until, removed, ..TransactionBatch::default() };
+        let mut envelopes = Vec::new();
+        for (envelope, one) in self.envelopes.iter().zip(&self.batch.transactions) {
+            if positions.contains(&one.position) {
+                add_to_batch(&mut batch, one.position, envelope, one.body.clone());
+                envelopes.push(Arc::clone(envelope));
+            }
+        }
+        Self { batch, is_partial: self.is_partial, envelopes }
     }
 
     /// Returns the pack's name and the bytes to store, which are encrypted if there is a key.

@@ -135,6 +135,14 @@ impl Network {
         }
     }
 
+    /// Replaces the signatures of these transactions, by a clock that shows this time.
+    pub(super) fn sign_again(&mut self, sequences: &[u64], now_unix_ms: u64) {
+        for sequence in sequences {
+            let envelope = SIGNERS[self.signer].sign_again(&self.published[sequence], now_unix_ms);
+            self.published.insert(*sequence, envelope);
+        }
+    }
+
     /// Changes the first register, by a clock that shows this time.
     pub(super) fn edit_register(&mut self, now_unix_ms: u64, change: impl FnOnce(&mut Edit)) {
         let (declaration, register) = &mut self.registers[0];

@@ -76,6 +76,19 @@ impl Signer {
         Envelope::new(header, signed, signature, self.certificate.clone())
     }
 
+    /// Signs a transaction again at this time.
+    pub(super) fn sign_again(&self, old: &Envelope, unix_ms: u64) -> Envelope {
+        let again = Some(WallTime::from_unix_ms(unix_ms));
+        let signature = self.sign(&signed_message(old.signed(), again));
+        Envelope::published_again(
+            old.header().clone(),
+            old.signed().clone(),
+            again,
+            signature,
+            self.certificate.clone(),
+        )
+    }
+
     /// Signs the state of a private register.
     pub(super) fn sign_declaration(&self, declaration: &Declaration) -> v1::SignedDeclaration {
         let declaration = encode(declaration);

@@ -441,3 +441,42 @@ async fn a_transaction_without_body_and_erasure_is_a_problem_until_that_is_repai
         assert!(restored.is_complete, "{restored:?}");
     }
 }
+
+#[tokio::test]
+async fn signatures_of_an_expired_certificate_are_replaced_or_given_up() {
+    for is_accepted in [false, true] {
+        let mut scene = Scene::start(&[]).await;
+        scene.network.get_mut().apply(Change::Publish(4));
+        scene.network.get_mut().sign_again(&[8, 9], 2 * START_UNIX_MS);
+        assert_eq!(scene.back_up(&[]).await, ["unchecked"]);
+        scene.network.get_mut().sign_again(&[8], START_UNIX_MS + 1);
+        assert_eq!(scene.back_up(&[Change::Publish(1)]).await, ["unchecked"]);
+        let waiting = scene.copy("/partial/");
+        if is_accepted {
+            scene.accept().await;
+        } else {
+            scene.network.get_mut().sign_again(&[9], START_UNIX_MS + 1);
+            assert_eq!(scene.back_up(&[]).await, NONE);
+        }
+        assert!(scene.copy("/partial/").is_empty());
+
+        // A locked bucket keeps the old signatures. The target fails the test if it is sent one.
+        scene.put_back(waiting);
+        assert_eq!(scene.problems().await, NONE);
+        let target = ModelTarget::new(&scene.network);
+        assert!(target.restore(&scene.repository).await.unwrap().is_complete);
+        target.assert_holds(&scene.network.borrow().list_items(0), "the restore succeeds");
+    }
+}
+
+#[tokio::test]
+async fn a_restore_succeeds_without_the_unchecked_transactions_that_were_given_up() {
+    let mut scene = Scene::start(&[]).await;
+    scene.lose(&format!("/journal/{}", scene.now_unix_ms));
+    let mut evidence = scene.examine().await;
+    Box::pin(accept_losses(&scene.repository, &mut evidence, scene.now_unix_ms)).await.unwrap();
+    assert_eq!(scene.problems().await, NONE);
+    let restored = ModelTarget::new(&scene.network).restore(&scene.repository).await.unwrap();
+    assert!(restored.is_complete, "{restored:?}");
+    assert_eq!(scene.back_up(&[]).await, NONE);
+}

@@ -5,13 +5,14 @@
 //! | `manual`, `drill`, `initial` | `backup restore`, `backup drill` and `backup write --restore` |
 //! | `networks` | what `recover` reads from a backup |
 //! | `backup` | the steps of one restore |
-//! | `copies`, `selection`, `revocations`, `void` | decide which series, registers and transactions come back |
+//! | `copies`, `selection`, `revocations`, `void`, `given_up` | decide which series, registers and transactions come back |
 //! | `records`, `transactions`, `resume` | send them, and record the progress |
 //! | `target`, `outcome` | the calls to the peer, and the result |
 
 mod backup;
 mod copies;
 mod drill;
+mod given_up;
 mod initial;
 mod manual;
 mod networks;

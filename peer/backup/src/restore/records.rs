@@ -41,15 +41,18 @@ pub(super) async fn restore_records(
         .flat_map(|journal| &journal.erasures)
         .filter(|(_, it)| selection.has_register(&it.signed.erasure.name))
         .collect();
-    let erasures = erasures.into_values().map(|it| erasure::to_proto(&it.signed));
+    let erasures = erasures.into_iter().map(|(mark, it)| {
+        (selection.given_up.has_erasure(*mark, &it.signed.erasure.name), erasure::to_proto(&it.signed))
+    });
+    let with_loss = |register: BackedUpRegister| (selection.given_up.has_register(&register), register);
 
     let mut sender = RecordSender { target, refusals: Vec::new() };
-    sender.send(selection.left.values().cloned(), |page| &mut page.registers).await?;
-    restored.registers = sender.send(latest, |page| &mut page.registers).await?;
-    sender.send(earlier, |page| &mut page.registers).await?;
+    sender.send(selection.left.values().cloned().map(with_loss), |page| &mut page.registers).await?;
+    restored.registers = sender.send(latest.into_iter().map(with_loss), |page| &mut page.registers).await?;
+    sender.send(earlier.into_iter().map(with_loss), |page| &mut page.registers).await?;
     restored.erasures = sender.send(erasures, |page| &mut page.erasures).await?;
     if selection.has_cursors() {
-        let cursors = select_cursors(sources, selection.uri).into_values();
+        let cursors = select_cursors(sources, selection.uri).into_values().map(|cursor| (false, cursor));
         restored.cursors = sender.send(cursors, |page| &mut page.cursors).await?;
     }
     Ok(sender.refusals)
@@ -78,21 +81,25 @@ struct RecordSender<'a, T> {
 
 impl<T: RestoreTarget> RecordSender<'_, T> {
     /// Sends records in one field of as many pages as they need. Returns how many the peer has accepted.
+    /// Each record comes with whether it was given up, in which case the peer may refuse it.
     async fn send<R: Message>(
         &mut self,
-        records: impl IntoIterator<Item = R>,
+        records: impl IntoIterator<Item = (bool, R)>,
         field: fn(&mut BackupRecords) -> &mut Vec<R>,
     ) -> Result<u64, Failure> {
         let (mut records, mut accepted) = (records.into_iter().peekable(), 0);
-        while records.peek().is_some() {
+        while let Some(&(is_given_up, _)) = records.peek() {
             let (mut page, mut bytes) = (BackupRecords::default(), 0);
-            while let Some(record) = records.next_if(|_| bytes < PAGE_BYTES) {
+            while let Some((_, record)) = records.next_if(|next| next.0 == is_given_up && bytes < PAGE_BYTES)
+            {
                 bytes += record.encoded_len();
                 field(&mut page).push(record);
             }
             let result = self.target.restore_records(page).await?;
             accepted += result.stored;
-            self.refusals.extend(result.refusals);
+            if !is_given_up {
+                self.refusals.extend(result.refusals);
+            }
         }
         Ok(accepted)
     }

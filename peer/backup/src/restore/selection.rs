@@ -6,6 +6,7 @@ use sorcha_proto::declaration;
 use sorcha_proto::v1::{BackedUpRegister, BackupSource, RestoreRefusal};
 use sorcha_registers::{Declaration, Role, full_name, trust_domain_of};
 
+use super::given_up::GivenUp;
 use super::outcome::Restored;
 use super::revocations::{Revocations, SignerStanding};
 use super::void::FinalRemovals;
@@ -29,8 +30,7 @@ pub(super) struct Selection<'a> {
     erased: ErasedIds,
     revocations: Revocations<'a>,
     pub(super) removals: FinalRemovals,
-    /// The marks of what an administrator has accepted as lost.
-    pub(super) given_up: BTreeSet<u64>,
+    pub(super) given_up: GivenUp,
 }
 
 /// The URIs of the members of each private register, by its full name.
@@ -84,7 +84,7 @@ impl<'a> Selection<'a> {
             erased,
             revocations,
             removals: FinalRemovals::of(sources),
-            given_up: sources.iter().flat_map(|source| &source.journal.accepted_items).copied().collect(),
+            given_up: GivenUp::of(sources),
         }
     }
 

@@ -20,7 +20,7 @@ use super::target::RestoreTarget;
 use crate::loaded::LoadedSeries;
 use crate::names::{PackName, SeriesName};
 use crate::objects::{ObjectFault, Repository};
-use crate::pack::{Pack, mark_transaction};
+use crate::pack::Pack;
 
 /// Requests to the location at a time. Guess: enough to hide the latency of a bucket with small packs.
 const READS_MAX: usize = 16;
@@ -90,7 +90,7 @@ impl PendingBatch {
         for (envelope, transaction) in pack.transactions() {
             if self.ids.insert(envelope.id()) {
                 add_to_batch(&mut self.batch, transaction.position, envelope, transaction.body.clone());
-                if selection.given_up.contains(&mark_transaction(envelope.id().as_bytes())) {
+                if selection.given_up.has_transaction(envelope) {
                     add_to_batch(
                         &mut self.given_up,
                         transaction.position,
@@ -220,6 +220,13 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         selection: &Selection<'_>,
     ) -> Result<(), Failure> {
         let (id, missed) = (PackId::of(&source.series.name, name), pack.count_missed());
+        if name.awaits_signatures() {
+            // Other packs have the remaining transactions, with their new signatures.
+            let waiting = source.series.incomplete((name.after, name.until));
+            pack.retain(|_, one| {
+                waiting.iter().any(|&(after, until)| after < one.position && one.position <= until)
+            });
+        }
         let has_revoked = selection.apply(source, &mut pack, &mut self.restored);
         if !self.pending.has_room_for(name, &pack) {
             self.flush().await?;

@@ -44,7 +44,7 @@ pub(crate) struct Evidence {
     pub(super) overdue: BodySearch,
     /// By path.
     pub(super) checked_packs: BTreeMap<String, CheckedPack>,
-    pub(super) journal_faults: BTreeMap<SeriesName, Vec<(String, SignatureFault)>>,
+    pub(super) journal_faults: BTreeMap<SeriesName, Vec<(u64, String, SignatureFault)>>,
     /// Whether the current version at each path is wrong, for the objects with several versions.
     overwritten: BTreeMap<(String, VersionStamp), bool>,
     /// Whether [`Self::check_contents`] has run.

@@ -19,3 +19,4 @@ pub(crate) use self::erased::BodySearch;
 pub(crate) use self::evidence::Evidence;
 pub(crate) use self::findings::{Loss, LostPart, SeriesSummary, Verdict, describe_finding};
 pub(crate) use self::rules::judge;
+pub(crate) use self::signatures::{Roots, mark_register};

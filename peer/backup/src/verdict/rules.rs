@@ -27,6 +27,8 @@ const KEEP_UNCHECKED: &str = "Delete nothing: a peer that trusts the missing roo
 const COPY_NEW_SIGNATURES: &str = "A restore refuses them. Their peer signs them again once its certificate and its clock are right. \
     When its outbox is empty, write a backup to a new location, and keep this one for what the peer no longer holds. To do without \
     them, run `backup accept-loss`.";
+const AWAIT_SIGNATURES: &str = "A restore refuses them. Their peer signs them again once its certificate and its clock are right and \
+    it is connected. `backup write` then copies the new signatures. To do without them, run `backup accept-loss`.";
 const KEEP_INVALID: &str = "Delete nothing: a restore skips only what is invalid. Check who can write to the location, and then run \
     `backup accept-loss`.";
 const AWAIT_DATE: &str = "Check this machine's clock. If it is right, the signer's clock was ahead. Delete nothing: restore the rest \
@@ -191,6 +193,17 @@ impl<'a> SeriesRules<'a> {
     fn judge_gaps(&mut self) {
         for (after, until) in self.loaded.lost_positions() {
             let partial = self.loaded.series.partial_packs((after, until));
+            if partial.iter().all(PackName::awaits_signatures)
+                && self.loaded.series.gaps((after, until)).is_empty()
+            {
+                let message = format!(
+                    "awaits new signatures for {} transactions that were signed without a valid certificate",
+                    until - after
+                );
+                let found = finding("unchecked", &self.name, &message, AWAIT_SIGNATURES);
+                self.report(found, LostPart::Positions((after, until)));
+                continue;
+            }
             let state = if partial.is_empty() {
                 "are missing".to_owned()
             } else {
@@ -223,10 +236,11 @@ impl<'a> SeriesRules<'a> {
     fn judge_signatures(&mut self) {
         let (evidence, loaded) = (self.evidence, self.loaded);
         let Some(journal_faults) = evidence.journal_faults.get(&loaded.series.name) else { return };
-        let mut unchecked = 0;
-        for (item, fault) in journal_faults {
+        let is_open = |mark: &u64| !evidence.is_accepted(*mark);
+        let mut unchecked = Vec::new();
+        for (mark, item, fault) in journal_faults.iter().filter(|(mark, ..)| is_open(mark)) {
             match fault {
-                SignatureFault::Unchecked | SignatureFault::OutsideValidity => unchecked += 1,
+                SignatureFault::Unchecked | SignatureFault::OutsideValidity => unchecked.push(*mark),
                 SignatureFault::Invalid(why) => {
                     let found = finding(
                         "invalid",
@@ -234,14 +248,14 @@ impl<'a> SeriesRules<'a> {
                         &format!("has the invalid {item}: {why}"),
                         KEEP_INVALID,
                     );
-                    self.report(found, LostPart::Described(format!("the {item}")));
+                    self.report(found, LostPart::Items(format!("the {item}"), vec![*mark]));
                 }
             }
         }
         for &pack in &loaded.series.packs {
             let Some(checked) = self.find_checked(pack) else { continue };
             let path = self.path_of(pack);
-            unchecked += checked.unchecked;
+            unchecked.extend(checked.unchecked.iter().copied().filter(is_open));
             if let missed @ 1.. = checked.missed
                 && !pack.is_partial
             {
@@ -250,27 +264,33 @@ impl<'a> SeriesRules<'a> {
                 );
                 self.verdict.notes.push(finding("missed", &path, &message, ""));
             }
-            if let Some((first, count)) = &checked.invalid {
-                let words = format!("{count} invalid transactions, such as {first}");
-                self.report(
-                    finding("invalid", &path, &format!("has {words}"), KEEP_INVALID),
-                    LostPart::Described(words),
-                );
+            if let Some((first, marks)) = &checked.invalid
+                && marks.iter().any(is_open)
+            {
+                let words = format!("{} invalid transactions, such as {first}", marks.len());
+                let found = finding("invalid", &path, &format!("has {words}"), KEEP_INVALID);
+                self.report(found, LostPart::Items(words, marks.clone()));
             }
         }
-        if unchecked > 0 {
-            let words = format!("{unchecked} signatures that cannot be checked");
+        if !unchecked.is_empty() {
+            let words = format!("{} signatures that cannot be checked", unchecked.len());
             let message = format!("has {words}, because no root in the backup confirms their certificates");
             self.report(
                 finding("unchecked", &self.name, &message, KEEP_UNCHECKED),
-                LostPart::Described(words),
+                LostPart::Items(words, unchecked),
             );
         }
     }
 
-    /// A peer accepts submissions without a valid certificate, and the writer may copy them before they are signed again.
+    /// Older writers have put such transactions into ordinary packs, which are never copied again.
     fn judge_validity(&mut self) {
-        let checked = self.loaded.series.packs.iter().filter_map(|pack| self.find_checked(*pack));
+        let checked = self
+            .loaded
+            .series
+            .packs
+            .iter()
+            .filter(|pack| !pack.awaits_signatures())
+            .filter_map(|pack| self.find_checked(*pack));
         let items: BTreeSet<u64> = checked
             .flat_map(|pack| pack.outside_validity.iter().copied())
             .filter(|item| !self.evidence.is_accepted(*item))

@@ -14,6 +14,7 @@ use sorcha_proto::{declaration, v1};
 use sorcha_registers::{DECLARATION_DOMAIN, ERASURE_DOMAIN, RegisterId};
 
 use crate::journal::Journal;
+use crate::names::Checksum;
 use crate::pack::{Pack, mark_transaction};
 
 /// Why a signed item was not confirmed.
@@ -34,11 +35,11 @@ impl From<String> for SignatureFault {
 }
 
 /// The roots of a backup. Each has its own bundle, because a backup may outlive more roots than one bundle takes.
-pub(super) struct Roots(Vec<TrustBundle>);
+pub(crate) struct Roots(Vec<TrustBundle>);
 
 impl Roots {
     /// Parses roots in DER, and skips invalid ones.
-    pub(super) fn parse(roots: &BTreeSet<Bytes>) -> Self {
+    pub(crate) fn parse(roots: &BTreeSet<Bytes>) -> Self {
         Self(roots.iter().filter_map(|root| TrustBundle::from_der(&[root.to_vec()]).ok()).collect())
     }
 
@@ -58,6 +59,35 @@ impl Roots {
             }
         }
         Err(fault)
+    }
+
+    /// The chain of a transaction's certificate at the transaction's date. `known` remembers the chains of one pack.
+    fn find_signer<'a>(
+        &self,
+        envelope: &Envelope,
+        transaction: &BatchedTransaction,
+        known: &'a mut BTreeMap<u32, VerifiedChain>,
+    ) -> Result<&'a VerifiedChain, SignatureFault> {
+        let published = envelope.key().published.as_unix_ms();
+        let is_valid_then = |chain: &VerifiedChain| {
+            (chain.not_before.as_millisecond()..=chain.not_after.as_millisecond())
+                .contains(&(published as i64))
+        };
+        if !known.get(&transaction.certificate).is_some_and(is_valid_then) {
+            known.insert(transaction.certificate, self.find_chain(envelope.certificate(), published)?);
+        }
+        Ok(&known[&transaction.certificate])
+    }
+
+    /// The positions of the transactions that are dated outside the validity of their certificates.
+    pub(crate) fn find_outside_validity(&self, pack: &Pack) -> BTreeSet<u64> {
+        let mut chains = BTreeMap::new();
+        pack.transactions()
+            .filter(|(envelope, one)| {
+                matches!(self.find_signer(envelope, one, &mut chains), Err(SignatureFault::OutsideValidity))
+            })
+            .map(|(_, one)| one.position)
+            .collect()
     }
 
     /// Checks a declaration or an erasure.
@@ -92,10 +122,10 @@ impl Roots {
 /// What the check of one pack has found.
 #[derive(Debug, Default)]
 pub(super) struct CheckedPack {
-    /// The first invalid transaction, and how many there are.
-    pub(super) invalid: Option<(String, u64)>,
-    /// The number of transactions whose certificates no root confirms.
-    pub(super) unchecked: u64,
+    /// The first invalid transaction, and the marks of all.
+    pub(super) invalid: Option<(String, Vec<u64>)>,
+    /// The marks of the transactions whose certificates no root confirms.
+    pub(super) unchecked: Vec<u64>,
     /// The marks of the transactions that are dated outside the validity of their certificates.
     pub(super) outside_validity: Vec<u64>,
     /// The publication times of its first and last transaction.
@@ -111,15 +141,8 @@ pub(super) struct CheckedPack {
 pub(super) fn check_pack(pack: &Pack, roots: &Roots) -> CheckedPack {
     let (signatures, mut chains) = (SignatureCache::default(), BTreeMap::new());
     let mut check = |envelope: &Envelope, transaction: &BatchedTransaction| -> Result<(), SignatureFault> {
-        let (header, published) = (envelope.header(), envelope.key().published.as_unix_ms());
-        let is_valid_then = |chain: &VerifiedChain| {
-            (chain.not_before.as_millisecond()..=chain.not_after.as_millisecond())
-                .contains(&(published as i64))
-        };
-        if !chains.get(&transaction.certificate).is_some_and(is_valid_then) {
-            chains.insert(transaction.certificate, roots.find_chain(envelope.certificate(), published)?);
-        }
-        let signer = &chains[&transaction.certificate].uri;
+        let (header, signer) =
+            (envelope.header(), &roots.find_signer(envelope, transaction, &mut chains)?.uri);
         if PeerId::of_uri(signer.as_str()) != header.origin {
             return Err(format!("it is signed by {signer} in another's name").into());
         }
@@ -137,15 +160,14 @@ pub(super) fn check_pack(pack: &Pack, roots: &Roots) -> CheckedPack {
     };
     let mut checked = CheckedPack { missed: pack.count_missed(), ..CheckedPack::default() };
     for (envelope, transaction) in pack.transactions() {
+        let mark = mark_transaction(envelope.id().as_bytes());
         match check(envelope, transaction) {
             Ok(()) => {}
-            Err(SignatureFault::Unchecked) => checked.unchecked += 1,
-            Err(SignatureFault::OutsideValidity) => {
-                checked.outside_validity.push(mark_transaction(envelope.id().as_bytes()));
-            }
+            Err(SignatureFault::Unchecked) => checked.unchecked.push(mark),
+            Err(SignatureFault::OutsideValidity) => checked.outside_validity.push(mark),
             Err(SignatureFault::Invalid(why)) => {
                 let id = hex::encode(envelope.id().as_bytes());
-                checked.invalid.get_or_insert_with(|| (format!("{id}: {why}"), 0)).1 += 1;
+                checked.invalid.get_or_insert_with(|| (format!("{id}: {why}"), Vec::new())).1.push(mark);
             }
         }
         if let (Some(register), None) = (envelope.header().private, &transaction.body) {
@@ -158,8 +180,15 @@ pub(super) fn check_pack(pack: &Pack, roots: &Roots) -> CheckedPack {
     checked
 }
 
-/// Returns the register definitions and erasures that are not confirmed, each with words that name it.
-pub(super) fn check_journal(journal: &Journal, roots: &Roots) -> Vec<(String, SignatureFault)> {
+/// How a journal's `accepted_items` name this definition of a register.
+pub(crate) fn mark_register(register: &v1::BackedUpRegister) -> u64 {
+    let signatures: Vec<u8> =
+        register.declarations.iter().flat_map(|it| it.signature.iter().copied()).collect();
+    Checksum::of(&signatures).short_hash()
+}
+
+/// Returns the register definitions and erasures that are not confirmed, each with its mark and words that name it.
+pub(super) fn check_journal(journal: &Journal, roots: &Roots) -> Vec<(u64, String, SignatureFault)> {
     let mut faults = Vec::new();
     for register in journal.registers.values() {
         // A register may keep an earlier owner's declaration whose root had gone before the backup began.
@@ -168,7 +197,11 @@ pub(super) fn check_journal(journal: &Journal, roots: &Roots) -> Vec<(String, Si
         if results.iter().all(Result::is_err)
             && let Some(Err(fault)) = results.pop()
         {
-            faults.push((format!("definition of register {}", register.name), fault));
+            faults.push((
+                mark_register(register),
+                format!("definition of register {}", register.name),
+                fault,
+            ));
         }
     }
     for (mark, signed) in journal.erasures.iter().map(|(mark, erasure)| (mark, &erasure.signed)) {
@@ -180,7 +213,7 @@ pub(super) fn check_journal(journal: &Journal, roots: &Roots) -> Vec<(String, Si
             &message,
             &signed.signature,
         ) {
-            faults.push((format!("erasure {mark:016x} of register {}", erasure.name), fault));
+            faults.push((*mark, format!("erasure {mark:016x} of register {}", erasure.name), fault));
         }
     }
     faults

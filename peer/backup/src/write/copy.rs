@@ -9,6 +9,7 @@ use sorcha_cli::Failure;
 use sorcha_cli::text::bytes;
 use sorcha_proto::v1::{ReadTransactionsRequest, TransactionBatch};
 
+use super::validity::{find_signed_again, split_by_validity};
 use crate::calls::Peer;
 use crate::catalog::{Series, Stretch};
 use crate::journal::ErasedIds;
@@ -16,6 +17,7 @@ use crate::names::{ObjectName, PackName, SeriesName};
 use crate::objects::{Repository, compute};
 use crate::pack::Pack;
 use crate::progress::Progress;
+use crate::verdict::Roots;
 
 /// Packs that are encoded or uploaded at a time, each with about 8 MiB of memory. Guess: fills a line with a long round trip.
 const UPLOADS_MAX: usize = 4;
@@ -51,7 +53,8 @@ pub(super) struct Positions {
     pub(super) is_listed: bool,
 }
 
-/// Copies the positions up to the head that no pack covers. Leaves out the `erased` bodies, even if the peer still has them.
+/// Copies the positions up to the head that no pack covers, and those with awaited signatures.
+/// Leaves out the `erased` bodies, even if the peer still has them.
 ///
 /// Returns `None` if the peer has removed positions, and only a new listing can tell whether the backup ever had them.
 pub(super) async fn copy_missing(
@@ -60,11 +63,13 @@ pub(super) async fn copy_missing(
     peer: &impl Peer,
     positions: Positions,
     erased: Arc<ErasedIds>,
+    roots: Arc<Roots>,
 ) -> Result<Option<Copied>, Failure> {
     let Positions { acknowledged, last, head, is_listed } = positions;
     let needs_listing = Cell::new(false);
     let (mut copied, mut progress, name) = (Copied::default(), Progress::start(), series.name.clone());
-    let gaps = series.gaps((0, last)).into_iter().map(|gap| (gap, false));
+    let signed_again = find_signed_again(series, peer, &roots).await?;
+    let gaps = series.gaps((0, last)).into_iter().chain(signed_again).map(|gap| (gap, false));
     for ((after, until), is_new) in gaps.chain((last < head).then_some(((last, head), true))) {
         // What the peer had removed before the series began was never missed. In a pack that is written again it may have been there.
         let ignored = if after < acknowledged { 0 } else { name.start_position };
@@ -75,13 +80,15 @@ pub(super) async fn copy_missing(
             });
         let mut uploads = std::pin::pin!(
             batches
-                .map_ok(|batch| upload(repo, &name, batch, acknowledged, &erased))
+                .map_ok(|batch| upload(repo, &name, batch, acknowledged, &erased, &roots))
                 .try_buffered(UPLOADS_MAX)
         );
-        while let Some(pack) = uploads.try_next().await? {
-            series.insert(ObjectName::Pack(pack));
-            copied.new_transactions += u64::from(pack.transactions);
-            copied.new_bytes += pack.checksum.bytes;
+        while let Some(packs) = uploads.try_next().await? {
+            for pack in packs {
+                series.insert(ObjectName::Pack(pack));
+                copied.new_transactions += u64::from(pack.transactions);
+                copied.new_bytes += pack.checksum.bytes;
+            }
             progress.show(&format!(
                 "backed up {} transactions, {}",
                 copied.new_transactions,
@@ -132,20 +139,28 @@ async fn upload(
     batch: TransactionBatch,
     acknowledged: u64,
     erased: &Arc<ErasedIds>,
-) -> Result<PackName, Failure> {
+    roots: &Arc<Roots>,
+) -> Result<Vec<PackName>, Failure> {
     let (keys, series_name, erased) = (repo.keys.clone(), series.clone(), Arc::clone(erased));
+    let roots = Arc::clone(roots);
     let encode = move || {
         let mut pack = Pack::of(batch)?;
-        // The lost pack may have had the transactions that the peer has removed since.
-        pack.is_partial = pack.batch.removed.iter().any(|run| run.first <= acknowledged);
         pack.retain(|envelope, transaction| {
             transaction.body.take_if(|_| erased.covers(envelope));
             true
         });
-        Ok::<_, String>(pack.encode(&keys, &series_name))
+        let parts = split_by_validity(pack, &roots).into_iter().map(|mut part| {
+            // The lost pack may have had the transactions that the peer has removed since.
+            part.is_partial |= part.batch.removed.iter().any(|run| run.first <= acknowledged);
+            part.encode(&keys, &series_name)
+        });
+        Ok::<_, String>(parts.collect::<Vec<_>>())
     };
-    let (name, content) =
-        compute(encode).await?.map_err(|how| Failure::Failed(format!("the peer's answer {how}")))?;
-    repo.location.write(series.path_of(&ObjectName::Pack(name)), content).await?;
-    Ok(name)
+    let parts = compute(encode).await?.map_err(|how| Failure::Failed(format!("the peer's answer {how}")))?;
+    let mut names = Vec::new();
+    for (name, content) in parts {
+        repo.location.write(series.path_of(&ObjectName::Pack(name)), content).await?;
+        names.push(name);
+    }
+    Ok(names)
 }

@@ -7,7 +7,7 @@
 //! | module | job |
 //! |---|---|
 //! | `lease`, `network` | which series the writer continues, and whether another network keeps it out |
-//! | `open_series`, `news`, `copy` | add to that series |
+//! | `open_series`, `news`, `copy`, `validity` | add to that series |
 //! | `upkeep` | the order of all that follows |
 //! | `expire`, `layout`, `tiers` | decide which packs are replaced |
 //! | `replace`, `union`, `records`, `deleter` | replace and delete objects |
@@ -26,6 +26,7 @@ mod replace;
 mod tiers;
 mod union;
 mod upkeep;
+mod validity;
 
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ use crate::clock::Clock;
 use crate::loaded::LoadedSeries;
 use crate::names::{ObjectName, RecordKind, SeriesName, parse_path};
 use crate::objects::Repository;
-use crate::verdict::Evidence;
+use crate::verdict::{Evidence, Roots};
 
 /// How often a following writer lists the location again, which finds lost objects and other writers.
 const LISTING_INTERVAL: Duration = Duration::from_secs(600);
@@ -142,7 +142,8 @@ impl OpenSeries {
             head: source.head,
             is_listed: self.is_listed,
         };
-        let Some(copied) = copy_missing(repo, &mut own.series, peer, positions, erased).await? else {
+        let roots = Arc::new(Roots::parse(&source.roots.iter().cloned().collect()));
+        let Some(copied) = copy_missing(repo, &mut own.series, peer, positions, erased, roots).await? else {
             return Ok(None);
         };
         if copied.new_transactions > 0 {

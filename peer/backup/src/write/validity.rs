@@ -1,0 +1,73 @@
+//! Sets apart the transactions that a peer has signed without a valid certificate. It signs them again later, at the same positions, so
+//! they wait in partial packs of their own until the writer can copy the new signatures.
+
+use sorcha_cli::Failure;
+use sorcha_proto::v1::ReadTransactionsRequest;
+
+use crate::calls::Peer;
+use crate::catalog::{Series, Stretch};
+use crate::names::PackName;
+use crate::pack::Pack;
+use crate::verdict::Roots;
+
+/// Divides a pack so that those transactions are in packs that await signatures.
+pub(super) fn split_by_validity(pack: Pack, roots: &Roots) -> Vec<Pack> {
+    let waiting = join_positions(roots.find_outside_validity(&pack));
+    if waiting.is_empty() {
+        return vec![pack];
+    }
+    let (mut parts, mut done) = (Vec::new(), pack.batch.after);
+    for (after, until) in waiting {
+        let mut part = pack.cut(after, until);
+        part.is_partial = true;
+        parts.extend([pack.cut(done, after), part]);
+        done = until;
+    }
+    parts.push(pack.cut(done, pack.batch.until));
+    parts.retain(|part| part.batch.after < part.batch.until);
+    parts
+}
+
+/// The positions that await signatures which the peer has by now.
+pub(super) async fn find_signed_again(
+    series: &Series,
+    peer: &impl Peer,
+    roots: &Roots,
+) -> Result<Vec<Stretch>, Failure> {
+    let mut signed = Vec::new();
+    for (mut after, until) in series.incomplete((0, series.last_position())) {
+        let mut waiting = series.partial_packs((after, until));
+        waiting.retain(PackName::awaits_signatures);
+        while after < until && !waiting.is_empty() {
+            let request = ReadTransactionsRequest {
+                after,
+                until,
+                headers_only: true,
+                ..ReadTransactionsRequest::default()
+            };
+            let pack = Pack::of(peer.read_transactions(request).await?)
+                .map_err(|how| Failure::Failed(format!("the peer's answer {how}")))?;
+            let outside = roots.find_outside_validity(&pack);
+            signed.extend(join_positions(pack.batch.transactions.iter().map(|one| one.position).filter(
+                |position| {
+                    !outside.contains(position)
+                        && waiting.iter().any(|it| (it.after + 1..=it.until).contains(position))
+                },
+            )));
+            after = pack.batch.until.max(after + 1);
+        }
+    }
+    Ok(signed)
+}
+
+/// Joins the consecutive ones of these sorted positions.
+fn join_positions(positions: impl IntoIterator<Item = u64>) -> Vec<Stretch> {
+    let mut stretches: Vec<Stretch> = Vec::new();
+    for position in positions {
+        match stretches.last_mut() {
+            Some((_, until)) if *until + 1 == position => *until = position,
+            _ => stretches.push((position.saturating_sub(1), position)),
+        }
+    }
+    stretches
+}
