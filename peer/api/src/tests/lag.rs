@@ -2,11 +2,12 @@
 
 use http::Method;
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1::SubscribeOpen;
 
 use super::order::{Reader, cursor};
 use super::port_fixture::read_response;
-use crate::testing::{TestPeer, get, http, send_request};
+use crate::testing::{TestPeer, get, http, send_request, until};
 
 const END: &str = "end of what was held";
 
@@ -114,4 +115,24 @@ async fn a_cursor_beyond_the_limit_is_refused_with_advice() {
     assert_eq!(subscribe("cursor-7").await.status(), 200, "an existing one goes on");
     http(Method::DELETE, &peer.api, "/v1/cursors/cursor-8", &[], "").await;
     assert_eq!(subscribe("one-more").await.status(), 200, "there is room again");
+}
+
+#[tokio::test]
+async fn a_transaction_of_another_register_that_had_to_wait_leaves_no_hole_in_the_stored_cursor() {
+    let peer = TestPeer::start().await;
+    let take = async |query: &str| {
+        let path = format!("/v1/cursors/app/take?register=orders&{query}");
+        http(Method::POST, &peer.api, &path, &[], "").await.json()
+    };
+    for (register, number) in [("logs", ("a", 3, 1)), ("logs", ("a", 3, 3)), ("orders", ("b", 3, 1))] {
+        peer.arrive_in(register, number, wall_now(), "x").await;
+    }
+    let batch = take("wait=20s").await;
+    take(&format!("wait=50ms&done={}", batch["batch"].as_str().expect("a batch"))).await;
+    peer.arrive_in("logs", ("a", 3, 2), wall_now(), "x").await;
+    until("the stored cursor has passed the order", async || {
+        take("wait=50ms").await;
+        peer.store.cursor("app").expect("readable") >= Some(3)
+    })
+    .await;
 }
