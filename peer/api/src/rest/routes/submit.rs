@@ -8,7 +8,8 @@ use futures::StreamExt;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use sorcha_peer_core::event::Privacy;
 use sorcha_peer_core::headers::Headers;
-use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
+use sorcha_peer_core::types::bounds::{PUBLISHED_AHEAD_MS_MAX, REGISTER_BYTES_MAX};
+use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
 use sorcha_text::excerpt;
 
@@ -122,7 +123,13 @@ async fn read_and_submit(
     let durable = submit::accept(context, &api.holder_waits, submission, None, || ()).await?;
     let response = durable.response(&context.node).await;
     let location = format!("/v1/transactions/{}", hex::encode(&response.id));
-    Ok((status_of(&response), [(header::LOCATION, location)], Json(response)).into_response())
+    let alone = is_stranded(&response, wall_now().as_unix_ms()).then_some([("sorcha-alone", "true")]);
+    Ok((status_of(&response), [(header::LOCATION, location)], alone, Json(response)).into_response())
+}
+
+/// Whether the submission waits for peers that hold it back, because this clock was ahead. Only a retry at another peer can succeed.
+fn is_stranded(response: &v1::SubmitResponse, now_unix_ms: u64) -> bool {
+    response.pending && response.published_unix_ms.saturating_sub(now_unix_ms) > PUBLISHED_AHEAD_MS_MAX
 }
 
 fn parse_headers(query: &Query) -> Result<Headers, ApiError> {
@@ -160,5 +167,19 @@ pub(super) fn status_of(response: &v1::SubmitResponse) -> StatusCode {
         (true, _) => StatusCode::ACCEPTED,
         (false, true) => StatusCode::OK,
         (false, false) => StatusCode::CREATED,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_pending_submission_from_the_future_sends_its_client_away() {
+        let published_unix_ms = PUBLISHED_AHEAD_MS_MAX + 1;
+        let response =
+            |pending| v1::SubmitResponse { pending, published_unix_ms, ..v1::SubmitResponse::default() };
+        assert!(is_stranded(&response(true), 0));
+        assert!(!is_stranded(&response(true), 1) && !is_stranded(&response(false), 0));
     }
 }
