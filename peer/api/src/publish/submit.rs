@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderMap;
+use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
 use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::{Headers, HeadersError};
@@ -30,6 +31,8 @@ use crate::store_reads::read_store;
 #[derive(Debug)]
 pub(crate) struct DurableSubmission {
     accepted: Accepted,
+    /// The date of the transaction, also of a duplicate; 0 if it is unknown.
+    pub(crate) dated_unix_ms: u64,
     warning: Option<String>,
     /// Of a duplicate: the register of the earlier transaction, if that is another one.
     other_register: Option<String>,
@@ -149,8 +152,12 @@ pub(crate) async fn accept(
         refused => refused,
     })?;
     let (mut warning, mut other_register) = (None, None);
+    let mut dated_unix_ms = accepted.published_unix_ms;
     if accepted.duplicate {
-        other_register = register_of(node, accepted.id).await.filter(|first| *first != register);
+        if let Some(first) = read_header(node, accepted.id).await {
+            dated_unix_ms = first.published.as_unix_ms();
+            other_register = (first.register != register).then_some(first.register);
+        }
         accepted.is_private = is_duplicate_private(node, accepted, privacy).await?;
     } else if !accepted.is_private {
         warning = label_warnings::for_submission(context, &register);
@@ -184,6 +191,7 @@ pub(crate) async fn accept(
     }
     Ok(DurableSubmission {
         accepted,
+        dated_unix_ms,
         warning,
         other_register,
         has_headers,
@@ -193,10 +201,10 @@ pub(crate) async fn accept(
     })
 }
 
-/// The register of a transaction; `None` if retention has removed it or it cannot be read.
-async fn register_of(node: &NodeHandle, id: TxId) -> Option<String> {
+/// The header of a transaction; `None` if retention has removed it or it cannot be read.
+async fn read_header(node: &NodeHandle, id: TxId) -> Option<Header> {
     let stored = read_store(node.store(), move |store| store.transaction(&id)).await.ok()??;
-    Some(stored.envelope.header().register.clone())
+    Some(stored.envelope.header().clone())
 }
 
 /// Whether the earlier transaction of an idempotency key is private. Fails if it is open although the caller requires privacy.

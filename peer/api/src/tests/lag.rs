@@ -6,8 +6,8 @@ use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1::SubscribeOpen;
 
 use super::order::{Reader, cursor};
-use super::port_fixture::read_response;
-use crate::testing::{TestPeer, get, http, send_request, until};
+use super::port_fixture::{read_response, until};
+use crate::testing::{TestPeer, get, http, send_request};
 
 const END: &str = "end of what was held";
 

@@ -121,15 +121,17 @@ async fn read_and_submit(
         privacy,
     };
     let durable = submit::accept(context, &api.holder_waits, submission, None, || ()).await?;
+    let dated_unix_ms = durable.dated_unix_ms;
     let response = durable.response(&context.node).await;
     let location = format!("/v1/transactions/{}", hex::encode(&response.id));
-    let alone = is_stranded(&response, wall_now().as_unix_ms()).then_some([("sorcha-alone", "true")]);
+    let alone = is_stranded(response.pending, dated_unix_ms, wall_now().as_unix_ms())
+        .then_some([("sorcha-alone", "true")]);
     Ok((status_of(&response), [(header::LOCATION, location)], alone, Json(response)).into_response())
 }
 
 /// Whether the submission waits for peers that hold it back, because this clock was ahead. Only a retry at another peer can succeed.
-fn is_stranded(response: &v1::SubmitResponse, now_unix_ms: u64) -> bool {
-    response.pending && response.published_unix_ms.saturating_sub(now_unix_ms) > PUBLISHED_AHEAD_MS_MAX
+fn is_stranded(is_pending: bool, dated_unix_ms: u64, now_unix_ms: u64) -> bool {
+    is_pending && dated_unix_ms.saturating_sub(now_unix_ms) > PUBLISHED_AHEAD_MS_MAX
 }
 
 fn parse_headers(query: &Query) -> Result<Headers, ApiError> {
@@ -176,10 +178,8 @@ mod tests {
 
     #[test]
     fn only_a_pending_submission_from_the_future_sends_its_client_away() {
-        let published_unix_ms = PUBLISHED_AHEAD_MS_MAX + 1;
-        let response =
-            |pending| v1::SubmitResponse { pending, published_unix_ms, ..v1::SubmitResponse::default() };
-        assert!(is_stranded(&response(true), 0));
-        assert!(!is_stranded(&response(true), 1) && !is_stranded(&response(false), 0));
+        let dated_ms = PUBLISHED_AHEAD_MS_MAX + 1;
+        assert!(is_stranded(true, dated_ms, 0));
+        assert!(!is_stranded(true, dated_ms, 1) && !is_stranded(false, dated_ms, 0));
     }
 }
