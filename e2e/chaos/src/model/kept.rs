@@ -220,8 +220,8 @@ impl OrderCheck<'_> {
             && !facts.stalled(last_chance)
             && facts.network(order.firm).all(|other| other.was_healthy(last_chance))
             && !self.may_have_lost_copy(peer, life.to_ms, Period::new(last_chance.from_ms, life.to_ms));
-        !calm.found(peer.name, order)
-            && (peer.reported_miss(life) || (self.may_have_lost_copy(peer, life.to_ms, life) && !could_fetch))
+        let had_loss = self.may_have_lost_copy(peer, life.to_ms, life) || peer.started_empty(life);
+        !calm.found(peer.name, order) && (peer.reported_miss(life) || (had_loss && !could_fetch))
     }
 
     /// Members keep the header of an erased transaction, and new members receive it (docs/guides/erasure.md).

@@ -141,6 +141,14 @@ impl<'a> PeerFacts<'a> {
             || (self.had(Impairment::ReadErrors, period) && self.ran_release(period))
     }
 
+    /// Whether the peer's first start after the loss of its whole store lies in the period.
+    pub(crate) fn started_empty(&self, period: Period) -> bool {
+        let losses = self.lost_writes.iter().filter(|lost| lost.from_ms == 0);
+        let mut starts_ms =
+            losses.filter_map(|lost| self.starts_ms.iter().find(|at_ms| **at_ms >= lost.to_ms));
+        starts_ms.any(|at_ms| period.contains(*at_ms))
+    }
+
     /// Whether the peer reported in the period that it had missed transactions.
     pub(crate) fn reported_miss(&self, period: Period) -> bool {
         self.misses_ms.iter().any(|at_ms| period.contains(*at_ms))
