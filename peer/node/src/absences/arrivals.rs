@@ -65,10 +65,17 @@ impl Series {
     fn sample(&mut self, retention: Duration, now: WallTime) {
         self.samples = self.samples.saturating_add(1);
         let age = Duration::from_millis(now.as_unix_ms().saturating_sub(self.settled.published.as_unix_ms()));
-        let is_complete = self.seen.lacks((self.settled.sequence + 1, self.awaited.sequence)).is_empty();
-        if is_complete || self.samples >= GAP_SAMPLES_MIN && age >= retention {
-            self.settle(self.awaited);
+        let gaps = self.seen.lacks((self.settled.sequence + 1, self.awaited.sequence));
+        if !gaps.is_empty() && self.samples < GAP_SAMPLES_MIN {
+            return;
         }
+        if age < retention {
+            // These cannot have expired. Their origin has discarded them, or they are void.
+            for gap in gaps {
+                self.seen.add(gap);
+            }
+        }
+        self.settle(self.awaited);
     }
 }
 
@@ -234,5 +241,15 @@ mod tests {
         check(GAP_SAMPLES_MIN, 100_000, &[(2, 3)]);
         check(GAP_SAMPLES_MIN, 99_000, &[]);
         check(GAP_SAMPLES_MIN - 1, 100_000, &[]);
+    }
+
+    #[test]
+    fn a_gap_that_retention_has_not_caused_is_not_blamed_on_it_later() {
+        let mut series = Series::after(Mark { sequence: 1, published: WallTime::default() });
+        series.add(Mark { sequence: 3, published: WallTime::default() });
+        for second in 0..2 * AGE.as_secs() {
+            series.sample(AGE, WallTime::from_unix_ms(second * 1000));
+        }
+        assert_eq!(series.seen.lacks((1, series.settled.sequence)), []);
     }
 }
