@@ -498,7 +498,7 @@ impl Durability {
     fn publish_again(&mut self, floor: WallTime, ctx: &mut Context) {
         // A floor in the future means that a clock is wrong, and a transaction published now would be refused too.
         self.renew_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
-        for id in self.outbox.renew(|private| floor_now(private, self.renew_before, ctx), ctx.now.time) {
+        for id in self.outbox.renew(|private| floor_now(private, self.renew_before, ctx), ctx.now) {
             let op = self.operations.begin(DurabilityOperation::Read(id), ctx);
             ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
         }

@@ -162,9 +162,12 @@ impl OutboxEntry {
     }
 
     /// Whether to republish it: the certificate or a clock may have changed since it was signed, so that peers would accept it now.
-    fn may_be_taken_now(&self, now: Time) -> bool {
+    /// A transaction that waits for its date keeps a valid signature, because the present certificate may have expired by that date.
+    fn may_be_taken_now(&self, now: Now) -> bool {
         self.is_untrusted
-            || self.is_stuck(now) && self.denied >= DENIED_MIN.saturating_mul(1 << self.renewals.min(20))
+            || self.is_stuck(now.time)
+                && self.held_back_for(now.wall).is_zero()
+                && self.denied >= DENIED_MIN.saturating_mul(1 << self.renewals.min(20))
     }
 }
 
@@ -398,7 +401,7 @@ impl Outbox {
     }
 
     /// Picks the next batch to republish: transactions older than their floor, and undeliverable ones. Empty while a batch is in progress.
-    pub(crate) fn renew(&mut self, floors: impl Floors, now: Time) -> Vec<TxId> {
+    pub(crate) fn renew(&mut self, floors: impl Floors, now: Now) -> Vec<TxId> {
         if self.renewed > 0 {
             return Vec::new();
         }

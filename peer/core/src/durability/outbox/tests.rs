@@ -16,6 +16,10 @@ fn wall(ms: u64) -> WallTime {
     WallTime::from_unix_ms(ms)
 }
 
+fn clocks(ms: u64) -> Now {
+    Now { time: at(ms), wall: wall(ms) }
+}
+
 fn key(number: u64) -> SyncKey {
     SyncKey { published: wall(number * 10), id: id(number) }
 }
@@ -78,15 +82,15 @@ fn a_transaction_below_the_floor_of_a_round_stays_until_it_is_republished() {
     assert_eq!(outbox.len(), 2, "10 was not compared, 30 is not held there");
     outbox.confirmed(&id(1), floor(20));
     assert_eq!(outbox.len(), 2, "one that says that it holds it may lie");
-    assert_eq!(outbox.renew(floor(20), at(9)), [id(1)]);
-    assert_eq!(outbox.renew(floor(99), at(9)), [], "one after another");
+    assert_eq!(outbox.renew(floor(20), clocks(9)), [id(1)]);
+    assert_eq!(outbox.renew(floor(99), clocks(9)), [], "one after another");
     outbox.confirmed(&id(1), floor(20));
     assert_eq!(outbox.len(), 2, "the store does not yet know it by its new time");
     assert!(outbox.renewed(&id(1), Some(wall(50))));
     assert_eq!(outbox.take_delivered(), [key(2), SyncKey { published: wall(50), id: id(1) }]);
-    assert_eq!(outbox.renew(floor(40), at(9)), [id(3)]);
+    assert_eq!(outbox.renew(floor(40), clocks(9)), [id(3)]);
     assert!(outbox.renewed(&id(3), None), "it could not be");
-    assert_eq!(outbox.renew(floor(40), at(9)), [id(3)]);
+    assert_eq!(outbox.renew(floor(40), clocks(9)), [id(3)]);
     assert!(!outbox.renewed(&id(9), None));
 }
 
@@ -98,12 +102,26 @@ fn a_transaction_that_peers_keep_denying_is_republished_with_backoff() {
         let now = at(question * 10_000);
         outbox.asked([(peer, vec![id(1)])].into(), now);
         outbox.denied(&peer, &[]);
-        if outbox.renew(floor(0), now) == [id(1)] {
+        if outbox.renew(floor(0), clocks(question * 10_000)) == [id(1)] {
             renewed.push(question);
             outbox.renewed(&id(1), Some(wall(question * 10_000)));
         }
     }
     assert_eq!(renewed, [10, 30, 70], "after 10, 20 and 40 more");
+}
+
+#[test]
+fn a_transaction_that_is_dated_ahead_keeps_its_signature_until_its_date() {
+    let (mut outbox, peer) = (outbox(1), PeerId::of_uri("spiffe://test/test/other"));
+    assert_eq!(outbox.renew(floor(20), clocks(9)), [id(1)]);
+    outbox.renewed(&id(1), Some(wall(9_000_000)));
+    for question in 1..=100 {
+        let now = clocks(question * 10_000);
+        outbox.asked([(peer, vec![id(1)])].into(), now.time);
+        outbox.denied(&peer, &[]);
+        assert_eq!(outbox.renew(floor(0), now), []);
+    }
+    assert_eq!(outbox.renew(floor(0), clocks(9_000_000)), [id(1)]);
 }
 
 #[test]
