@@ -24,11 +24,12 @@ const REPLACE_PACK: &str = "Put it back from another copy. Or move it to a safe 
     copy again what the peer still holds. If the problem remains after that, run `backup accept-loss`.";
 const KEEP_UNCHECKED: &str = "Delete nothing: a peer that trusts the missing root can restore this data. Run `backup write` at such a \
     peer to add the root, or run `backup accept-loss`.";
-const COPY_NEW_SIGNATURES: &str = "A restore refuses them. Their peer signs them again once its certificate and its clock are right. \
-    When its outbox is empty, write a backup to a new location, and keep this one for what the peer no longer holds. To do without \
-    them, run `backup accept-loss`.";
-const AWAIT_SIGNATURES: &str = "A restore refuses them. Their peer signs them again once its certificate and its clock are right and \
-    it is connected. `backup write` then copies the new signatures. To do without them, run `backup accept-loss`.";
+const COPY_NEW_SIGNATURES: &str = "A restore refuses them. Their peer signs them again once its certificate is valid. If its clock was \
+    ahead, that can take until their dates. When its outbox is empty, write a backup to a new location, and keep this one for what the \
+    peer no longer holds. To do without them, run `backup accept-loss`.";
+const AWAIT_SIGNATURES: &str = "A restore refuses them. Their peer signs them again once it is connected with a valid certificate, and \
+    `backup write` then copies the new signatures. If its clock was ahead, that can take until their dates: see `sorcha-peer outbox \
+    list`. If you cannot wait, or they have left the outbox, save their bodies with `sorcha-peer get`, and run `backup accept-loss`.";
 const KEEP_INVALID: &str = "Delete nothing: a restore skips only what is invalid. Check who can write to the location, and then run \
     `backup accept-loss`.";
 const AWAIT_DATE: &str = "Check this machine's clock. If it is right, the signer's clock was ahead. Delete nothing: restore the rest \
