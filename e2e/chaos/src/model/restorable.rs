@@ -4,6 +4,9 @@ use super::facts::{Facts, NOTICE_MS, Order, PeerFacts, Period};
 use super::verdict::Verdict;
 use crate::journal::{Entry, Event, Restore, Role};
 
+/// A certificate lasts 30 days and is renewed after 10, so only a clock that is this far ahead can find it expired.
+const CERTIFICATE_REST_MS: u64 = 20 * 86_400_000;
+
 pub(super) fn check(facts: &Facts) -> Verdict {
     let mut verdict = Verdict::new("restorable", "restores and their orders");
     for Entry { at_ms, event } in facts.entries {
@@ -44,6 +47,7 @@ pub(super) fn check(facts: &Facts) -> Verdict {
 /// The orders that the restore must bring back.
 fn list_owed_orders<'a>(facts: &'a Facts<'a>, restore: &Restore, ended_ms: u64) -> Vec<&'a Order<'a>> {
     let mut writes: Vec<(&PeerFacts, Period)> = Vec::new();
+    let mut accepted_ms = 0;
     for Entry { at_ms, event } in facts.entries.iter().take_while(|entry| entry.at_ms <= restore.began_ms) {
         match event {
             Event::BackupWritten { location, peer, as_of_ms } if *location == restore.location => {
@@ -51,7 +55,10 @@ fn list_owed_orders<'a>(facts: &'a Facts<'a>, restore: &Restore, ended_ms: u64) 
                 writes.extend(peer.map(|peer| (peer, Period::new(*as_of_ms.min(at_ms), *at_ms))));
             }
             // Later runs of the writer still answer for all that the peer holds.
-            Event::BackupLossAccepted { location } if *location == restore.location => writes.clear(),
+            Event::BackupLossAccepted { location } if *location == restore.location => {
+                writes.clear();
+                accepted_ms = *at_ms;
+            }
             _ => {}
         }
     }
@@ -62,10 +69,18 @@ fn list_owed_orders<'a>(facts: &'a Facts<'a>, restore: &Restore, ended_ms: u64) 
             && !facts.may_be_erased(order, ended_ms)
             && facts.origins(order).all(|peer| facts.had_role(peer, order, Role::Writer, life))
             && writes.iter().any(|(peer, write)| {
-                facts.had_role(peer, order, Role::Member, life) && held_during(facts, peer, order, *write)
+                facts.had_role(peer, order, Role::Member, life)
+                    && held_during(facts, peer, order, *write)
+                    && !(order.call.from_ms < accepted_ms && may_lack_valid_signature(peer, order))
             })
     });
     owed.collect()
+}
+
+/// Whether the peer may have dated the order after the end of its certificate. The backup reports that, and never copies the order
+/// again once its loss is accepted (docs/operating/backup.md).
+fn may_lack_valid_signature(peer: &PeerFacts, order: &Order) -> bool {
+    order.submission.peers.contains(peer.name) && peer.clock_ahead_ms(order.call) >= CERTIFICATE_REST_MS
 }
 
 /// Whether the peer certainly held the order for the whole run of the writer.
@@ -112,6 +127,18 @@ mod tests {
         assert_eq!(restore(back_up(Script::new()), |result| result.ids = Some(set(&["id"]))), 0);
         assert_eq!(restore(back_up(Script::new()), |result| result.ids = Some(set(&["other"]))), 1);
         assert_eq!(restore(Script::new(), |result| result.failure = Some("exit code 4".into())), 1);
+    }
+
+    #[test]
+    fn an_order_dated_after_its_certificate_is_owed_until_its_loss_is_accepted() {
+        for (days, location, broken) in [(400, "vault", 0), (400, "other", 1), (1, "vault", 1)] {
+            let script = Script::new().impair("a", Impairment::Clock { ahead_ms: days * 86_400_000 });
+            let accepted = Event::BackupLossAccepted { location: location.into() };
+            let script = script.submit(Ack::Local).wait(20).then(accepted);
+            let as_of_ms = script.now_ms;
+            let written = Event::BackupWritten { location: "vault".into(), peer: "a".into(), as_of_ms };
+            assert_eq!(restore(script.then(written), |_| {}), broken);
+        }
     }
 
     #[test]
