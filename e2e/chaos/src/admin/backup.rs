@@ -1,7 +1,8 @@
 //! Verifies, rehearses, restores and mends the backup.
 
 use std::collections::BTreeSet;
-use std::time::UNIX_EPOCH;
+use std::thread::sleep;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use serde_json::Value;
@@ -14,6 +15,10 @@ use crate::cast::Peer;
 use crate::history::step::Mishap;
 use crate::journal::{Entry, Event, Impairment, Restore};
 use crate::marker;
+
+/// How often the writer looks for new signatures before their loss is accepted, and the pause before each attempt (guesses).
+const SIGNATURE_ATTEMPTS: usize = 6;
+const SIGNATURE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Verifies the backup, and drills it. A drill reports only a count, so a spare peer then shows which transactions come back.
 pub(super) fn drill(terminal: Terminal<'_>) -> Result<()> {
@@ -92,6 +97,13 @@ pub(super) fn record_acknowledgement(terminal: Terminal<'_>) -> Result<()> {
 /// Backs up again, accepts the losses that remain if `verify` advises that, and restarts the writer.
 pub(super) fn mend(terminal: Terminal<'_>) -> Result<()> {
     write_once(terminal)?;
+    for _ in 0..SIGNATURE_ATTEMPTS {
+        if !verify(terminal)?.text().contains("awaits new signatures") {
+            break;
+        }
+        sleep(SIGNATURE_PAUSE);
+        write_once(terminal)?;
+    }
     if verify(terminal)?.text().contains("`backup accept-loss`") {
         let location = terminal.world.backup().location();
         terminal.journal.record(Event::BackupLossAccepted { location: location.clone() });
