@@ -164,23 +164,41 @@ impl OrderCheck<'_> {
             Some(excuse)
         } else if has_expired && facts.serving(consumer).any(|peer| self.may_have_missed(peer)) {
             Some("expired before the consumer's peer could fetch it")
-        } else if self.precedes_first_right(consumer) {
+        } else if self
+            .cursor_starts_ms(consumer)
+            .into_iter()
+            .any(|at_ms| self.precedes_first_right(consumer, at_ms))
+        {
             Some("its cursor began without the right to read it")
         } else {
             self.place_in_gap(consumer, gaps)
         }
     }
 
+    /// When the cursor was new: at first, and whenever all its keepers had lost their stores (docs/guides/failover.md).
+    fn cursor_starts_ms(&self, consumer: &ConsumerFacts) -> Vec<u64> {
+        let keepers = || self.facts.serving(consumer);
+        let are_all_empty =
+            |at_ms| keepers().all(|peer| peer.periods_without_store().any(|empty| empty.contains(at_ms)));
+        let starts_ms = keepers().flat_map(PeerFacts::periods_without_store).map(|empty| empty.to_ms);
+        starts_ms.filter(|&at_ms| at_ms <= self.life.to_ms && are_all_empty(at_ms)).chain([0]).collect()
+    }
+
     /// Whether a cursor for all registers began with restricted rights, and the order is older than its first delivery from the order's
     /// register. A cursor holds back only what an earlier filter has selected (docs/internals/failover.md).
-    fn precedes_first_right(&self, consumer: &ConsumerFacts) -> bool {
+    fn precedes_first_right(&self, consumer: &ConsumerFacts, start_ms: u64) -> bool {
         let Self { facts, order, .. } = *self;
-        let Some(&began_ms) = consumer.processed_ms.values().min() else { return false };
+        let follows_start = |at_ms: &&u64| **at_ms >= start_ms;
+        let Some(&began_ms) = consumer.processed_ms.values().filter(follows_start).min() else {
+            return false;
+        };
         let is_restricted =
             |at_ms| facts.restricted.during(Period::at(at_ms)).any(|account| account == order.firm);
         let of_register = facts.orders.values().filter(|other| other.register == order.register);
-        let first_ms =
-            of_register.filter_map(|other| consumer.processed_ms.get(&other.submission.order)).min();
+        let first_ms = of_register
+            .filter_map(|other| consumer.processed_ms.get(&other.submission.order))
+            .filter(follows_start)
+            .min();
         consumer.registers.len() > 1
             && is_restricted(began_ms)
             && first_ms.map_or_else(
@@ -418,6 +436,24 @@ mod tests {
                 Script::new().then(Event::ConsumerStarted { consumer: "audit".into(), registers, peers });
             let script = script.then(first).then(second).submit(Ack::Local);
             assert_eq!(script.calm(&["a", "b", "c"]).broken(check), broken);
+        }
+    }
+
+    #[test]
+    fn a_cursor_forgets_its_earlier_right_only_with_the_disks_of_all_keepers() {
+        let read =
+            |order| Event::Processed { consumer: "audit".into(), order, id: "other".into(), published_ms: 0 };
+        let start =
+            |peer: &str| Event::PeerStarted { peer: peer.into(), firm: "acme".into(), released: false };
+        let lose_c = || Event::DiskReplaced { peer: "c".into(), copied_ms: None };
+        for (first, second, broken) in [(lose_c(), start("b"), 0), (start("b"), lose_c(), 1)] {
+            let (registers, peers) = (set(&[REGISTER, "prices"]), set(&["b", "c"]));
+            let script = Script::new()
+                .then(Event::ConsumerStarted { consumer: "audit".into(), registers, peers })
+                .then(read(2))
+                .then(Event::Rights { application: "acme".into(), complete: false });
+            let script = script.lose_disk("b").then(first).then(second).then(start("c")).then(read(3));
+            assert_eq!(script.submit(Ack::Local).calm(&["a", "b", "c"]).broken(check), broken);
         }
     }
 

@@ -141,12 +141,17 @@ impl<'a> PeerFacts<'a> {
             || (self.had(Impairment::ReadErrors, period) && self.ran_release(period))
     }
 
+    /// The periods from each loss of the peer's whole store to its next start.
+    pub(crate) fn periods_without_store(&self) -> impl Iterator<Item = Period> {
+        self.lost_writes.iter().filter(|lost| lost.from_ms == 0).map(|lost| {
+            let start_ms = self.starts_ms.iter().copied().find(|at_ms| *at_ms >= lost.to_ms);
+            Period::new(lost.to_ms, start_ms.unwrap_or(u64::MAX))
+        })
+    }
+
     /// Whether the peer's first start after the loss of its whole store lies in the period.
     pub(crate) fn started_empty(&self, period: Period) -> bool {
-        let losses = self.lost_writes.iter().filter(|lost| lost.from_ms == 0);
-        let mut starts_ms =
-            losses.filter_map(|lost| self.starts_ms.iter().find(|at_ms| **at_ms >= lost.to_ms));
-        starts_ms.any(|at_ms| period.contains(*at_ms))
+        self.periods_without_store().any(|empty| period.contains(empty.to_ms))
     }
 
     /// Whether the peer reported in the period that it had missed transactions.
