@@ -147,10 +147,16 @@ impl<'a, 'w> Repair<'a, 'w> {
     /// What the warnings of a peer's registers ask for. `status` refers to them, but only after a minute.
     fn read_warnings(&self, peer: Peer) -> Vec<Remedy> {
         let list = self.terminal.get(peer, "/v1/registers");
-        let held = items(&list["registers"]).iter().filter(|register| register["isMember"] == true);
-        held.flat_map(|register| items(&register["warnings"]))
-            .flat_map(|warning| read_warning(peer, text(warning)))
-            .collect()
+        let mut remedies = Vec::new();
+        for register in items(&list["registers"]) {
+            for warning in items(&register["warnings"]).iter().map(text) {
+                // A former member that a new owner has added becomes a member only with its consent.
+                if register["isMember"] == true || warning.starts_with("claimed:") {
+                    remedies.extend(read_warning(peer, warning));
+                }
+            }
+        }
+        remedies
     }
 
     /// Returns the output of the last command that failed.
