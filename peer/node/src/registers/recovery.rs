@@ -52,14 +52,21 @@ pub async fn recover_register(
         }
         let owners = summarize_names(shut_out.remaining_owners(&view.for_claim));
         if let Some(owners) = owners.filter(|_| !force) {
-            return Err(RegisterError::NotAllowed(format!(
-                "register {name} is owned by {owners}: change it there, or claim it with --force, after which the administrator of every other \
-                 member must consent"
-            )));
+            let is_owner = shut_out.remaining_owners(&view.for_claim).any(|owner| owner == own);
+            return Err(RegisterError::NotAllowed(explain_needless_claim(&name, &owners, is_owner)));
         }
         locked.sign(claim).await?;
     }
     node.register(name.clone()).await?.ok_or_else(|| not_found(&name))
+}
+
+fn explain_needless_claim(name: &str, owners: &str, is_owner: bool) -> String {
+    let advice =
+        if is_owner { "this peer is an owner already, so change it here" } else { "change it there" };
+    format!(
+        "register {name} is owned by {owners}: {advice}, or claim it with --force, after which the administrator of every other member \
+         must consent"
+    )
 }
 
 async fn await_removal_of_owners(node: &NodeHandle, declaration: &Declaration) {
@@ -109,4 +116,15 @@ async fn consent(locked: LockedRegister<'_>, view: &RegisterView, owner: &str) -
             ),
         },
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::explain_needless_claim;
+
+    #[test]
+    fn an_owner_that_repeats_its_claim_is_not_sent_elsewhere() {
+        assert!(explain_needless_claim("acme/deals", "depot", true).contains("change it here"));
+        assert!(explain_needless_claim("acme/deals", "depot", false).contains("change it there"));
+    }
 }
