@@ -50,6 +50,7 @@ impl Location {
         let mut command = programs::command("sorcha-peer");
         let inherited = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AWS_"));
         command.envs(inherited.map(|(name, _)| (name, "")));
+        command.env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
         if let Self::Bucket(server) = self {
             command.envs(server.variables());
         }

@@ -11,7 +11,8 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
 use sorcha_e2e::random::{Random, noise};
 use sorcha_e2e::s3::{S3Server, find_seaweedfs};
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::small_disk::SmallDisk;
+use sorcha_e2e::{programs, skip, wait};
 
 use crate::backup::harness::{
     History, ORDERS, SOON, create_orders, is_encryption_warning, lose_disks, read_body, tail,
@@ -200,6 +201,35 @@ fn a_following_writer_waits_for_an_unmounted_volume_and_reads_a_changed_key_file
 
     std::fs::write(&key_file, "02".repeat(32))?;
     await_backup(2, true).map(drop)
+}
+
+#[test]
+fn a_writer_begins_a_backup_on_another_disk_but_not_beneath_the_mount_point() -> anyhow::Result<()> {
+    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let mount_point = std::path::PathBuf::from(location.address());
+    std::fs::create_dir(&mount_point)?;
+    let Some(disk) = SmallDisk::mount(&mount_point, 4) else {
+        skip!(
+            "a_writer_begins_a_backup_on_another_disk_but_not_beneath_the_mount_point",
+            "mounting a tmpfs needs root"
+        );
+    };
+    let _running = peer.start()?;
+    submit(peer, "news", b"1")?;
+    let write = || programs::run(location.command(peer, "write", &[]).env("XDG_STATE_HOME", peer.path()));
+    write()?.ok()?;
+
+    drop(disk);
+    let refused = write()?;
+    ensure!(refused.code == Some(1) && refused.err.contains("no volume is mounted"), "{refused:?}");
+    ensure!(mount_point.read_dir()?.next().is_none(), "the writer has begun a second copy");
+
+    let other_disk = SmallDisk::mount(&mount_point, 4).context("cannot mount the other disk")?;
+    write()?.ok()?;
+
+    drop(other_disk);
+    std::fs::remove_file(peer.path().join("sorcha-backup/mount-points"))?;
+    write()?.ok().map(drop)
 }
 
 #[test]

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use sorcha_cli::Failure;
 
 use super::storage::{Deletion, Refusal, Storage, Version, VersionList};
+use super::volumes;
 
 /// Each file in it is locked by the writer that works on it.
 const UNFINISHED_FOLDER: &str = "unfinished";
@@ -201,6 +202,7 @@ impl Storage for Directory {
     /// Creates only the last part of the path. If more is missing, a volume is probably not mounted.
     async fn create(&self) -> Result<(), Failure> {
         self.call(|it| {
+            volumes::require_mounted(&it.root)?;
             create_folder(&it.root)?;
             create_folder(&it.root.join(UNFINISHED_FOLDER))
         })

@@ -11,6 +11,7 @@ mod locks;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use std::fmt;
 use std::path::Path;

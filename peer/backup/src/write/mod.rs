@@ -1,7 +1,7 @@
 //! The backup writer. A run copies what the series of its peer lacks, acknowledges that with a checkpoint, deletes what is due, and reports
 //! the verdict on the location.
 //!
-//! The writer keeps no state on disk. A listing says which positions the packs cover, so it continues after a kill, and writes a pack again
+//! The writer keeps no progress on disk. A listing says which positions the packs cover, so it continues after a kill, and writes a pack again
 //! that is missing or cut short.
 //!
 //! | module | job |
