@@ -6,8 +6,9 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use sorcha_e2e::programs;
+use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::worker::Worker;
 
 use super::layout::Layout;
@@ -20,6 +21,8 @@ const BACKUP_INTERVAL: Duration = Duration::from_secs(5);
 const ERASURE_DELAY: Duration = Duration::from_secs(1);
 /// Restarts the writer as a service manager would. `$0` is the log.
 const SERVICE: &str = r#"while :; do "$@"; sleep 2; done >>"$0" 2>&1"#;
+/// A guess: several times a peer's disk, so that the volume never fills up.
+const VOLUME_MEGABYTES: u32 = 1024;
 const LOCATION: &str = "location";
 /// What the location shows while its volume is unmounted.
 const BENEATH_MOUNT: &str = "beneath-mount";
@@ -29,6 +32,7 @@ pub(crate) struct Backup {
     folder: PathBuf,
     service: Command,
     writer: Mutex<Option<Worker>>,
+    _volume: SmallDisk,
 }
 
 impl Backup {
@@ -39,8 +43,10 @@ impl Backup {
         service.arg(layout.program(Peer::BACKED_UP)).args(["backup", "write", "--follow"]);
         service.arg(format!("--every={}s", BACKUP_INTERVAL.as_secs()));
         service.arg(format!("--erasure-delay={}s", ERASURE_DELAY.as_secs())).arg(folder.join(LOCATION));
-        let backup = Self { folder, service, writer: Mutex::default() };
-        backup.folders().iter().try_for_each(fs::create_dir_all)?;
+        [LOCATION, BENEATH_MOUNT].iter().try_for_each(|name| fs::create_dir_all(folder.join(name)))?;
+        let volume = SmallDisk::mount(&folder.join(LOCATION), VOLUME_MEGABYTES)
+            .context("cannot mount the backup's volume")?;
+        let backup = Self { folder, service, writer: Mutex::default(), _volume: volume };
         backup.start_writer()?;
         Ok(backup)
     }
@@ -73,7 +79,7 @@ impl Backup {
         *self.writer() = None;
     }
 
-    /// Covers the location with another folder, which looks to the writer as if the volume were unmounted.
+    /// Covers the location with a folder of its parent's file system, which looks to the writer as if the volume were unmounted.
     pub(super) fn hide_volume(&self) -> Result<()> {
         let [location, beneath] = self.folders();
         programs::run(Command::new("mount").arg("--bind").args([beneath, location]))?.ok().map(drop)

@@ -185,7 +185,7 @@ impl Machine {
     /// A command for an application that uses the local API. It has the true clock.
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = commands::on_host(&self.line.host, program);
-        command.env("SORCHA_API", self.api());
+        command.env("SORCHA_API", self.api()).env("XDG_STATE_HOME", self.layout.machine(self.peer));
         command
     }
 
@@ -212,6 +212,7 @@ impl Machine {
         let mut command = commands::with_deadline(&self.line.host, program);
         command.current_dir(self.layout.machine(self.peer));
         command.envs(self.clock.variables()).env("SORCHA_API", self.api());
+        command.env("XDG_STATE_HOME", self.layout.machine(self.peer));
         command
     }
 
