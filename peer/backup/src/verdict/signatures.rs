@@ -53,7 +53,7 @@ impl Roots {
             match roots.check_chain(certificate, &[] as &[&[u8]], at) {
                 Ok(chain) => return Ok(chain),
                 Err(CheckError::Expired(_) | CheckError::NotYetValid(_)) => {
-                    fault = SignatureFault::OutsideValidity
+                    fault = SignatureFault::OutsideValidity;
                 }
                 Err(_) => {}
             }
