@@ -1,0 +1,205 @@
+//! All excuses of the promise "kept": why a member may lack an order, and why a consumer may miss it. The first that applies is counted.
+
+use super::case::OrderCase;
+use crate::journal::Ack;
+use crate::model::facts::{
+    CLOCK_TOLERANCE_MS, ConsumerFacts, Facts, Gap, NOTICE_MS, Order, PeerFacts, Period,
+};
+use crate::model::verdict::{Excuse, RELEASED};
+
+/// The date of a removal may be rounded down to a second.
+const REMOVAL_PRECISION_MS: u64 = 1_000;
+
+/// Why the member may lack the order.
+pub(super) fn excuse_copy(case: &OrderCase, member: &PeerFacts) -> Option<Excuse> {
+    if case.facts.may_have_expired(case.order, case.life.to_ms) {
+        Some("expired")
+    } else if case.is_erased_at(member) {
+        Some("erased")
+    } else if member.ran_release(case.calm.period) {
+        Some(RELEASED)
+    } else {
+        excuse_absence(case)
+    }
+}
+
+/// Why the consumer may have neither processed nor parked the order.
+pub(super) fn excuse_delivery(
+    case: &OrderCase,
+    consumer: &ConsumerFacts,
+    gaps: &mut [Gap],
+) -> Option<Excuse> {
+    let OrderCase { facts, order, life, .. } = *case;
+    let has_expired = facts.may_have_expired(order, life.to_ms);
+    // Retention and lost disks also remove the marks of an erasure.
+    let is_erased = facts.may_be_erased(order, life.to_ms)
+        && (has_expired
+            || facts.network(order.firm).any(|peer| case.is_erased_at(peer) || peer.lost_data(life)));
+    if is_erased {
+        Some("erased")
+    } else if has_expired && consumer.parked_ms.contains_key(order.id()?) {
+        Some("expired while parked")
+    } else if facts.serving(consumer).any(|peer| peer.ran_release(life)) {
+        Some(RELEASED)
+    } else if let Some(excuse) = excuse_absence(case) {
+        Some(excuse)
+    } else if has_expired && facts.serving(consumer).any(|peer| may_have_missed(case, peer)) {
+        Some("expired before the consumer's peer could fetch it")
+    } else if cursor_starts_ms(case, consumer)
+        .into_iter()
+        .any(|at_ms| precedes_first_right(case, consumer, at_ms))
+    {
+        Some("its cursor began without the right to read it")
+    } else {
+        place_in_gap(case, consumer, gaps)
+    }
+}
+
+/// Why the order may be missing at any peer, apart from its expiry and its erasure.
+fn excuse_absence(case: &OrderCase) -> Option<Excuse> {
+    let OrderCase { facts, calm, order, .. } = *case;
+    if let Some(excuse) = facts.origins(order).find_map(|origin| excuse_date(case, origin)) {
+        return Some(excuse);
+    }
+    let has_source = case.members.iter().any(|peer| {
+        (calm.found(peer.name, order) || case.is_erased_at(peer)) && !case.is_former_writer(peer, calm.period)
+    });
+    if has_source { None } else { excuse_loss(case) }
+}
+
+/// Why members may refuse the date that this origin gave the order.
+fn excuse_date(case: &OrderCase, origin: &PeerFacts) -> Option<Excuse> {
+    let OrderCase { facts, calm, order, life, .. } = *case;
+    let has_plausible_date = case.members.iter().any(|peer| {
+        // A restore also brings back transactions from the future (docs/operating/backup.md).
+        let was_restored = peer.restores_ms.iter().any(|at_ms| life.contains(*at_ms));
+        calm.found(peer.name, order)
+            && !was_restored
+            && peer.clock_ahead_ms(life) == 0
+            && !peer.ran_release(life)
+    });
+    let latest_date_ms = order.call.to_ms + origin.clock_ahead_ms(order.call);
+    if !has_plausible_date && latest_date_ms + NOTICE_MS > calm.period.from_ms + CLOCK_TOLERANCE_MS {
+        return Some("dated in the future");
+    }
+    if facts.is_private(order) || origin.was_in_network(calm.period) {
+        return None;
+    }
+    let dated_ms = latest_date_ms + REMOVAL_PRECISION_MS;
+    if !origin.was_in_network(order.life_until(dated_ms)) {
+        return Some("dated after its origin's removal");
+    }
+    // An issuer cannot always tell that its clock is behind (docs/internals/clocks.md).
+    let is_backdated = |at_ms: u64| {
+        let command = Period::new(at_ms, at_ms + NOTICE_MS);
+        let mut issuers = facts.network(order.firm).filter(|peer| peer.name != origin.name);
+        issuers.any(|peer| at_ms <= dated_ms + peer.clock_behind_ms(command))
+    };
+    let may_be_backdated =
+        origin.removals_ms.iter().any(|at_ms| life.contains(*at_ms) && is_backdated(*at_ms));
+    may_be_backdated.then_some("a slow clock may have backdated its origin's removal")
+}
+
+/// Why no member may have a copy left that it can pass on.
+fn excuse_loss(case: &OrderCase) -> Option<Excuse> {
+    let OrderCase { facts, order, life, .. } = *case;
+    let origin_was_removed = facts.origins(order).any(|peer| case.is_former_writer(peer, life));
+    let is_witness = |peer| case.first_seen_ms(peer).is_some_and(|at_ms| !case.is_copy_gone(peer, at_ms));
+    // The answer says how many peers held the order by then.
+    let answered_ms = order.call.to_ms;
+    let gone: Vec<&PeerFacts> = facts
+        .peers
+        .values()
+        .filter(|peer| {
+            peer.had_started(answered_ms)
+                && facts.may_hold(peer, order, answered_ms)
+                && case.is_copy_gone(peer, answered_ms)
+        })
+        .collect();
+    let are_further_copies_gone = !order.is_acknowledged()
+        || match &order.submission.ack {
+            Ack::OneOf(peers) => gone.iter().any(|peer| peers.contains(peer.name)),
+            Ack::Local | Ack::Peers(_) => gone.len() > order.further_copies(),
+        };
+    if facts.peers.values().any(is_witness) {
+        None
+    } else if are_further_copies_gone && gone.iter().any(|peer| order.submission.peers.contains(peer.name)) {
+        let is_void = facts.peers.values().any(|peer| case.is_void_at(peer));
+        Some(if is_void { "void by force" } else { "lost with all its holders" })
+    } else if origin_was_removed && case.members.iter().any(|peer| peer.ran_release(life)) {
+        Some(RELEASED)
+    } else {
+        None
+    }
+}
+
+/// Uses up a position of the first gap that can stand for the order.
+fn place_in_gap(case: &OrderCase, consumer: &ConsumerFacts, gaps: &mut [Gap]) -> Option<Excuse> {
+    let OrderCase { facts, order, life, .. } = *case;
+    for gap in gaps.iter_mut().filter(|gap| life.contains(gap.at_ms) && gap.length != Some(0)) {
+        // A gap may include what was held back for a lack of rights (docs/guides/subscribe.md).
+        let mut restricted = facts.restricted.during(order.life_until(gap.at_ms).with_lead(NOTICE_MS));
+        let was_held_back = consumer.registers.len() > 1 && restricted.any(|account| account == order.firm);
+        let has_expired = follows_expiry(facts, gap, order);
+        if has_expired || was_held_back {
+            gap.length = gap.length.map(|length| length - 1);
+            return Some(if has_expired {
+                "expired, and reported as a gap"
+            } else {
+                "held back, and then in a gap"
+            });
+        }
+    }
+    None
+}
+
+/// Whether the order may have expired before the gap was reported.
+pub(super) fn follows_expiry(facts: &Facts, gap: &Gap, order: &Order) -> bool {
+    gap.at_ms >= order.call.from_ms && facts.may_have_expired(order, gap.at_ms)
+}
+
+/// Whether the order may have expired while the peer lacked it. A peer can report a gap only for what it has held. After a loss, it
+/// must fetch the order again if its network is healthy for the second half of the retention.
+fn may_have_missed(case: &OrderCase, peer: &PeerFacts) -> bool {
+    let OrderCase { facts, calm, order, life, .. } = *case;
+    let Some(retention_ms) = facts.retention_ms(order, life.to_ms) else { return false };
+    let last_chance = Period::at(life.from_ms + retention_ms - 1).with_lead(retention_ms / 2);
+    let could_fetch = !facts.may_have_expired(order, last_chance.to_ms)
+        && !facts.stalled(last_chance)
+        && facts.network(order.firm).all(|other| other.was_healthy(last_chance))
+        && !case.may_have_lost_copy(peer, life.to_ms, Period::new(last_chance.from_ms, life.to_ms));
+    let had_loss = case.may_have_lost_copy(peer, life.to_ms, life) || peer.started_empty(life);
+    !calm.found(peer.name, order) && (peer.reported_miss(life) || (had_loss && !could_fetch))
+}
+
+/// When the cursor was new: at first, and whenever all its keepers had lost their stores (docs/guides/failover.md).
+fn cursor_starts_ms(case: &OrderCase, consumer: &ConsumerFacts) -> Vec<u64> {
+    let keepers = || case.facts.serving(consumer);
+    let are_all_empty =
+        |at_ms| keepers().all(|peer| peer.periods_without_store().any(|empty| empty.contains(at_ms)));
+    let starts_ms = keepers().flat_map(PeerFacts::periods_without_store).map(|empty| empty.to_ms);
+    starts_ms.filter(|&at_ms| at_ms <= case.life.to_ms && are_all_empty(at_ms)).chain([0]).collect()
+}
+
+/// Whether a cursor for all registers began with restricted rights, and the order is older than its first delivery from the order's
+/// register. A cursor holds back only what an earlier filter has selected (docs/internals/failover.md).
+fn precedes_first_right(case: &OrderCase, consumer: &ConsumerFacts, start_ms: u64) -> bool {
+    let OrderCase { facts, order, .. } = *case;
+    let follows_start = |at_ms: &&u64| **at_ms >= start_ms;
+    let Some(&began_ms) = consumer.processed_ms.values().filter(follows_start).min() else {
+        return false;
+    };
+    let is_restricted =
+        |at_ms| facts.restricted.during(Period::at(at_ms)).any(|account| account == order.firm);
+    let of_register = facts.orders.values().filter(|other| other.register == order.register);
+    let first_ms = of_register
+        .filter_map(|other| consumer.processed_ms.get(&other.submission.order))
+        .filter(follows_start)
+        .min();
+    consumer.registers.len() > 1
+        && is_restricted(began_ms)
+        && first_ms.map_or_else(
+            || is_restricted(order.call.from_ms.max(began_ms)),
+            |at_ms| order.call.from_ms < *at_ms,
+        )
+}
