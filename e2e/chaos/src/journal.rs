@@ -219,6 +219,16 @@ pub(crate) struct Restore {
     pub(crate) transactions: u64,
     /// All that the restored peer lists afterwards, erased or not. After a drill, that is a spare peer with the same backup.
     pub(crate) ids: Option<BTreeSet<String>>,
+    pub(crate) obstacle: Option<RestoreObstacle>,
+}
+
+/// Why a running peer may have been unable to take a whole backup.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum RestoreObstacle {
+    /// The peer had a mishap during the restore.
+    Mishap,
+    /// The peer has refused transactions for a documented cause.
+    ExpectedRefusal,
 }
 
 /// Records events in memory and as JSON lines. All clones write to the same journal.

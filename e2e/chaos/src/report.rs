@@ -66,7 +66,10 @@ impl Report {
 
     /// The names of the promises that have violations.
     pub(crate) fn broken_promises(&self) -> Vec<&'static str> {
-        self.verdicts.iter().filter(|verdict| verdict.broken > 0).map(|verdict| verdict.promise).collect()
+        let broken = self.verdicts.iter().filter(|verdict| verdict.broken > 0);
+        let mut promises: Vec<_> = broken.map(|verdict| verdict.promise).collect();
+        promises.dedup();
+        promises
     }
 
     /// A failure of the harness comes first, because it may have caused the violations.
@@ -193,6 +196,17 @@ mod tests {
         let report = Report::judge(&[Entry { at_ms: 0, event: Event::CalmEnded }], None);
         assert_eq!(report.conclusion(), Conclusion::HarnessFailed);
         assert!(report.to_string().contains("the journal is incomplete"), "{report}");
+    }
+
+    #[test]
+    fn a_short_run_says_that_it_checked_no_trend() {
+        let events = [
+            Event::PeerStarted { peer: "a".into(), firm: "acme".into(), released: false },
+            Event::Usage { peer: "a".into(), memory_bytes: 1, descriptors: 1, disk_bytes: 1 },
+        ];
+        let report = Report::judge(&events.map(|event| Entry { at_ms: 0, event }), None).to_string();
+        let words = report.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words.contains("bounded held 2 peaks bounded unchecked 0 trends"), "{report}");
     }
 
     #[test]

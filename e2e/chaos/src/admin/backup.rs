@@ -13,7 +13,7 @@ use super::spare::SparePeer;
 use super::terminal::{Terminal, describe_failure};
 use crate::cast::Peer;
 use crate::history::step::Mishap;
-use crate::journal::{Entry, Event, Impairment, Restore};
+use crate::journal::{Entry, Event, Impairment, Restore, RestoreObstacle};
 use crate::marker;
 
 /// How often the writer looks for new signatures before their loss is accepted, and the pause before each attempt (guesses).
@@ -32,7 +32,7 @@ pub(super) fn drill(terminal: Terminal<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Verifies the backup, and restores it into a running peer. The result counts only if that peer was able to take everything.
+/// Verifies the backup, and restores it into a running peer.
 pub(super) fn restore(terminal: Terminal<'_>, peer: Peer) -> Result<()> {
     let had_mishap = terminal.world.mishaps().iter().any(|mishap| mishap.peer() == Some(peer));
     let line = format!("sorcha-peer backup restore '{}' -o json", terminal.world.backup().location());
@@ -41,9 +41,12 @@ pub(super) fn restore(terminal: Terminal<'_>, peer: Peer) -> Result<()> {
     let is_partial = terminal.journal.inspect(|entries| {
         items(&report["refusals"]).iter().any(|refusal| is_expected_refusal(refusal, entries))
     });
-    if !had_mishap && !is_partial && !was_impaired(terminal, peer, result.began_ms) {
-        terminal.journal.record(Event::Restored(Restore { ids, ..result }));
-    }
+    let obstacle = if had_mishap || was_impaired(terminal, peer, result.began_ms) {
+        Some(RestoreObstacle::Mishap)
+    } else {
+        is_partial.then_some(RestoreObstacle::ExpectedRefusal)
+    };
+    terminal.journal.record(Event::Restored(Restore { ids, obstacle, ..result }));
     Ok(())
 }
 
@@ -78,7 +81,7 @@ fn verify_and_run(
     let report = output.json().unwrap_or_default();
     let transactions = ["stored", "present"].into_iter().filter_map(|field| report[field].as_u64()).sum();
     let location = terminal.world.backup().location();
-    Ok((Restore { location, began_ms, whole, failure, transactions, ids: None }, report))
+    Ok((Restore { location, began_ms, whole, failure, transactions, ids: None, obstacle: None }, report))
 }
 
 /// Records the time as of which the writer says that the backup is complete.

@@ -31,7 +31,9 @@ pub(crate) fn judge(entries: &[Entry]) -> Vec<Verdict> {
         restorable::check(&facts),
         truthful::check(&facts),
         available::check(&facts),
-        bounded::check(&facts),
+        bounded::check_peaks(&facts),
+        bounded::check_trends(&facts),
+        bounded::check_retention(&facts),
     ]
 }
 

@@ -74,13 +74,20 @@ fn check_search(
         let confirmations = order.id().and_then(|id| erasures.get(id));
         let confirmations =
             confirmations.filter(|peers| peers.get(*name).is_some_and(|at_ms| *at_ms <= period.from_ms));
-        // A removed peer that has not learnt of its removal still accepts submissions.
-        let is_excluded = !order.submission.peers.contains(*name)
-            && peer.was_excluded(order.register, order.life_until(period.to_ms));
-        if confirmations.is_none() && !is_excluded && facts.may_hold(peer, order, period.to_ms) {
-            continue;
+        let is_found = found.contains(&order.submission.order);
+        if confirmations.is_none() && facts.may_hold(peer, order, period.to_ms) {
+            if !peer.was_excluded(order.register, order.life_until(period.to_ms)) {
+                continue;
+            }
+            // A removed peer that has not learnt of its removal still accepts submissions.
+            if order.submission.peers.contains(*name) {
+                if is_found {
+                    verdict.excuse("submitted at the removed peer");
+                }
+                continue;
+            }
         }
-        if !found.contains(&order.submission.order) {
+        if !is_found {
             verdict.pass();
         } else if let Some(confirmations) = confirmations {
             match excuse_erased_body(facts, peer, order, confirmations, *period) {

@@ -1,80 +1,139 @@
 //! The promise "restorable": a backup that says "whole" restores without an error, and with all that its writer has reported as written.
 
 use super::facts::{Facts, NOTICE_MS, Order, PeerFacts, Period};
-use super::verdict::Verdict;
-use crate::journal::{Entry, Event, Restore, Role};
+use super::verdict::{Excuse, Verdict};
+use crate::journal::{Entry, Event, Restore, RestoreObstacle, Role};
 
 /// A certificate lasts 30 days and is renewed after 10, so only a clock that is this far ahead can find it expired.
 const CERTIFICATE_REST_MS: u64 = 20 * 86_400_000;
+
+/// A run of the writer that has reported the backup as complete.
+struct WriterRun<'a> {
+    peer: &'a PeerFacts<'a>,
+    period: Period,
+    /// Whether the peer's clock was ahead when it first showed the reported time.
+    may_be_misdated: bool,
+    /// Whether losses were accepted afterwards. Later runs still answer for all that the peer holds.
+    precedes_accepted_loss: bool,
+    /// When losses were last accepted before this run.
+    loss_accepted_ms: u64,
+}
 
 pub(super) fn check(facts: &Facts) -> Verdict {
     let mut verdict = Verdict::new("restorable", "restores and their orders");
     for Entry { at_ms, event } in facts.entries {
         let Event::Restored(restore) = event else { continue };
-        if !restore.whole {
-            verdict.excuse("reported as not whole");
-            continue;
-        }
-        let backup = format!("The backup {} says that it is whole", restore.location);
-        if let Some(failure) = &restore.failure {
-            verdict.fail(*at_ms, &format!("{backup}, but restoring it fails: {failure}"));
-            continue;
-        }
-        verdict.pass();
-        let owed = list_owed_orders(facts, restore, *at_ms);
-        if let Some(ids) = &restore.ids {
-            for order in owed {
-                if order.id().is_some_and(|id| ids.contains(id)) {
-                    verdict.pass();
-                } else {
-                    verdict.fail(*at_ms, &format!("{backup}, but does not restore {order}."));
-                }
-            }
-        } else if restore.transactions < owed.len() as u64 {
-            verdict.fail(
-                *at_ms,
-                &format!(
-                    "{backup}, but restores {} of at least {} transactions.",
-                    restore.transactions,
-                    owed.len()
-                ),
-            );
+        match excuse_restore(restore) {
+            Some(excuse) => verdict.excuse(excuse),
+            None => check_restore(facts, restore, *at_ms, &mut verdict),
         }
     }
     verdict
 }
 
-/// The orders that the restore must bring back.
-fn list_owed_orders<'a>(facts: &'a Facts<'a>, restore: &Restore, ended_ms: u64) -> Vec<&'a Order<'a>> {
-    let mut writes: Vec<(&PeerFacts, Period)> = Vec::new();
-    let mut accepted_ms = 0;
+fn check_restore(facts: &Facts, restore: &Restore, ended_ms: u64, verdict: &mut Verdict) {
+    let backup = format!("The backup {} says that it is whole", restore.location);
+    if let Some(failure) = &restore.failure {
+        verdict.fail(ended_ms, &format!("{backup}, but restoring it fails: {failure}"));
+        return;
+    }
+    verdict.pass();
+    let runs = list_writer_runs(facts, restore);
+    let mut unlisted = 0;
+    for order in facts.stored_before(restore.began_ms) {
+        let mut copying = runs.iter().rev().filter(|run| {
+            facts.may_hold(run.peer, order, ended_ms) && held_during(facts, run.peer, order, run.period)
+        });
+        let Some(last_run) = copying.next() else { continue };
+        if restore.ids.as_ref().zip(order.id()).is_some_and(|(ids, id)| ids.contains(id)) {
+            verdict.pass();
+        } else if let Some(excuse) = excuse_order(facts, order, ended_ms) {
+            verdict.excuse(excuse);
+        } else if let Some(excuse) = excuse_run(facts, order, last_run, ended_ms)
+            && copying.all(|run| excuse_run(facts, order, run, ended_ms).is_some())
+        {
+            verdict.excuse(excuse);
+        } else if restore.ids.is_some() {
+            verdict.fail(ended_ms, &format!("{backup}, but does not restore {order}."));
+        } else {
+            verdict.excuse("only counted, because no peer listed the restored ids");
+            unlisted += 1;
+        }
+    }
+    let restored = restore.transactions;
+    if restored < unlisted {
+        verdict.fail(
+            ended_ms,
+            &format!("{backup}, but restores {restored} of at least {unlisted} transactions."),
+        );
+    }
+}
+
+fn list_writer_runs<'a>(facts: &'a Facts<'a>, restore: &Restore) -> Vec<WriterRun<'a>> {
+    let mut runs: Vec<WriterRun> = Vec::new();
+    let mut loss_accepted_ms = 0;
     for Entry { at_ms, event } in facts.entries.iter().take_while(|entry| entry.at_ms <= restore.began_ms) {
         match event {
             Event::BackupWritten { location, peer, as_of_ms } if *location == restore.location => {
-                let peer = facts.peers.get(peer.as_str()).filter(|peer| !peer.showed_early(*as_of_ms));
-                writes.extend(peer.map(|peer| (peer, Period::new(*as_of_ms.min(at_ms), *at_ms))));
+                runs.extend(facts.peers.get(peer.as_str()).map(|peer| WriterRun {
+                    peer,
+                    period: Period::new(*as_of_ms.min(at_ms), *at_ms),
+                    may_be_misdated: peer.showed_early(*as_of_ms),
+                    precedes_accepted_loss: false,
+                    loss_accepted_ms,
+                }));
             }
-            // Later runs of the writer still answer for all that the peer holds.
             Event::BackupLossAccepted { location } if *location == restore.location => {
-                writes.clear();
-                accepted_ms = *at_ms;
+                for run in &mut runs {
+                    run.precedes_accepted_loss = true;
+                }
+                loss_accepted_ms = *at_ms;
             }
             _ => {}
         }
     }
-    let owed = facts.stored_before(restore.began_ms).filter(|order| {
+    runs
+}
+
+/// Why the promise says nothing about this restore.
+fn excuse_restore(restore: &Restore) -> Option<Excuse> {
+    if !restore.whole {
+        return Some("reported as not whole");
+    }
+    restore.obstacle.map(|obstacle| match obstacle {
+        RestoreObstacle::Mishap => "restored into a peer that had a mishap",
+        RestoreObstacle::ExpectedRefusal => "the running peer refused a part, as documented",
+    })
+}
+
+/// Why a restore may lack an order that the writer has copied.
+fn excuse_order(facts: &Facts, order: &Order, ended_ms: u64) -> Option<Excuse> {
+    let life = order.life_until(ended_ms);
+    if facts.may_have_expired(order, ended_ms) {
+        Some("expired")
+    } else if facts.may_be_erased(order, ended_ms) {
+        Some("erased")
+    } else if !facts.origins(order).all(|peer| facts.had_role(peer, order, Role::Writer, life)) {
         // A removal of its origin can make an order invalid, which the promise "kept" judges.
-        let life = order.life_until(ended_ms);
-        !facts.may_have_expired(order, ended_ms)
-            && !facts.may_be_erased(order, ended_ms)
-            && facts.origins(order).all(|peer| facts.had_role(peer, order, Role::Writer, life))
-            && writes.iter().any(|(peer, write)| {
-                facts.had_role(peer, order, Role::Member, life)
-                    && held_during(facts, peer, order, *write)
-                    && !(order.call.from_ms < accepted_ms && may_lack_valid_signature(peer, order))
-            })
-    });
-    owed.collect()
+        Some("its origin was not always a writer")
+    } else {
+        None
+    }
+}
+
+/// Why this run of the writer does not answer for an order that its peer held.
+fn excuse_run(facts: &Facts, order: &Order, run: &WriterRun, ended_ms: u64) -> Option<Excuse> {
+    if !facts.had_role(run.peer, order, Role::Member, order.life_until(ended_ms)) {
+        Some("the backed-up peer was not always a member")
+    } else if run.may_be_misdated {
+        Some("a fast clock may have dated the backup")
+    } else if run.precedes_accepted_loss {
+        Some("its loss was accepted")
+    } else if order.call.from_ms < run.loss_accepted_ms && may_lack_valid_signature(run.peer, order) {
+        Some("dated after its certificate, and its loss was accepted")
+    } else {
+        None
+    }
 }
 
 /// Whether the peer may have dated the order after the end of its certificate. The backup reports that, and never copies the order
@@ -107,6 +166,10 @@ mod tests {
     }
 
     fn restore(script: Script, change: fn(&mut Restore)) -> usize {
+        judge_restore(script, change).broken
+    }
+
+    fn judge_restore(script: Script, change: fn(&mut Restore)) -> Verdict {
         let began_ms = script.now_ms;
         let mut restore = Restore {
             location: "vault".into(),
@@ -115,9 +178,10 @@ mod tests {
             failure: None,
             transactions: 0,
             ids: None,
+            obstacle: None,
         };
         change(&mut restore);
-        script.then(Event::Restored(restore)).broken(check)
+        script.then(Event::Restored(restore)).judge(check)
     }
 
     #[test]
@@ -137,8 +201,27 @@ mod tests {
             let script = script.submit(Ack::Local).wait(20).then(accepted);
             let as_of_ms = script.now_ms;
             let written = Event::BackupWritten { location: "vault".into(), peer: "a".into(), as_of_ms };
-            assert_eq!(restore(script.then(written), |_| {}), broken);
+            let verdict = judge_restore(script.then(written), |_| {});
+            assert_eq!(verdict.broken, broken);
+            assert_eq!(verdict.excused.keys().any(|excuse| excuse.contains("certificate")), broken == 0);
         }
+    }
+
+    #[test]
+    fn an_excuse_is_counted_when_it_is_needed() {
+        let count = |script, change| {
+            let verdict = judge_restore(script, change);
+            assert_eq!(verdict.broken, 0);
+            verdict.excused.values().sum::<usize>()
+        };
+        let accepted = || back_up(Script::new()).then(Event::BackupLossAccepted { location: "vault".into() });
+        assert_eq!(count(accepted(), |result| result.ids = Some(set(&["id"]))), 0);
+        assert_eq!(count(accepted(), |result| result.ids = Some(set(&[]))), 1);
+        assert_eq!(count(back_up(Script::new()), |result| result.transactions = 1), 1);
+        assert_eq!(
+            count(back_up(Script::new()), |result| result.obstacle = Some(RestoreObstacle::Mishap)),
+            1
+        );
     }
 
     #[test]

@@ -116,6 +116,11 @@ impl Script {
 
     /// Counts the cases that break a promise.
     pub(super) fn broken(&self, check: fn(&Facts) -> Verdict) -> usize {
-        check(&Facts::new(&self.entries)).broken
+        self.judge(check).broken
+    }
+
+    /// Checks a promise.
+    pub(super) fn judge(&self, check: fn(&Facts) -> Verdict) -> Verdict {
+        check(&Facts::new(&self.entries))
     }
 }

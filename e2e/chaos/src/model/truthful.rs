@@ -18,10 +18,11 @@ pub(super) fn check(facts: &Facts) -> Verdict {
         match event {
             Event::Problems { peer, began_ms, problems } => {
                 let request = Period::new(*began_ms, *at_ms);
-                let Some(peer) = facts.peers.get(peer.as_str()).filter(|peer| !peer.ran_release(request))
-                else {
+                let Some(peer) = facts.peers.get(peer.as_str()) else { continue };
+                if peer.ran_release(request) {
+                    verdict.excuse(RELEASED);
                     continue;
-                };
+                }
                 check_known_causes(facts, peer, request, problems, &mut verdict);
                 if facts.calm_checks.iter().any(|calm| calm.survey.contains(*began_ms)) {
                     check_remaining(facts, peer, *at_ms, problems, &mut verdict);
@@ -61,7 +62,9 @@ fn check_backup_time(peer: &PeerFacts, as_of_ms: u64, at_ms: u64, verdict: &mut 
             at_ms,
             &format!("{} dates its backup in the future, although its clock is right.", peer.name),
         );
-    } else if was_cut_off && !peer.showed_early(as_of_ms) {
+    } else if was_cut_off && peer.showed_early(as_of_ms) {
+        verdict.excuse("a fast clock may have dated the backup");
+    } else if was_cut_off {
         verdict
             .fail(at_ms, &format!("The backup claims to be up to date, although {} is cut off.", peer.name));
     }

@@ -13,7 +13,7 @@ pub(crate) type Excuse = &'static str;
 /// The excuse for the known faults of released programs.
 pub(super) const RELEASED: Excuse = "an earlier release";
 
-/// How a promise has fared.
+/// How a promise, or one part of it, has fared.
 #[derive(Debug, Clone)]
 pub(crate) struct Verdict {
     pub(crate) promise: &'static str,

@@ -8,17 +8,19 @@ use case::OrderCase;
 use excuses::{excuse_copy, excuse_delivery, follows_expiry};
 
 use super::facts::{ConsumerFacts, Facts, Gap, Order, Period};
-use super::verdict::Verdict;
+use super::verdict::{RELEASED, Verdict};
 use crate::journal::Role;
 
 pub(super) fn check(facts: &Facts) -> Verdict {
     let mut verdict = Verdict::new("kept", "copies and deliveries");
     for calm in &facts.calm_checks {
         for peer in facts.peers.values() {
-            if peer.was_in_network(calm.period)
-                && !peer.ran_release(calm.period)
-                && !calm.holdings.contains_key(peer.name)
-            {
+            if !peer.was_in_network(calm.period) || calm.holdings.contains_key(peer.name) {
+                continue;
+            }
+            if peer.ran_release(calm.period) {
+                verdict.excuse(RELEASED);
+            } else {
                 let message =
                     format!("{} does not list its transactions, although all mishaps have ended.", peer.name);
                 verdict.fail(calm.period.to_ms, &message);
