@@ -40,7 +40,7 @@ use sandbox::Sandbox;
 It needs Linux, root, Python, Node.js, and what `cargo xtask test --install=tools,released --no-run` installs.
 docs/internals/how-it-is-tested.md explains the promises and the report.
 
-Exit codes: 0 all promises held, 1 a promise is broken, 2 usage, 3 the harness failed.")]
+Exit codes: 0 no promise is broken, 1 a promise is broken, 2 usage, 3 the harness failed.")]
 struct Cli {
     /// Seeds to run, separated by commas [default: a new one].
     #[arg(long = "seed", value_name = "N", value_delimiter = ',')]
@@ -51,7 +51,8 @@ struct Cli {
     /// Length of each history, without the set-up and the calm checks.
     #[arg(long, default_value_t = 90, value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
-    /// Use these kinds of steps, separated by commas [default: the seed chooses some].
+    /// Use these kinds of steps, separated by commas. Most steps are undone later, so `revoke` also grants, and `remove` also
+    /// readmits [default: the seed chooses some].
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     only: Vec<Kind>,
     /// Cause one fault a minute, and print the share of submissions that succeed within 10 s.

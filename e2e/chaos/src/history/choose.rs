@@ -20,7 +20,7 @@ const DAY_SECONDS: i64 = 86_400;
 const CLOCK_OFFSETS: [i64; 8] =
     [-DAY_SECONDS, -600, -20, 20, 600, DAY_SECONDS, 20 * DAY_SECONDS, 400 * DAY_SECONDS];
 
-/// A kind of step, as `--only` names it. A kind includes the step that undoes it: `remove` also readmits.
+/// A kind of step, as `--only` names it. A kind includes the step that undoes it: `remove` also readmits, and `revoke` also grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Kind {
     Kill,
