@@ -22,14 +22,14 @@ use sorcha_proto::v1::members_server::{Members, MembersServer};
 use sorcha_proto::v1::share_message::Content;
 use sorcha_roster::{IssueError, Roster, RosterFormat};
 use tokio::sync::{broadcast, mpsc};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::server::NamedService as _;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::backup::RosterBackup;
-use super::files::MembersError;
+use super::files::{MembersError, WRITE_RETRY_DELAY};
 use super::format::{announce, announced, format_of};
 use super::shared_roster::SharedRoster;
 use crate::presence::AnnouncedLinks;
@@ -97,13 +97,23 @@ impl RosterExchange {
         let mut client = client(channel);
         let (outgoing, messages) = mpsc::channel(MESSAGES_MAX);
         let incoming = client.share(announced(ReceiverStream::new(messages))).await?;
-        self.share_with(remote, format_of(incoming.metadata()), incoming.into_inner(), outgoing).await;
+        let format = format_of(incoming.metadata());
+        self.share_with(
+            name_of(&remote.peer.uri),
+            remote.public_key(),
+            format,
+            incoming.into_inner(),
+            outgoing,
+        )
+        .await;
         Ok(())
     }
 
+    /// `member` and `key` are the name and the proven key of the remote peer.
     async fn share_with(
         &self,
-        remote: &PeerInfo,
+        member: &str,
+        key: Option<PublicKey>,
         format: RosterFormat,
         mut incoming: impl Stream<Item = Result<v1::ShareMessage, Status>> + Unpin,
         outgoing: mpsc::Sender<v1::ShareMessage>,
@@ -115,6 +125,8 @@ impl RosterExchange {
         links.mark_changed();
         // A peer of format 1 forgets a list when it gets a newer one, such as that of a restored issuer. So it sends first.
         let mut remote_roster = (format == RosterFormat::Changes).then(v1::Roster::default);
+        // The remote peer sends each roster only once, so one that the disk has refused is merged again at this time.
+        let mut retry_at: Option<Instant> = None;
         loop {
             let is_open = tokio::select! {
                 _ = roster.changed(), if remote_roster.is_some() => {
@@ -125,14 +137,21 @@ impl RosterExchange {
                     let names = links.borrow_and_update().clone();
                     send(Content::Linked(v1::LinkedMembers { names })).await
                 }
+                () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {
+                    let merged = self.roster.merge(remote_roster.clone().unwrap_or_default(), key.clone()).await;
+                    retry_at = plan_retry(&merged);
+                    true
+                }
                 // A request that is lost because this receiver lags is sent again by `join`.
                 Ok(join) = joins.recv() => send(Content::Join(join)).await,
                 message = incoming.next() => match message.and_then(Result::ok).map(|message| message.content) {
                     None => false,
                     Some(Some(Content::Roster(roster))) => {
                         remote_roster = Some(roster.clone());
-                        if let Err(error) = self.roster.merge(roster, remote.public_key()).await {
-                            tracing::warn!("ignored the membership list of a linked peer: {error}");
+                        let merged = self.roster.merge(roster, key.clone()).await;
+                        retry_at = plan_retry(&merged);
+                        if let Err(error) = merged {
+                            tracing::warn!("cannot apply the membership list of a linked peer: {error}");
                         }
                         true
                     }
@@ -150,7 +169,7 @@ impl RosterExchange {
                     }
                     Some(Some(Content::Linked(linked))) => {
                         // Not checked against the roster, which may arrive later. The size of a message bounds them.
-                        let (member, names) = (name_of(&remote.peer.uri).to_owned(), linked.names.into_iter().collect());
+                        let (member, names) = (member.to_owned(), linked.names.into_iter().collect());
                         self.links.of_others.send_modify(|links| drop(links.insert(member, names)));
                         true
                     }
@@ -214,6 +233,11 @@ impl RosterExchange {
     }
 }
 
+/// When to repeat a merge; `None` unless the disk has refused it.
+fn plan_retry(merged: &Result<(), MembersError>) -> Option<Instant> {
+    merged.as_ref().err()?.io_kind().map(|_| Instant::now() + WRITE_RETRY_DELAY)
+}
+
 /// An answer that announces this peer's format.
 fn answer<T>(message: T) -> Response<T> {
     let mut response = Response::new(message);
@@ -234,9 +258,10 @@ impl Members for RosterExchange {
         };
         let (outgoing, messages) = mpsc::channel(MESSAGES_MAX);
         let (exchange, format) = (self.clone(), format_of(request.metadata()));
-        tokio::spawn(
-            async move { exchange.share_with(&remote, format, request.into_inner(), outgoing).await },
-        );
+        tokio::spawn(async move {
+            let member = name_of(&remote.peer.uri);
+            exchange.share_with(member, remote.public_key(), format, request.into_inner(), outgoing).await;
+        });
         Ok(answer(ReceiverStream::new(messages).map(Ok).boxed()))
     }
 
@@ -285,5 +310,42 @@ impl Members for RosterExchange {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::stream;
+    use sorcha_pki::SpiffeId;
+    use sorcha_roster::RecoveryCode;
+
+    use super::*;
+    use crate::members::files::MemberFiles;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_roster_that_the_disk_has_refused_is_saved_once_the_disk_works() {
+        let directory = tempfile::tempdir().unwrap();
+        let (state, uri) = (directory.path(), SpiffeId::new("acme", "acme", "rome").unwrap());
+        let files = MemberFiles::new(state, state, uri.clone());
+        let (now, key) = (Timestamp::now(), RecoveryCode::generate().unwrap().network_key());
+        let mut roster = Roster::new(key.public_key());
+        files.create_roster(&roster).unwrap();
+        roster.set_issuer(&key, ("office", files.create_issuer(now).unwrap().root()), false, now).unwrap();
+        let tls = TlsState::load_to_start(state, None, None, uri, now, true).unwrap();
+        let exchange = RosterExchange::new(SharedRoster::load(files.clone()).unwrap(), Arc::new(tls));
+        let obstacle = files.directory.join("lock");
+        std::fs::create_dir(&obstacle).unwrap();
+
+        let content = Some(Content::Roster(roster.to_message(RosterFormat::Changes)));
+        let incoming = stream::iter([Ok(v1::ShareMessage { content })]).chain(stream::pending());
+        let (outgoing, _sent) = mpsc::channel(MESSAGES_MAX);
+        tokio::spawn(async move {
+            exchange.share_with("office", None, RosterFormat::Changes, incoming, outgoing).await
+        });
+        sleep(WRITE_RETRY_DELAY * 3 / 2).await;
+        assert!(files.roster().unwrap().trusted_roots().is_empty());
+        std::fs::remove_dir(&obstacle).unwrap();
+        sleep(WRITE_RETRY_DELAY).await;
+        assert!(!files.roster().unwrap().trusted_roots().is_empty());
     }
 }

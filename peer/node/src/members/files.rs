@@ -4,8 +4,10 @@
 //! The commands and the running peer both use these files. `write_tls` derives the certificate directory that `tls` reads from them.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use sorcha_config::Config;
@@ -39,6 +41,8 @@ const ADDRESSES_FILE: &str = "addresses";
 const ADDRESSES_MAX: usize = 8;
 /// How long an expired invitation is kept.
 const INVITATION_RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
+/// Between two attempts to write a file that the disk has refused. Guess.
+pub(crate) const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Where the files are, and whose they are.
 #[derive(Debug, Clone)]
@@ -70,13 +74,21 @@ pub enum MembersError {
     Issue(#[from] IssueError),
 }
 
+impl MembersError {
+    /// Why the disk has refused, if it has. The same work may then succeed later.
+    pub(crate) fn io_kind(&self) -> Option<ErrorKind> {
+        match self {
+            Self::File(FileError::Io { source, .. }) | Self::Lock { source, .. } => Some(source.kind()),
+            _ => None,
+        }
+    }
+}
+
 impl From<MembersError> for sorcha_cli::Failure {
     fn from(error: MembersError) -> Self {
         let text = error.to_string();
         match error {
-            MembersError::File(FileError::Io { source, .. }) | MembersError::Lock { source, .. }
-                if source.kind() == std::io::ErrorKind::PermissionDenied =>
-            {
+            _ if error.io_kind() == Some(ErrorKind::PermissionDenied) => {
                 Self::Failed(format!("{text}: run this command with sudo"))
             }
             MembersError::Issue(IssueError::Join(_)) => Self::Refused(text),

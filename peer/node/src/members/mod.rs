@@ -18,6 +18,7 @@ mod upkeep;
 pub use backup::{RosterBackup, RosterRestoreError};
 pub use caller::{JoinNetworkError, UpdateError, call_member, join};
 pub use exchange::RosterExchange;
+pub(crate) use files::WRITE_RETRY_DELAY;
 pub use files::{MemberFiles, MembersError};
 pub use shared_roster::SharedRoster;
 pub use upkeep::{MembershipContext, maintain_membership};

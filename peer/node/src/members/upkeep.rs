@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::caller::{self, UpdateError};
 use super::certificate_fault::{LocalKeys, certificate_fault, membership_fault};
 use super::exchange::RosterExchange;
-use super::files::{MemberFiles, MembersError};
+use super::files::{MemberFiles, MembersError, WRITE_RETRY_DELAY};
 use super::member_list::{list_members, list_removed_issuers};
 use super::shared_roster::SharedRoster;
 use crate::handle::NodeHandle;
@@ -146,17 +146,20 @@ async fn share_with_dialled_peers(exchange: &RosterExchange, transport: &Transpo
 async fn renew_certificates(roster: &SharedRoster) {
     let mut changes = roster.subscribe();
     let mut last: Option<Timestamp> = None;
+    let mut is_retry = false;
     loop {
         let now = Timestamp::now();
         // The clock may be set back.
         let is_due = last.is_none_or(|last| now.duration_since(last).abs() >= ISSUE_INTERVAL);
-        if changes.borrow_and_update().has_changed() || is_due {
-            if let Err(error) = roster.update(move |files| renew(files, now)).await {
+        if changes.borrow_and_update().has_changed() || is_due || is_retry {
+            let error = roster.update(move |files| renew(files, now)).await.err();
+            if let Some(error) = error.as_ref().filter(|_| !is_retry) {
                 tracing::warn!("cannot renew the certificates of members: {error}");
             }
+            is_retry = error.is_some_and(|error| error.io_kind().is_some());
             last = Some(now);
         }
-        sleep(CHECK_INTERVAL).await;
+        sleep(if is_retry { WRITE_RETRY_DELAY } else { CHECK_INTERVAL }).await;
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! `members` keeps the roster up to date, and reports why it has no valid certificate for this peer.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use sorcha_peer_identity::tls::TlsState;
 use tokio::time::{sleep, timeout};
 
 use super::interface::{CertificateSource, CertificateSourceError, ReportFault, SourceFuture};
-use crate::members::{MembersError, SharedRoster};
+use crate::members::{MembersError, SharedRoster, WRITE_RETRY_DELAY};
 
 /// How often the wall clock is compared with [`LOAD_INTERVAL`].
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,7 +31,15 @@ impl From<MembersError> for CertificateSourceError {
 
 impl CertificateSource for RosterSource {
     fn prepare_directory(&self) -> Result<(), CertificateSourceError> {
-        Ok(self.0.files().write_tls(&self.0.current(), Timestamp::now())?)
+        match self.0.files().write_tls(&self.0.current(), Timestamp::now()) {
+            // The peer must start to free up space. It uses the earlier files, while `apply_changes` warns and retries.
+            Err(error)
+                if matches!(error.io_kind(), Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)) =>
+            {
+                Ok(())
+            }
+            written => Ok(written?),
+        }
     }
 
     fn obtains_certificates(&self) -> bool {
@@ -45,6 +54,7 @@ impl CertificateSource for RosterSource {
 /// Writes the certificate and the roots for `tls`, at each change and whenever another certificate has become valid.
 async fn apply_changes(shared: &SharedRoster, tls: Arc<TlsState>) {
     let mut changes = shared.subscribe();
+    let mut has_failed = false;
     loop {
         let roster = Arc::clone(&changes.borrow_and_update());
         let tls = Arc::clone(&tls);
@@ -57,8 +67,13 @@ async fn apply_changes(shared: &SharedRoster, tls: Arc<TlsState>) {
             Ok(())
         });
         if let Err(error) = applied.await {
-            tracing::warn!("cannot write the certificates of this peer: {error}");
+            if !std::mem::replace(&mut has_failed, true) {
+                tracing::warn!("cannot write the certificates of this peer: {error}");
+            }
+            sleep(WRITE_RETRY_DELAY).await;
+            continue;
         }
+        has_failed = false;
         let loaded = Timestamp::now();
         while Timestamp::now().duration_since(loaded).abs() < LOAD_INTERVAL {
             if timeout(CHECK_INTERVAL, changes.changed()).await.is_ok() {
