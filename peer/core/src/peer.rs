@@ -38,7 +38,6 @@ use self::bans::BanEnforcer;
 use self::rounds::Rounds;
 pub use self::start::Start;
 pub use self::views::Views;
-use crate::clock_trust::has_jumped;
 use crate::config::{Identity, ProtocolConfig};
 use crate::context::{Context, Signal, StoreStatus};
 use crate::dissemination::{self, Dissemination};
@@ -116,11 +115,11 @@ impl Peer {
 
     /// Changes the state once; drain `poll_output` afterwards.
     pub fn handle(&mut self, now: Now, input: Input) {
-        if has_jumped(self.context.now, now) && self.dissemination.intake.next_release().is_some() {
+        self.context.now = now;
+        let has_jumped = self.context.clock.observe(now);
+        if has_jumped && self.dissemination.intake.next_release().is_some() {
             self.context.wake_at(Timer::HeldBack, now.time);
         }
-        self.context.now = now;
-        self.context.clock.observe(now);
         self.durability.retention.follow_clock(&mut self.context);
         self.dispatch_input(input);
         signals::deliver(self);
@@ -217,7 +216,7 @@ impl Peer {
                 registers::request_untrusted(links, ctx);
                 dissemination.trust_changed();
                 sync.sweeps.forget_all();
-                self.release_quarantine();
+                self.release_quarantine(false);
             }
             Input::CertificateChanged => membership.sign_record(SignReason::Update, ctx),
             Input::Addresses { addresses } => {
@@ -357,9 +356,12 @@ impl Peer {
             Timer::Holds => dissemination.confirm_stored(links, ctx),
             Timer::FlowControl => submissions.start_delayed(links.count_backlog(ctx), ctx),
             Timer::Undecided => submissions.start_undecided(links.count_backlog(ctx), ctx),
-            Timer::Quarantine => self.release_quarantine(),
+            Timer::Quarantine => self.release_quarantine(true),
             Timer::Forget => membership.forget_unreachable(links, ctx),
-            Timer::Retention => durability.retention.expire(links, ctx),
+            Timer::Retention => {
+                durability.retention.expire(links, ctx);
+                trust.quarantine.drop_expired(|header| ctx.floor_of(header));
+            }
             Timer::Registers => {
                 for peer in registers.follow_up(links, ctx) {
                     sync.enqueue_private(peer, ctx);
@@ -378,11 +380,12 @@ impl Peer {
         }
     }
 
-    /// Verifies quarantined transactions again, because trust may have changed.
-    fn release_quarantine(&mut self) {
+    /// Verifies quarantined transactions again, because trust may have changed. `may_refetch`: those that stay untrusted are requested
+    /// again, in case they have a new signature.
+    fn release_quarantine(&mut self, may_refetch: bool) {
         let Self { context: ctx, links, dissemination, trust, .. } = self;
         for (push, from) in trust.release_quarantine(ctx) {
-            dissemination.reconsider(push, from, links, ctx);
+            dissemination.reconsider(push, from, may_refetch, links, ctx);
         }
     }
 }

@@ -164,9 +164,16 @@ impl Dissemination {
     }
 
     /// Processes a quarantined transaction again.
-    pub(crate) fn reconsider(&mut self, push: Push, from: PeerId, links: &Links, ctx: &mut Context) {
+    pub(crate) fn reconsider(
+        &mut self,
+        push: Push,
+        from: PeerId,
+        may_refetch: bool,
+        links: &Links,
+        ctx: &mut Context,
+    ) {
         let (tables, _, receiver) = &mut self.split();
-        receiver.reconsider(push, from, tables, links, ctx);
+        receiver.reconsider(push, from, may_refetch, tables, links, ctx);
     }
 
     /// Handles a newly established link, which may lead to a holder of a body that is being fetched.

@@ -61,6 +61,10 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     local.traversal.link_ready(link, links, ctx);
     local.submissions.domain_knowledge().note_link(ctx.now.time);
     registers::link_ready(link, &peer, links, ctx);
+    // The remote peer may have signed its transactions again while there was no link to push them over.
+    for id in local.trust.quarantine.published_by(peer) {
+        dissemination.seen.end_refusal(&id);
+    }
     sync.link_ready(peer, links, ctx);
     durability.wake_for_outbox(ctx);
     dissemination.link_ready(ctx);

@@ -87,12 +87,29 @@ impl Quarantine {
         origins
     }
 
-    /// Drops a transaction that has been stored meanwhile, signed again with a certificate that is trusted.
+    /// Drops a transaction, for example because it has been stored meanwhile with a new signature.
     pub(crate) fn forget(&mut self, id: &TxId) {
         if self.kept.contains_key(id) {
             self.remove(id);
             self.order.retain(|other| other != id);
         }
+    }
+
+    /// Drops the transactions that retention no longer admits. `floor_of`: the earliest publication time that it admits.
+    pub(crate) fn drop_expired(&mut self, floor_of: impl Fn(&Header) -> WallTime) {
+        let envelopes = self.kept.values().map(|kept| &kept.push.envelope);
+        let expired = envelopes.filter(|envelope| envelope.key().published < floor_of(envelope.header()));
+        for id in expired.map(|envelope| envelope.id()).collect::<Vec<_>>() {
+            self.forget(&id);
+        }
+    }
+
+    /// The ids of one origin's transactions.
+    pub(crate) fn published_by(&self, origin: PeerId) -> impl Iterator<Item = TxId> {
+        self.kept
+            .iter()
+            .filter(move |(_, kept)| kept.push.envelope.header().origin == origin)
+            .map(|(id, _)| *id)
     }
 
     fn remove(&mut self, id: &TxId) {

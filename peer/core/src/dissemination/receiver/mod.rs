@@ -257,6 +257,7 @@ impl Receiver {
         &mut self,
         push: Push,
         from: PeerId,
+        may_refetch: bool,
         tables: &mut Tables<'_>,
         links: &Links,
         ctx: &mut Context,
@@ -264,7 +265,9 @@ impl Receiver {
         tables.seen.release(&push.envelope.id());
         // The original hop count no longer means anything, and the chunks that followed the push were dropped.
         let push = Push::plain(push.envelope, push.body, push.rows, 0);
-        self.admit(Incoming::new(push, from, None), true, tables, links, ctx);
+        let mut incoming = Incoming::new(push, from, None);
+        incoming.may_refetch = may_refetch;
+        self.admit(incoming, true, tables, links, ctx);
     }
 
     /// Processes future-dated transactions whose time has come.

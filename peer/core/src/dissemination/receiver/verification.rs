@@ -104,13 +104,18 @@ pub(crate) fn finish(
         }
         Verdict::Untrusted(reason) => {
             let until = net.ctx.now.time + REFUSED_FOR;
+            if incoming.may_refetch {
+                // Other peers may hold a newer signature by now, so reconciliation must be free to request the transaction.
+                tables.seen.release(&id);
+            } else {
+                tables.seen.refused(id, published, until);
+            }
             // Quarantined and not acknowledged, or its origin would count this peer as a holder.
             if let Some(incoming) = tables.intake.remove(&id) {
                 net.ctx.signal(Signal::Untrusted { push: incoming.push, from, reason });
                 net.ctx.wake_at(Timer::Quarantine, until);
             }
             net.ctx.signal(Signal::Arrived { id, is_kept: false });
-            tables.seen.refused(id, published, until);
         }
     }
 }

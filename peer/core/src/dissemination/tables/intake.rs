@@ -49,6 +49,8 @@ pub(crate) struct Incoming {
     pub(crate) verified: VerifiedPart,
     /// This peer stores it already: its origin has published it again with a later date, and only the signature is new.
     pub(crate) is_stored: bool,
+    /// If the signer is not trusted, the transaction may be requested again at once.
+    pub(crate) may_refetch: bool,
     /// [`Intake::trust_changes`] when its signature check began.
     pub(crate) checked_under: u64,
     /// Links whose remote peer has asked whether this peer stores the transaction.
@@ -75,6 +77,7 @@ impl Incoming {
             acks: ack.into_iter().collect(),
             verified: VerifiedPart::Nothing,
             is_stored: false,
+            may_refetch: false,
             checked_under: 0,
             asked: Vec::new(),
             promised: Vec::new(),

@@ -177,6 +177,13 @@ impl RecentTransactions {
         self.forgotten_until = self.last_refusal_ends;
     }
 
+    /// Lets a refused transaction be requested again.
+    pub(crate) fn end_refusal(&mut self, id: &TxId) {
+        if self.states.get(id).is_some_and(|entry| matches!(entry.state, State::Refused(_))) {
+            self.forget(id);
+        }
+    }
+
     /// Forgets a pending transaction that was not stored, so that it can be received again.
     pub(crate) fn release(&mut self, id: &TxId) {
         if self.states.get(id).is_some_and(|entry| entry.state == State::Pending) {

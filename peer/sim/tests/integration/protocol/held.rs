@@ -132,6 +132,46 @@ fn a_transaction_signed_with_an_expired_certificate_arrives_once_it_is_signed_ag
     assert!(network.machines.iter().all(|machine| machine.peer().view().status().quarantined == 0));
 }
 
+/// The third peer has quarantined a transaction, and was cut off while the first one signed it again.
+fn with_a_missed_signature() -> Network {
+    let mut network = linked(3);
+    network.probe.verdict = Some(|item| match item {
+        Verifiable::Envelope(envelope) if envelope.again().is_none() => {
+            Verdict::Untrusted("ended".to_owned())
+        }
+        _ => Verdict::Valid,
+    });
+    network.submit(0, 1, b"an order".to_vec());
+    network.run_until(30 * SECOND, "it is quarantined", |network| {
+        network.machines[2].peer().view().status().quarantined == 1
+    });
+    network.probe.cut.extend([(0, 2), (1, 2)]);
+    network.break_all();
+    network.run_until(300 * SECOND, "the second peer has it", |network| outbox(network, 0) == 0);
+    network.run_for(60 * SECOND);
+    network
+}
+
+fn has_left_quarantine(network: &Network) -> bool {
+    let machine = &network.machines[2];
+    machine.disk.store.transactions.len() == 1 && machine.peer().view().status().quarantined == 0
+}
+
+#[test]
+fn a_missed_new_signature_is_fetched_once_its_origin_is_linked() {
+    let mut network = with_a_missed_signature();
+    network.probe.cut.clear();
+    network.run_until(180 * SECOND, "the third peer has it", has_left_quarantine);
+}
+
+#[test]
+fn a_missed_new_signature_is_fetched_from_another_peer_if_its_origin_is_gone() {
+    let mut network = with_a_missed_signature();
+    network.kill(0);
+    network.probe.cut.clear();
+    network.run_until(700 * SECOND, "the third peer has it", has_left_quarantine);
+}
+
 #[test]
 fn a_fetched_transaction_leaves_the_outbox_before_the_next_round() {
     let mut network = linked(2);

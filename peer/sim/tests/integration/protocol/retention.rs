@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sorcha_peer_core::event::{Event, Input};
+use sorcha_peer_core::event::{Event, Input, Verdict, Verifiable};
 use sorcha_peer_core::message::Message;
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_sim::peers::WALL_START_MS;
@@ -338,4 +338,18 @@ fn a_single_peer_whose_clock_is_ahead_does_not_keep_the_outbox_full() {
     network.run_for(MINUTE);
     assert_eq!(held(&network), [1, 1]);
     assert_eq!(network.machines[0].peer().view().status().outbox, 0);
+}
+
+#[test]
+fn an_expired_transaction_leaves_the_quarantine() {
+    let mut network = keeping(2, &[(1, MINUTE)]);
+    network.probe.verdict = Some(|item| match item {
+        Verifiable::Envelope(_) => Verdict::Untrusted("revoked".to_owned()),
+        _ => Verdict::Valid,
+    });
+    let quarantined = |network: &Network| network.machines[1].peer().view().status().quarantined;
+    network.submit(0, 1, b"an order".to_vec());
+    network.run_until(30 * SECOND, "it is quarantined", |network| quarantined(network) == 1);
+    network.kill(0);
+    network.run_until(2 * MINUTE, "it is dropped", |network| quarantined(network) == 0);
 }
