@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sorcha_peer_core::delivery::{CursorState, Run};
+use sorcha_peer_core::delivery::{self, CursorState, Run};
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::register::RegisterId;
@@ -92,13 +92,24 @@ pub(super) struct Arrivals {
 impl Arrivals {
     /// Begins after `position`. An unreadable store counts as empty.
     pub(super) fn read(store: &Store, position: u64, own: PeerId) -> Self {
-        let latest = store.transactions_around(position, LOOK_BACK_TRANSACTIONS, 0).unwrap_or_default();
+        let latest = store.transactions_around(position, LOOK_BACK_TRANSACTIONS, 0);
+        // A removed number is the last of its series only if no unread transaction follows it.
+        let has_read_all = latest.as_ref().is_ok_and(|latest| latest.len() < LOOK_BACK_TRANSACTIONS);
+        let removed = if has_read_all { list_removed(store, position, own) } else { Vec::new() };
+        let last_removed = removed
+            .iter()
+            .filter(|((register, ..), _)| register.is_none())
+            .map(|(_, mark)| mark.published)
+            .max();
+        let latest = latest.unwrap_or_default();
+        let held = latest.iter().filter_map(|stored| number_of(stored.envelope.header(), own));
         let mut highest: BTreeMap<SeriesId, Mark> = BTreeMap::new();
-        for (id, mark) in latest.iter().filter_map(|stored| number_of(stored.envelope.header(), own)) {
+        for (id, mark) in held.chain(removed) {
             highest.entry(id).and_modify(|known| *known = mark.max(*known)).or_insert(mark);
         }
         let series = highest.into_iter().map(|(id, mark)| (id, Series::after(mark))).collect();
-        let since = latest.iter().map(|stored| stored.received).max().unwrap_or_else(wall_now);
+        let last_received = latest.iter().map(|stored| stored.received).max();
+        let since = last_received.into_iter().chain(last_removed).min().unwrap_or_else(wall_now);
         Self { own, position, since, ages: Ages::new(), series }
     }
 
@@ -164,6 +175,22 @@ impl Arrivals {
     }
 }
 
+/// The last number of each range that retention has removed up to `position`. After a long absence, nothing else is left of a series.
+fn list_removed(store: &Store, position: u64, own: PeerId) -> Vec<(SeriesId, Mark)> {
+    let (ranges, numbered) = (store.removed_ranges(), store.last_unnumbered().saturating_add(1)..=position);
+    ranges
+        .iter()
+        .filter(|range| {
+            range.stream.origin != own && !matches!(range.stream.series, delivery::Series::Open(_))
+        })
+        .filter(|range| numbered.contains(&range.positions.1) && range.numbers.1 < u64::MAX)
+        .map(|range| {
+            let id = (range.stream.private(), range.stream.origin, range.stream.incarnation);
+            (id, Mark { sequence: range.numbers.1, published: range.published })
+        })
+        .collect()
+}
+
 /// `None` for this peer's own transactions, and for those without a usable number.
 fn number_of(header: &Header, own: PeerId) -> Option<(SeriesId, Mark)> {
     let Header { private, origin, incarnation, sequence, published, .. } = *header;
@@ -173,6 +200,8 @@ fn number_of(header: &Header, own: PeerId) -> Option<(SeriesId, Mark)> {
 
 #[cfg(test)]
 mod tests {
+    use sorcha_peer_core::event::{RetentionLimits, RetentionStep};
+
     use super::*;
     use crate::handle::RemovedWhileAway;
     use crate::testing::{self, store_options};
@@ -220,6 +249,29 @@ mod tests {
         assert_eq!(removed.count(), 5);
         assert!(removed.covers(&id("a"), 100, (3, 4)) && !removed.covers(&id("a"), 100, (3, 5)));
         assert!(!removed.covers(&id("b"), 100, (1, 1)));
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_restarts_after_its_own_copies_have_expired_finds_what_it_missed() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (store, _) = Store::open_counting(&store_options(directory.path())).expect("the store opens");
+        testing::arrive(&store, "r", ("a", 100, 2), WallTime::from_unix_ms(1_000), "old".into()).await;
+        let (done, expired) = tokio::sync::oneshot::channel();
+        let done = Box::new(move |result: Result<RetentionStep, StoreFault>| drop(done.send(result)));
+        let limits = RetentionLimits { before: WallTime::from_unix_ms(2_000), ..RetentionLimits::default() };
+        store.apply_retention(limits, Vec::new(), done);
+        assert_eq!(expired.await.expect("answered").expect("applied").removed, 1);
+
+        let start = *store.head().borrow();
+        let mut arrivals = Arrivals::read(&store, start, id("own"));
+        arrivals.set_ages(Ages::from([(None, AGE)]));
+        for number in [("a", 100, 5), ("b", 3_000, 2)] {
+            testing::arrive(&store, "r", number, wall_now(), "new".into()).await;
+        }
+        arrivals.follow(&store).expect("readable");
+        arrivals.give_up_open();
+        let expected = [((None, id("a"), 100), vec![(3, 4)]), ((None, id("b"), 3_000), vec![(1, 1)])];
+        assert_eq!(arrivals.missed(), BTreeMap::from(expected));
     }
 
     #[tokio::test]
