@@ -244,7 +244,6 @@ impl ConsumerGroup {
         if !self.waiters.is_empty() {
             self.expire(cx);
         }
-        let had_holes = !self.session.acknowledged().ahead.is_empty();
         self.read(cx);
         for waiter in std::mem::take(&mut self.waiters) {
             if self.answer(cx, &waiter) {
@@ -254,19 +253,8 @@ impl ConsumerGroup {
                 self.waiters.push_back(waiter);
             }
         }
-        if had_holes && self.session.acknowledged().ahead.is_empty() {
-            self.close_stored_holes(cx);
-        }
+        self.session.save_closed_holes(cx);
         self.deadline = self.find_deadline(cx.now.time);
-    }
-
-    /// Skipped positions are normally stored with the next acknowledgement. But one between acknowledged positions would show as a gap
-    /// once retention has removed them all.
-    fn close_stored_holes(&mut self, cx: &mut Context<'_>) {
-        let stored = cx.store.cursor_state(&self.session.name).ok().flatten();
-        if stored.is_some_and(|state| !state.ahead.is_empty()) && self.session.is_current(cx.store) {
-            self.session.save(cx, None);
-        }
     }
 
     fn read(&mut self, cx: &mut Context<'_>) {

@@ -143,9 +143,10 @@ impl Parts {
             Input::Request { id, cursor, request } => self.accept(cx, &cursor, id, request),
             Input::Cancel { id, cursor } => self.cancel(cx, &cursor, id),
             Input::Streamed { cursor, generation, mark } => {
-                if let Ok(Err(error)) = self.sessions.find(&cursor, generation).map(|it| it.record(cx, mark))
-                {
-                    self.sessions.end(cx, &cursor, Some(error));
+                let Ok(session) = self.sessions.find(&cursor, generation) else { return };
+                match session.record(cx, mark) {
+                    Ok(()) => session.save_closed_holes(cx),
+                    Err(error) => self.sessions.end(cx, &cursor, Some(error)),
                 }
             }
             Input::Read(operation, result) => self.finish_read(cx, operation, result),

@@ -2,6 +2,9 @@
 //!
 //! A position may count as acknowledged because its transaction was parked, or passed under a changed filter. Every write carries the
 //! record of that until it is durable, so the store never has such a position without its record.
+//!
+//! Skipped positions are normally stored with the next acknowledgement. A *hole*, an open position before an acknowledged one, cannot wait
+//! for that: an idle cursor would show it as a gap once retention has removed both.
 
 use std::sync::Arc;
 
@@ -35,6 +38,12 @@ pub(crate) struct Session {
     identity: CursorIdentity,
     claim: Option<Claim>,
     progress: Progress,
+    /// The last position of the latest delivery or gap.
+    last_sent: u64,
+    /// The last position of the latest run that was skipped since then.
+    last_skipped: Option<u64>,
+    /// Whether the positions of the last write had holes.
+    has_saved_holes: bool,
     history: FilterHistory,
     held: Vec<Run>,
     /// Changes of the replica that are not durable yet, and the write that has all of them.
@@ -57,6 +66,9 @@ impl Session {
             filter,
             identity: replica.identity,
             claim: replica.claim,
+            last_sent: state.position,
+            last_skipped: None,
+            has_saved_holes: !state.ahead.is_empty(),
             progress: Progress::new(state, mode),
             history: replica.history.clone(),
             held: Vec::new(),
@@ -102,9 +114,40 @@ impl Session {
         {
             self.stop_holding(cx)?;
         }
-        let Mark::Held(run) = mark else { return Ok(mark.apply(&mut self.progress)?) };
+        match mark {
+            Mark::Delivered(last) | Mark::Gap((_, last)) => {
+                (self.last_sent, self.last_skipped) = (last, None);
+                Ok(mark.apply(&mut self.progress)?)
+            }
+            Mark::Skipped(run) => self.skip(run),
+            Mark::Held(run) => self.hold(cx, run),
+        }
+    }
+
+    fn skip(&mut self, run: Run) -> Result<(), CursorError> {
+        self.progress.add_skipped(run)?;
+        self.last_skipped = Some(run.1);
+        self.close_holes();
+        Ok(())
+    }
+
+    /// Passes what a stream has skipped, if the cursor has holes and the subscriber has nothing left to acknowledge.
+    fn close_holes(&mut self) {
+        if self.has_holes()
+            && self.acknowledged().has(self.last_sent)
+            && let Some(position) = self.last_skipped.take()
+        {
+            self.progress.acknowledge(position);
+        }
+    }
+
+    fn has_holes(&self) -> bool {
+        !self.acknowledged().ahead.is_empty()
+    }
+
+    fn hold(&mut self, cx: &mut Context<'_>, run: Run) -> Result<(), CursorError> {
         let Some(current) = self.history.current().filter(|it| it.passed < it.adopted) else {
-            return Ok(self.progress.add_skipped(run)?);
+            return self.skip(run);
         };
         let ends_unix_ms = current.adopted.saturating_add(HOLD_MS);
         let is_overdue = cx.time_bounds.trusted().is_some_and(|now| now.as_unix_ms() > ends_unix_ms);
@@ -126,13 +169,14 @@ impl Session {
         cx.notify(Notice::Passes(Arc::clone(&self.name)));
         self.history.mark_passed(cx.now.wall);
         self.change_replica().history = self.history.clone();
-        Ok(self.held.drain(..).try_for_each(|run| self.progress.add_skipped(run))?)
+        std::mem::take(&mut self.held).into_iter().try_for_each(|run| self.skip(run))
     }
 
     /// Acknowledges a delivery of a stream, and everything that the stream has sent before it.
     pub(crate) fn acknowledge_through(&mut self, position: u64) -> Result<(), CursorError> {
         let last = self.progress.last_delivered();
         self.progress.acknowledge(position).ok_or(CursorError::NotDelivered { position, last })?;
+        self.close_holes();
         self.acknowledge_filter_gap();
         Ok(())
     }
@@ -172,8 +216,16 @@ impl Session {
         self.unsaved.is_some()
     }
 
+    /// Stores the positions if skipping has closed all holes of the last write.
+    pub(crate) fn save_closed_holes(&mut self, cx: &mut Context<'_>) {
+        if self.has_saved_holes && !self.has_holes() && self.is_current(cx.store) {
+            self.save(cx, None);
+        }
+    }
+
     /// Stores everything that is acknowledged, and then sends the reply.
     pub(crate) fn save(&mut self, cx: &mut Context<'_>, reply: Option<(RequestId, Reply)>) {
+        self.has_saved_holes = self.has_holes();
         let positions = self.acknowledged().clone();
         let update = self
             .unsaved

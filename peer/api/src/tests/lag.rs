@@ -136,3 +136,30 @@ async fn a_transaction_of_another_register_that_had_to_wait_leaves_no_hole_in_th
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_stream_leaves_no_hole_whether_it_skips_before_or_after_the_acknowledgement() {
+    for skips_first in [false, true] {
+        let peer = TestPeer::start().await;
+        let orders = SubscribeOpen { registers: vec!["orders".to_owned()], ..cursor() };
+        let mut reader = Reader::open(&peer, orders).await;
+        assert_eq!(reader.next().await, END);
+        for (register, number) in [("logs", ("a", 3, 1)), ("logs", ("a", 3, 3)), ("orders", ("b", 3, 1))] {
+            peer.arrive_in(register, number, wall_now(), "x").await;
+        }
+        assert_eq!(reader.next().await, "1");
+        if !skips_first {
+            reader.ack(3).await;
+            assert_eq!(reader.next().await, "acknowledged");
+        }
+        peer.arrive_in("logs", ("a", 3, 2), wall_now(), "x").await;
+        if skips_first {
+            assert_eq!(behind(&peer, "app").await, 1, "skipping acknowledges no delivery");
+            reader.ack(3).await;
+        }
+        until("the stored cursor has passed the order", async || {
+            peer.store.cursor("app").expect("readable") >= Some(3)
+        })
+        .await;
+    }
+}
