@@ -13,7 +13,8 @@ use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_peer_cursors::SetAside;
 use sorcha_proto::v1;
 use sorcha_proto::v1::node_server::Node;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind, GrpcResult};
@@ -86,7 +87,9 @@ impl NodeService {
         let submission =
             CompleteSubmission { register, body, headers, idempotency_key, submitted, level, privacy };
         let durable = submit::accept(&context, &self.api.holder_waits, submission, None, || ()).await?;
-        Ok(Response::new(durable.response(&context.node).await))
+        let response = durable.response(&context.node).await;
+        let metadata = MetadataMap::from_headers(submit::failover_headers([&response]));
+        Ok(Response::from_parts(metadata, response, Extensions::new()))
     }
 
     fn submit_many(

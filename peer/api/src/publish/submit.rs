@@ -7,15 +7,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
 use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::{Headers, HeadersError};
 use sorcha_peer_core::register::StoredAs;
+use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{TxId, WallTime};
 use sorcha_peer_node::handle::{NewSubmission, NodeHandle, SubmissionSeries};
 use sorcha_peer_node::registers::ShutOut;
+use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
 
 use crate::auth::quota::{Reservation, Resource};
@@ -27,12 +29,15 @@ use crate::registers::{label_warnings, warnings};
 use crate::shares::HeldShare;
 use crate::store_reads::read_store;
 
+/// Ends the warning of a submission that is pending because this peer's clock was ahead. A stream has no headers to say that in.
+const STRANDED: &str = "the transaction is dated in the future, so other peers hold it back: submit it at another peer with the same key";
+
 /// A transaction that is durable at this peer, and whose submission is not answered yet.
 #[derive(Debug)]
 pub(crate) struct DurableSubmission {
     accepted: Accepted,
     /// The date of the transaction, also of a duplicate; 0 if it is unknown.
-    pub(crate) dated_unix_ms: u64,
+    dated_unix_ms: u64,
     warning: Option<String>,
     /// Of a duplicate: the register of the earlier transaction, if that is another one.
     other_register: Option<String>,
@@ -61,7 +66,11 @@ impl DurableSubmission {
         // If the peer stops meanwhile, the transaction is still accepted.
         let holders = holders.unwrap_or(0);
         let (id, pending) = (id.as_bytes().to_vec().into(), holders < wanted);
-        let (private, warning) = (Some(is_private), self.warning.unwrap_or_default());
+        let is_stranded =
+            pending && self.dated_unix_ms.saturating_sub(wall_now().as_unix_ms()) > PUBLISHED_AHEAD_MS_MAX;
+        let warnings: Vec<&str> =
+            self.warning.as_deref().into_iter().chain(is_stranded.then_some(STRANDED)).collect();
+        let (private, warning) = (Some(is_private), warnings.join("; "));
         let other_register = self.other_register;
         v1::SubmitResponse {
             id,
@@ -76,6 +85,15 @@ impl DurableSubmission {
             headers_accepted: self.has_headers,
         }
     }
+}
+
+/// The headers or gRPC metadata for these responses. They send the client to another peer if a retry at this one cannot succeed.
+pub(crate) fn failover_headers<'a>(responses: impl IntoIterator<Item = &'a v1::SubmitResponse>) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    if responses.into_iter().any(|response| response.warning.ends_with(STRANDED)) {
+        headers.insert("sorcha-alone", HeaderValue::from_static("true"));
+    }
+    headers
 }
 
 impl From<HeadersError> for ApiError {

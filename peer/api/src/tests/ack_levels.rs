@@ -1,11 +1,18 @@
 //! Acknowledgement levels, the outbox and the quarantine, over REST and gRPC.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
 use sorcha_peer_core::event::Privacy;
+use sorcha_peer_core::tree::Body;
+use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_node::testing::envelope;
+use sorcha_peer_store::Source;
+use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
 use sorcha_proto::v1::submit_part::Part;
+use tokio::sync::oneshot;
 use tonic::Code;
 
 use crate::LocalApi;
@@ -163,6 +170,40 @@ async fn levels_are_the_same_over_grpc() {
         .expect("accepted")
         .into_inner();
     assert_eq!((reached.holders, reached.pending), (2, false));
+}
+
+#[tokio::test]
+async fn only_a_pending_submission_from_the_future_sends_its_client_away() {
+    let peer = TestPeer::start().await;
+    let body = Arc::new(Body::new("a".into()));
+    let date = WallTime::from_unix_ms(wall_now().as_unix_ms() + 3_600_000);
+    let first = envelope((PeerId::of_uri(&peer.node.identity().uri), 1, 1), "r", &body, date);
+    let (done, stored) = oneshot::channel();
+    let source = Source::Client("ahead".to_owned());
+    peer.store.persist(first, body, source, wall_now(), Box::new(move |result| drop(done.send(result))));
+    stored.await.expect("answered").expect("stored");
+
+    for (key, holders, is_sent_away) in [("ahead", 1, true), ("ahead", 0, false), ("timely", 1, false)] {
+        let request = v1::SubmitRequest {
+            register: "r".to_owned(),
+            body: "a".into(),
+            idempotency_key: key.to_owned(),
+            holders: Some(holders),
+            wait_ms: 1,
+            ..v1::SubmitRequest::default()
+        };
+        let response = peer.client().await.submit(request).await.expect("accepted");
+        assert_eq!(response.metadata().contains_key("sorcha-alone"), is_sent_away, "{response:?}");
+        assert_eq!(response.get_ref().warning.contains("at another peer"), is_sent_away, "{response:?}");
+    }
+    let headers = [("idempotency-key", "ahead"), ("content-type", "application/json")];
+    let batch = r#"{"submissions":[{"register":"r","body":"YQ==","key":"ahead"}]}"#;
+    for (path, body) in
+        [("/v1/transactions?register=r&ack=1&wait=1", "a"), ("/v1/submissions?ack=1&wait=1", batch)]
+    {
+        let answer = http(Method::POST, &peer.api, path, &headers, body).await;
+        assert!(answer.headers.contains_key("sorcha-alone"), "{path}: {}", answer.text());
+    }
 }
 
 #[tokio::test]

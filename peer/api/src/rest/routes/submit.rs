@@ -8,8 +8,7 @@ use futures::StreamExt;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use sorcha_peer_core::event::Privacy;
 use sorcha_peer_core::headers::Headers;
-use sorcha_peer_core::types::bounds::{PUBLISHED_AHEAD_MS_MAX, REGISTER_BYTES_MAX};
-use sorcha_peer_system::clock::wall_now;
+use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_proto::v1;
 use sorcha_text::excerpt;
 
@@ -121,17 +120,10 @@ async fn read_and_submit(
         privacy,
     };
     let durable = submit::accept(context, &api.holder_waits, submission, None, || ()).await?;
-    let dated_unix_ms = durable.dated_unix_ms;
     let response = durable.response(&context.node).await;
     let location = format!("/v1/transactions/{}", hex::encode(&response.id));
-    let alone = is_stranded(response.pending, dated_unix_ms, wall_now().as_unix_ms())
-        .then_some([("sorcha-alone", "true")]);
-    Ok((status_of(&response), [(header::LOCATION, location)], alone, Json(response)).into_response())
-}
-
-/// Whether the submission waits for peers that hold it back, because this clock was ahead. Only a retry at another peer can succeed.
-fn is_stranded(is_pending: bool, dated_unix_ms: u64, now_unix_ms: u64) -> bool {
-    is_pending && dated_unix_ms.saturating_sub(now_unix_ms) > PUBLISHED_AHEAD_MS_MAX
+    let failover = submit::failover_headers([&response]);
+    Ok((status_of(&response), [(header::LOCATION, location)], failover, Json(response)).into_response())
 }
 
 fn parse_headers(query: &Query) -> Result<Headers, ApiError> {
@@ -169,17 +161,5 @@ pub(super) fn status_of(response: &v1::SubmitResponse) -> StatusCode {
         (true, _) => StatusCode::ACCEPTED,
         (false, true) => StatusCode::OK,
         (false, false) => StatusCode::CREATED,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_pending_submission_from_the_future_sends_its_client_away() {
-        let dated_ms = PUBLISHED_AHEAD_MS_MAX + 1;
-        assert!(is_stranded(true, dated_ms, 0));
-        assert!(!is_stranded(true, dated_ms, 1) && !is_stranded(false, dated_ms, 0));
     }
 }

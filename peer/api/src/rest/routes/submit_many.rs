@@ -16,11 +16,11 @@ use sorcha_text::excerpt;
 
 use crate::auth::access::{Access, Permission};
 use crate::context::RequestContext;
-use crate::error::{ApiError, JsonResult};
+use crate::error::ApiError;
 use crate::publish::ack_level::{AckLevel, HolderWaits};
 use crate::publish::body_budget::BufferedBody;
 use crate::publish::pipeline::{Pipeline, is_temporary};
-use crate::publish::submit::{CompleteSubmission, DurableSubmission, read_caller_time};
+use crate::publish::submit::{CompleteSubmission, DurableSubmission, failover_headers, read_caller_time};
 use crate::rest::extractors::parse_json;
 use crate::rest::query::Query;
 use crate::rest::route::{ApiState, Route};
@@ -56,7 +56,7 @@ async fn submit_many(
     query: Query,
     headers: HeaderMap,
     body: Body,
-) -> JsonResult<SubmissionResults> {
+) -> Result<(HeaderMap, Json<SubmissionResults>), ApiError> {
     let level = AckLevel::parse(&context.node, query.given(&ACK), query.number(&WAIT))?;
     let incoming = api.body_budget.start_batch(&context.access, declared_length(&headers))?;
     let mut request = read_body(body, incoming).await?;
@@ -66,8 +66,12 @@ async fn submit_many(
         accept_all(&context, &api.holder_waits, list.submissions, level, read_caller_time(&headers)).await;
     drop(request);
     repeat_temporary_refusal(&mut outcomes);
-    let results = join_all(outcomes.into_iter().map(|outcome| await_result(&context.node, outcome)));
-    Ok(Json(SubmissionResults { results: results.await }))
+    let results = join_all(outcomes.into_iter().map(|outcome| await_result(&context.node, outcome))).await;
+    let failover = failover_headers(results.iter().filter_map(|result| match result {
+        SubmissionResult::Accepted(accepted) => Some(&accepted.response),
+        SubmissionResult::Refused(_) => None,
+    }));
+    Ok((failover, Json(SubmissionResults { results })))
 }
 
 /// Returns when each submission is durable or refused.
