@@ -32,9 +32,9 @@ pub(crate) async fn restore_members(client: &Client, rosters: &[Bytes]) -> Resul
         return Ok(MembersOutcome { has_roster: false, notes });
     };
     let (mut after, mut notes, mut has_merged) = (before.clone(), Vec::new(), false);
-    for encoded in rosters {
-        match Roster::from_bytes(encoded).and_then(|backed_up| after.merge_backup(&backed_up)) {
-            Ok(_) => has_merged = true,
+    for result in after.merge_backups(rosters) {
+        match result {
+            Ok(()) => has_merged = true,
             Err(error) => notes.push(format!("A list of members in the backup is ignored, because {error}.")),
         }
     }

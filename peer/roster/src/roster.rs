@@ -104,8 +104,39 @@ impl Roster {
         if backed_up.network_key != self.network_key {
             return Err(RosterError::OtherNetwork);
         }
-        let before = Arc::clone(&self.statements);
-        self.add_all(backed_up, |signer| before.issuers.get(signer).is_none_or(|it| !it.is_removed))
+        let before = self.clone();
+        self.add_all(backed_up, |signer| !before.has_removed(signer))
+    }
+
+    /// Adds the encoded rosters of all series of a backup, and returns the result for each, in their order.
+    ///
+    /// A stolen issuer may still write its own series. So the statements of a removed issuer are taken only from the rosters that record
+    /// its removal, and only if this roster does not. The order of the series does not matter.
+    pub fn merge_backups(&mut self, encoded: &[impl AsRef<[u8]>]) -> Vec<Result<(), RosterError>> {
+        let before = self.clone();
+        let mut rosters = Vec::new();
+        for bytes in encoded {
+            rosters.push(Self::from_bytes(bytes.as_ref()).and_then(|it| self.add_issuers(&it).map(|()| it)));
+        }
+        let merge = |backed_up: Result<Self, RosterError>| {
+            let backed_up = backed_up?;
+            self.add_all(&backed_up, |signer| backed_up.has_removed(signer) && !before.has_removed(signer))
+                .map(drop)
+        };
+        rosters.into_iter().map(merge).collect()
+    }
+
+    fn add_issuers(&mut self, other: &Self) -> Result<(), RosterError> {
+        if other.network_key != self.network_key {
+            return Err(RosterError::OtherNetwork);
+        }
+        let mut statements = self.statements().clone();
+        other.issuers().try_for_each(|issuer| statements.add_issuer(issuer))?;
+        self.replace_statements(statements).map(drop)
+    }
+
+    fn has_removed(&self, issuer: &RootDigest) -> bool {
+        self.statements.issuers.get(issuer).is_some_and(|it| it.is_removed)
     }
 
     fn add_all(

@@ -96,3 +96,22 @@ fn a_backup_brings_nothing_from_an_issuer_that_is_already_removed() {
     living.merge_backup(&stolen).unwrap();
     assert_eq!(keys(&living), members, "the thief gains nothing by copying the issuer's removal");
 }
+
+#[test]
+fn only_the_series_that_know_of_an_issuers_removal_bring_its_removals_in_any_order() {
+    let (network_key, archived, office, paris) = network();
+    let (mut unaware, mut honest) = (archived.clone(), archived.clone());
+    paris.remove(&mut honest, "laptop", day(2)).unwrap();
+    let mut stolen = honest.clone();
+    paris.remove(&mut stolen, "shop", day(4)).unwrap();
+    for roster in [&mut unaware, &mut honest] {
+        remove_paris((&office, &network_key), roster, Some(day(1)), day(3));
+    }
+    let mut series = [stolen, unaware, honest].map(|roster| roster.to_bytes());
+    for _ in 0..3 {
+        let mut roster = archived.clone();
+        assert!(roster.merge_backups(&series).iter().all(Result::is_ok));
+        assert_eq!((roster.key_of("shop"), roster.key_of("laptop")), (archived.key_of("shop"), None));
+        series.rotate_left(1);
+    }
+}

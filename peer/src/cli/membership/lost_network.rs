@@ -3,7 +3,6 @@
 //! The network key, which is derived from the recovery code, has signed the roots of the issuers, and those have signed the members. So
 //! write access to the backup is not enough to forge the roster. A root that the roster does not list has no such proof.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -36,13 +35,12 @@ impl LostNetwork {
     /// Verifies the series of a backup against the network's public key.
     pub(super) fn verify(all: &[BackedUpNetwork], network_key: [u8; 32]) -> Result<Self, Failure> {
         let (mut roster, mut ignored) = (Roster::new(network_key), Vec::new());
-        let (mut usable, mut with_roster): (Vec<&BackedUpNetwork>, Vec<&BackedUpNetwork>) =
+        let (mut usable, with_roster): (Vec<&BackedUpNetwork>, Vec<&BackedUpNetwork>) =
             all.iter().partition(|series| series.roster.is_empty());
-        // A stolen issuer may still write its series. Merging its removal first keeps its statements out.
-        with_roster.sort_by_cached_key(|series| Reverse(count_removed_issuers(series)));
-        for series in with_roster {
-            match Roster::from_bytes(&series.roster).and_then(|backed_up| roster.merge_backup(&backed_up)) {
-                Ok(_) => usable.push(series),
+        let rosters: Vec<&Bytes> = with_roster.iter().map(|series| &series.roster).collect();
+        for (result, series) in roster.merge_backups(&rosters).into_iter().zip(with_roster) {
+            match result {
+                Ok(()) => usable.push(series),
                 Err(error) => ignored.push(error),
             }
         }
