@@ -184,7 +184,16 @@ fn check(
         Some(id) if !ctx.registers.get(&id).is_some_and(|it| it.is_member) => {
             return Err(RestoreRefusal::NoMember(register()));
         }
-        _ if !ctx.registers.is_valid(header) => return Err(RestoreRefusal::RemovedWriter(register())),
+        Some(id) if !ctx.registers.is_valid(header) => {
+            let is_pending = header.origin == ctx.me
+                && ctx
+                    .registers
+                    .get(&id)
+                    .is_some_and(|it| it.declaration().pending_removal(&ctx.uri).is_some());
+            let refusal =
+                if is_pending { RestoreRefusal::OwnRemovalPending } else { RestoreRefusal::RemovedWriter };
+            return Err(refusal(register()));
+        }
         _ => {}
     }
     check_retention(header, published, ctx)?;

@@ -1,7 +1,8 @@
 //! The command `backup drill`: restores a backup into a temporary peer, and reports what came back.
 //!
 //! The peer has the name of the backed-up peer under a new certificate authority, as after the loss of everything. A private register of
-//! which that peer is no member is restored into a further temporary peer, with the name of a member.
+//! which that peer is no member, or in which its removal as a writer is pending, is restored into a further temporary peer, with the name
+//! of another member.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -12,10 +13,11 @@ use sorcha_cli::{Console, Failure, Format, escape, text};
 use sorcha_client::Client;
 use sorcha_pki::SpiffeId;
 use sorcha_pki::authority::certificate_to_pem;
+use sorcha_registers::{Declaration, Role, full_name, trust_domain_of};
 
 use super::backup::Backup;
 use super::outcome::Restored;
-use super::selection::list_members;
+use super::selection::merge_registers;
 use crate::inspect::fingerprint_of;
 use crate::objects::Repository;
 use crate::options::{LocationArgs, RestoreArgs};
@@ -72,7 +74,7 @@ async fn rehearse(
             "{repository} has no finished backup run: `backup verify` says what is missing"
         )));
     };
-    let plan = plan_restores(&latest.uri, list_members(&sources), args);
+    let plan = plan_restores(&latest.uri, merge_registers(&sources), args);
     let pem: String = roots.iter().map(|root| certificate_to_pem(root)).collect();
     let restored = Box::pin(run_restores(host, &repository, &pem, &plan)).await?;
 
@@ -94,15 +96,18 @@ async fn rehearse(
     Ok(())
 }
 
-/// The URI of each temporary peer, with what it restores. `members` has the members of each private register.
+/// The URI of each temporary peer, with what it restores.
 fn plan_restores(
     first: &str,
-    members: BTreeMap<String, Vec<String>>,
+    registers: BTreeMap<String, Declaration>,
     args: &RestoreArgs,
 ) -> Vec<(String, RestoreArgs)> {
     let mut plan = vec![(first.to_owned(), args.clone())];
-    for (register, members) in members {
-        let is_selected = args.registers.is_empty() || args.registers.contains(&register);
+    for (register, declaration) in registers {
+        let names_it =
+            |name: &String| full_name(name, trust_domain_of(first)).is_ok_and(|full| full == register);
+        let is_selected = args.registers.is_empty() || args.registers.iter().any(names_it);
+        let members = list_restoring_members(&declaration);
         if !is_selected || members.is_empty() || members.iter().any(|uri| uri == first) {
             continue;
         }
@@ -115,6 +120,14 @@ fn plan_restores(
         }
     }
     plan
+}
+
+/// The members that accept the most of a register. A writer has no say in its own pending removal, so it refuses its last transactions.
+fn list_restoring_members(register: &Declaration) -> Vec<String> {
+    let members = register.with_role(Role::Member).map(str::to_owned);
+    let (removed, others): (Vec<String>, Vec<String>) =
+        members.partition(|uri| register.pending_removal(uri).is_some());
+    if others.is_empty() { removed } else { others }
 }
 
 /// Runs one peer after the other, and sums up their results.
@@ -167,7 +180,28 @@ fn add_further_peer(mut sum: Restored, further: Restored) -> Restored {
 
 #[cfg(test)]
 mod tests {
+    use sorcha_registers::{Edit, Roles};
+
     use super::*;
+
+    #[test]
+    fn another_member_restores_a_register_while_the_removal_of_the_backed_up_writer_is_pending() {
+        let [office, shop, depot] =
+            ["office", "shop", "depot"].map(|name| format!("spiffe://acme/acme/{name}"));
+        let mut register = Declaration::founded("acme", "acme/orders", &office, [1; 16]);
+        for (is_writer, expected) in [(true, &shop), (false, &depot)] {
+            let mut edit = Edit::of(&register);
+            edit.members.insert(office.clone(), Roles { is_writer: true, is_owner: true });
+            edit.members.insert(depot.clone(), Roles { is_writer: true, is_owner: false });
+            edit.members.insert(shop.clone(), Roles { is_writer, is_owner: false });
+            register = register.edited(&edit, &office, 1).unwrap();
+            for registers in [Vec::new(), vec!["orders".to_owned()]] {
+                let args = RestoreArgs { registers, ..RestoreArgs::default() };
+                let plan = plan_restores(&shop, [(register.name.clone(), register.clone())].into(), &args);
+                assert_eq!(&plan.last().unwrap().0, expected);
+            }
+        }
+    }
 
     #[test]
     fn a_failed_drill_says_so_and_keeps_its_exit_code() {

@@ -33,8 +33,8 @@ pub(super) struct Selection<'a> {
     pub(super) given_up: GivenUp,
 }
 
-/// The URIs of the members of each private register, by its full name.
-pub(super) fn list_members(sources: &[&LoadedSeries]) -> BTreeMap<String, Vec<String>> {
+/// The merged declarations of each private register, by its full name.
+pub(super) fn merge_registers(sources: &[&LoadedSeries]) -> BTreeMap<String, Declaration> {
     let mut merged: BTreeMap<String, Declaration> = BTreeMap::new();
     let registers = sources.iter().flat_map(|source| source.journal.registers.values());
     for signed in registers.flat_map(|it| &it.declarations).filter_map(|it| declaration::from_proto(it).ok())
@@ -46,9 +46,6 @@ pub(super) fn list_members(sources: &[&LoadedSeries]) -> BTreeMap<String, Vec<St
             .or_insert_with(|| new.clone());
     }
     merged
-        .into_iter()
-        .map(|(name, it)| (name, it.with_role(Role::Member).map(str::to_owned).collect()))
-        .collect()
 }
 
 impl<'a> Selection<'a> {
@@ -69,8 +66,7 @@ impl<'a> Selection<'a> {
             .collect();
         let mut elsewhere = args.registers_elsewhere.clone();
         if args.revoked_only {
-            let foreign =
-                list_members(sources).into_iter().filter(|(_, members)| !members.contains(&peer.uri));
+            let foreign = merge_registers(sources).into_iter().filter(|(_, it)| !it.has(uri, Role::Member));
             elsewhere.extend(foreign.map(|(name, _)| name));
         }
         let erased = ErasedIds::of(sources.iter().flat_map(|source| source.journal.erasures.values()));

@@ -50,6 +50,11 @@ pub enum RestoreRefusal {
     /// Its origin may not write to this private register.
     #[error("published by a peer after its removal as a writer of register {0}")]
     RemovedWriter(String),
+    /// This peer has published it, and has no say in its own pending removal from this private register.
+    #[error(
+        "this peer's own removal as a writer of register {0} is pending: restore the register at another member"
+    )]
+    OwnRemovalPending(String),
     /// It is of this other network.
     #[error("published in the network '{0}': restore into a network with that id")]
     OtherNetwork(String),
@@ -71,7 +76,7 @@ impl RestoreRefusal {
             Self::Expired { .. } => "retention",
             Self::Untrusted(_) => "untrusted",
             Self::NoMember(_) => "register",
-            Self::RemovedWriter(_) => "writer",
+            Self::RemovedWriter(_) | Self::OwnRemovalPending(_) => "writer",
             Self::OtherNetwork(_) => "network",
             Self::NotHeld(_) => "not-held",
             Self::UnknownErasure(_) => "erased",
