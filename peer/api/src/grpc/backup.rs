@@ -146,6 +146,9 @@ impl Backup for BackupService {
             let restored = roster.restore(records.roster.to_vec()).await;
             restored.map_err(|error| ApiError::new(ErrorKind::Conflict, error.to_string()))?;
         }
+        if !records.registers.is_empty() {
+            self.node.running_restore().begin(wall_now());
+        }
         Ok(Response::new(restore::restore_records(&self.node, records).await?))
     }
 
@@ -170,6 +173,7 @@ impl Backup for BackupService {
         if let Some(roster) = &self.roster {
             roster.finish_restore(request.get_ref().partial);
         }
+        self.node.running_restore().finish();
         let action =
             if request.get_ref().partial { "finished a partial restore" } else { "finished a restore" };
         self.record(request.extensions(), "restore.finished", action).await;

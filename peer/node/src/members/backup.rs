@@ -12,13 +12,12 @@ use tokio::time::timeout;
 
 use super::files::MembersError;
 use super::shared_roster::SharedRoster;
+use crate::handle::RESTORE_TIME_MAX;
 
 /// Exists beside the roster while a restore is unfinished, so that the peer still knows after a restart.
 const RESTORING_FILE: &str = "restoring";
 /// The name of that file after a restore that has brought only a part of the backup.
 const PARTIAL_FILE: &str = "restored-in-part";
-/// After this time, an unfinished or partial restore counts as abandoned (guess).
-const RESTORE_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 /// For loading the roots of a restored roster, which takes half a second on a working disk.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -56,7 +56,8 @@ pub async fn maintain_declarations(
         while is_restoring() {
             sleep(RESTORE_CHECK_INTERVAL).await;
         }
-        let began = partial_restore_began();
+        // Also in a network without a roster, a restore is partial for as long as it runs.
+        let began = partial_restore_began().max(node.running_restore().began_unix_ms(wall_now()));
         let errors = update_all(&node, tls.current(), began).await;
         let wait = match errors.first() {
             None | Some(RegisterError::Stopped) => {
