@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use crate::types::{Now, Time, WallTime};
 
 /// The wall clock is steady once it has run without a jump for this long. A clock that is briefly a year ahead must not delete
@@ -11,6 +12,8 @@ use crate::types::{Now, Time, WallTime};
 pub(crate) const STEADY_AFTER: Duration = Duration::from_secs(600);
 /// Largest drift of the wall clock between two readings that does not count as a jump: more than any gradual correction.
 const DRIFT_MS_MAX: u64 = 10_000;
+/// Linked peers that it takes to outvote the local clock. A single one may have the wrong clock itself, or be a stolen machine.
+pub const OUTVOTING_PEERS_MIN: usize = 2;
 
 /// What time it may really be. Both bounds equal the wall clock while nothing contradicts it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -47,25 +50,27 @@ impl ClockTrust {
         Self { last_reading: now, jumped_at: now.time, before_jumps: None, lead_ms: 0 }
     }
 
-    /// Takes a reading of both clocks.
-    pub(crate) fn observe(&mut self, now: Now) {
+    /// Takes a reading of both clocks. Returns whether the wall clock has jumped since the last one.
+    pub(crate) fn observe(&mut self, now: Now) -> bool {
         let previous = std::mem::replace(&mut self.last_reading, now);
         if self.before_jumps.is_some() && self.is_steady_for(STEADY_AFTER) {
             self.before_jumps = None;
         }
-        if has_jumped(previous, now) {
+        let is_jump = has_jumped(previous, now);
+        if is_jump {
             self.before_jumps.get_or_insert(previous);
             (self.jumped_at, self.lead_ms) = (now.time, 0);
         }
+        is_jump
     }
 
     /// Takes the median lead over the linked peers, and the size of the majority that finds this clock wrong, if there is one.
     pub(crate) fn record_comparison(&mut self, lead_ms: i64, majority: usize) {
         match majority {
             0 => self.lead_ms = 0,
-            // The only linked peer may be the one with the wrong clock, so the earlier result stands.
-            1 => {}
-            _ => self.lead_ms = lead_ms,
+            OUTVOTING_PEERS_MIN.. => self.lead_ms = lead_ms,
+            // Too few peers decide nothing, so the earlier result stands.
+            _ => {}
         }
     }
 
@@ -96,13 +101,41 @@ impl ClockTrust {
     }
 }
 
+/// What the wall clocks of the linked peers show at one moment. Unlike the last comparison in [`ClockTrust`], they contradict a jump of
+/// the local clock at once.
+pub(crate) struct LinkedClocks {
+    /// `None`: that peer has not sent its time.
+    times: Vec<Option<WallTime>>,
+}
+
+impl LinkedClocks {
+    /// Advances the last reading of each peer to `now`.
+    pub(crate) fn new(readings: impl Iterator<Item = Option<Now>>, now: Time) -> Self {
+        Self { times: readings.map(|reading| Some(extrapolate(reading?, now))).collect() }
+    }
+
+    /// The time that most of the clocks have reached; `None` if too few are known to outvote the local clock.
+    pub(crate) fn majority_time(mut self) -> Option<WallTime> {
+        self.times.retain(Option::is_some);
+        let count = self.times.len();
+        if count < OUTVOTING_PEERS_MIN { None } else { *self.times.select_nth_unstable((count - 1) / 2).1 }
+    }
+
+    /// Whether every linked peer would hold back a transaction with this date; `None` unless all have sent their time.
+    pub(crate) fn is_too_far_ahead(&self, date: WallTime) -> Option<bool> {
+        let lead_ms = |time: WallTime| date.as_unix_ms().saturating_sub(time.as_unix_ms());
+        let least_ms = self.times.iter().map(|time| time.map(lead_ms)).min().flatten()?;
+        Some(least_ms > PUBLISHED_AHEAD_MS_MAX)
+    }
+}
+
 /// Whether the wall clock has not kept pace with the monotonic clock.
 pub(crate) fn has_jumped(earlier: Now, now: Now) -> bool {
     extrapolate(earlier, now.time).as_unix_ms().abs_diff(now.wall.as_unix_ms()) > DRIFT_MS_MAX
 }
 
 /// What the wall clock would show at `time` if it had kept pace since `reading`.
-pub(crate) fn extrapolate(reading: Now, time: Time) -> WallTime {
+fn extrapolate(reading: Now, time: Time) -> WallTime {
     let passed_ms = time.as_micros().saturating_sub(reading.time.as_micros()) / 1000;
     WallTime::from_unix_ms(reading.wall.as_unix_ms().saturating_add(passed_ms))
 }

@@ -39,7 +39,7 @@ use crate::message::Message;
 use crate::payload::Payload;
 use crate::register::{RegisterId, Scope, StoredAs};
 use crate::timers::Timer;
-use crate::types::bounds::{IDS_PER_FRAME_MAX, PUBLISHED_AHEAD_MS_MAX, PUSH_BODY_BYTES_MAX};
+use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, OpId, PeerId, Time, TxId, WallTime};
 use crate::view::DrainView;
 
@@ -249,11 +249,11 @@ impl Durability {
         if as_holder(peer, links).is_none() {
             return;
         }
-        let own_floor = match links.clock_lead_ms(ctx) {
-            // Every linked peer would hold back a transaction with this clock's date, and a date can never be lowered again.
-            Some(lead_ms) if lead_ms > PUBLISHED_AHEAD_MS_MAX => return,
+        let own_floor = match links.clocks(ctx.now.time).is_too_far_ahead(ctx.now.wall) {
+            // A date can never be lowered again.
+            Some(true) => return,
             // Another clock confirms this one, so there is no need to wait until retention trusts it.
-            Some(_) => retention::coming_floor(ctx.now.wall, ctx),
+            Some(false) => retention::coming_floor(ctx.now.wall, ctx),
             None => ctx.store.floor,
         };
         let floor = if scope == Scope::Private { self.renew_before } else { floor.max(own_floor) };

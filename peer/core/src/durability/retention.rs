@@ -152,7 +152,7 @@ pub(super) fn coming_floor(wall: WallTime, ctx: &Context) -> WallTime {
 /// The floor below which another peer's copy does not count. A clock that is behind makes new transactions too old for other peers, so
 /// the time of most linked peers applies if it is later. One peer alone cannot raise this floor.
 pub(super) fn confirmation_floor(links: &Links, ctx: &Context) -> WallTime {
-    let of_peers = ctx.config.retention_age.and_then(|_| links.majority_clock(ctx.now.time));
+    let of_peers = ctx.config.retention_age.and_then(|_| links.clocks(ctx.now.time).majority_time());
     coming_floor(ctx.now.wall.max(of_peers.unwrap_or_default()), ctx)
 }
 

@@ -15,7 +15,7 @@ use super::budget::Item;
 use super::bulk_scheduler::BulkScheduler;
 use super::rtt::MeanRtt;
 use super::session::{AckTiming, Acknowledged, LinkPhase, Session, Sessions};
-use crate::clock_trust::extrapolate;
+use crate::clock_trust::LinkedClocks;
 use crate::context::Context;
 use crate::event::{EvidenceKind, Output, SendPriority, TransportKind};
 use crate::message::{Frame, GoodbyeReason, Message};
@@ -233,22 +233,9 @@ impl Links {
         ready.filter_map(|session| session.clock_offset_ms).collect()
     }
 
-    /// How far the local wall clock is ahead of the latest clock of the linked peers, in ms; `None` unless all have sent their time.
-    /// Unlike the measured offsets, it shows a jump of the local clock at once.
-    pub(crate) fn clock_lead_ms(&self, ctx: &Context) -> Option<u64> {
-        let lead_ms = |session: &Session| {
-            let remote = extrapolate(session.remote_clock?, ctx.now.time);
-            Some(ctx.now.wall.as_unix_ms().saturating_sub(remote.as_unix_ms()))
-        };
-        self.active().map(lead_ms).min().flatten()
-    }
-
-    /// The time that the wall clocks of most linked peers have reached at `now`; `None` until two peers have sent their time.
-    pub(crate) fn majority_clock(&self, now: Time) -> Option<WallTime> {
-        let readings = self.active().filter_map(|session| session.remote_clock);
-        let mut clocks: Vec<WallTime> = readings.map(|reading| extrapolate(reading, now)).collect();
-        let count = clocks.len();
-        (count >= 2).then(|| *clocks.select_nth_unstable((count - 1) / 2).1)
+    /// The wall clocks of the linked peers at `now`.
+    pub(crate) fn clocks(&self, now: Time) -> LinkedClocks {
+        LinkedClocks::new(self.active().map(|session| session.remote_clock), now)
     }
 
     /// The number of pushes that more than half of the answering peers have yet to acknowledge.

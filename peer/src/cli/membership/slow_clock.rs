@@ -2,6 +2,7 @@
 //! peer has already acknowledged. See docs/internals/clocks.md.
 
 use jiff::SignedDuration;
+use sorcha_peer_core::clock_trust::OUTVOTING_PEERS_MIN;
 use sorcha_peer_core::types::bounds::CLOCK_OFFSET_MS_MAX;
 use sorcha_proto::v1::Status;
 
@@ -20,8 +21,8 @@ impl SlowClock {
     /// `None` unless the running peer finds its clock behind.
     pub(super) fn detect(status: &Status) -> Option<Self> {
         let lag = SignedDuration::from_millis(status.clock_offset_ms.saturating_neg());
-        // The only linked peer may be the stolen one.
-        let correction = if status.clock_peers > 1 { lag.min(CORRECTION_MAX) } else { SignedDuration::ZERO };
+        let is_outvoted = status.clock_peers as usize >= OUTVOTING_PEERS_MIN;
+        let correction = if is_outvoted { lag.min(CORRECTION_MAX) } else { SignedDuration::ZERO };
         (lag.as_millis() > i128::from(CLOCK_OFFSET_MS_MAX)).then_some(Self { lag, correction })
     }
 
