@@ -68,7 +68,7 @@ use sorcha_peer_core::erasure::{Confirmations, SignedErasure};
 use sorcha_peer_core::event::{
     OutboxList, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
 };
-use sorcha_peer_core::failover::{CursorReplica, Numbered, Replicas};
+use sorcha_peer_core::failover::{CursorReplica, Numbered, Replicas, Stream};
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate, Selection, StoredAs, TransactionNumber};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
@@ -92,6 +92,7 @@ pub use self::import::{ImportProgress, estimate_import_bytes, has_store};
 pub use self::index::open_totals::{OPEN_REGISTERS_MAX, OpenRegisterList, OpenTotal};
 pub use self::operation::Reply;
 pub use self::private_names::PrivateNames;
+pub use self::read::numbers::DatedNumber;
 pub use self::read::removed_writers::RemovedWriterTransaction;
 pub use self::report::{
     CheckReport, CursorStats, Fault, FaultKind, LostTransaction, RepairReport, StatsReport,
@@ -569,6 +570,21 @@ impl Store {
         is_by_register: bool,
     ) -> Result<Vec<Numbered>, StoreFault> {
         self.shared.read(|| numbers::read_numbers(&self.shared, runs, limit, is_by_register))
+    }
+
+    /// The numbers and publication times of the first `limit` transactions in a run of positions. Reads only the index.
+    pub fn dated_numbers_in(&self, run: Run, limit: usize) -> Result<Vec<(Numbered, WallTime)>, StoreFault> {
+        self.shared.read(|| numbers::read_dated(&self.shared, run, limit))
+    }
+
+    /// The highest number that has arrived up to `position` in each of the `limit` newest streams, also if retention has removed it. Its
+    /// date may be that of another transaction of the stream in the same segment. Reads only the index.
+    pub fn highest_numbers_until(
+        &self,
+        position: u64,
+        limit: usize,
+    ) -> Result<BTreeMap<Stream, DatedNumber>, StoreFault> {
+        self.shared.read(|| numbers::read_highest(&self.shared, position, self.last_unnumbered(), limit))
     }
 
     /// The position before the earliest transaction. 0 if retention has removed none, so that each origin is expected to start with its

@@ -1,6 +1,7 @@
 //! Read-only views of a peer: for status output, and for tests that check each collection against its bound.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Peer;
 use super::register_views::RegisterViews;
@@ -104,6 +105,13 @@ impl Views<'_> {
                     && membership.directory.uri_of(peer).is_some()
         };
         ctx.registers.named(register).is_some_and(|(_, register)| register.members.iter().all(is_inside))
+    }
+
+    /// The retention of each private register that has one, if this peer is a member.
+    pub fn retention_ages(&self) -> Vec<(RegisterId, Duration)> {
+        let held = self.peer.context.registers.iter().filter(|(_, register)| register.is_member);
+        held.filter_map(|(id, register)| Some((*id, Duration::from_millis(register.retention_age_ms?))))
+            .collect()
     }
 
     /// The full names of the private registers that this peer owns.

@@ -299,6 +299,7 @@ impl Driver {
             Command::TimeBounds(sender) => reply(sender, self.core.view().time_bounds(self.clock.now())),
             Command::HearsAnyPeer(sender) => reply(sender, self.core.view().hears_any_peer(self.clock.now())),
             Command::Peers(sender) => reply(sender, self.peers()),
+            Command::RetentionAges(sender) => reply(sender, self.core.view().retention_ages()),
             Command::OwnedRegisters(sender) => reply(sender, self.core.view().owned_registers()),
             Command::RegisterNames(sender) => reply(sender, self.core.view().register_names()),
             Command::Registers(names, sender) => {

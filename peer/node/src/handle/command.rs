@@ -133,6 +133,7 @@ pub enum Command {
     Registers(Vec<Arc<str>>, oneshot::Sender<Vec<RegisterView>>),
     /// Asks whether no member of a private register is outside this peer's failure domain.
     IsConfined(String, FailureDomain, oneshot::Sender<bool>),
+    RetentionAges(oneshot::Sender<Vec<(RegisterId, Duration)>>),
     /// Lists the full names of the private registers that this peer owns.
     OwnedRegisters(oneshot::Sender<Vec<String>>),
     /// Passes a change to the core. The reply comes once it is admitted and durable, or says why it is not.

@@ -59,6 +59,8 @@ pub struct EventHistory {
     watchers: broadcast::Sender<Arc<NodeEvent>>,
     /// Notified of each [`Event::RemovalReported`], so that its one listener need not watch all events.
     pub(super) removal_reported: Arc<Notify>,
+    /// Likewise for [`Event::RegisterChanged`] and [`Event::ParticipationChanged`].
+    pub(super) register_changed: Arc<Notify>,
     /// Gets the events that report signed changes, which must survive a restart.
     pub(super) admin_log: AdminLog,
 }
@@ -70,6 +72,7 @@ impl EventHistory {
             inner: Arc::default(),
             watchers,
             removal_reported: Arc::default(),
+            register_changed: Arc::default(),
             admin_log: AdminLog::default(),
         }
     }
@@ -78,6 +81,9 @@ impl EventHistory {
     pub fn publish(&self, event: NodeEvent) {
         if let Some(entry) = Entry::from_event(&event.event) {
             self.admin_log.add(entry);
+        }
+        if matches!(event.event, Event::RegisterChanged { .. } | Event::ParticipationChanged { .. }) {
+            self.register_changed.notify_one();
         }
         let event = Arc::new(event);
         let mut inner = self.inner.lock();

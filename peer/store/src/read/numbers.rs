@@ -1,13 +1,25 @@
-//! Finds the sequence numbers of the transactions at given positions, for cursors that other peers keep too.
+//! Finds the sequence numbers of stored transactions, for cursors that other peers keep too and to detect missed transactions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::Run;
-use sorcha_peer_core::failover::Numbered;
+use sorcha_peer_core::delivery::{Run, Series};
+use sorcha_peer_core::failover::{Numbered, Stream};
+use sorcha_peer_core::types::WallTime;
 
 use crate::error::StoreError;
 use crate::index::entry::Entry;
+use crate::index::view::View;
 use crate::shared::Shared;
 use crate::state::positions::after;
+
+/// A sequence number and its publication time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DatedNumber {
+    pub sequence: u64,
+    pub published: WallTime,
+}
 
 /// See `Store::numbers_in`.
 pub(crate) fn read_numbers(
@@ -16,6 +28,71 @@ pub(crate) fn read_numbers(
     limit: usize,
     is_by_register: bool,
 ) -> Result<Vec<Numbered>, StoreError> {
+    let (view, positions) = find_positions(shared, runs, limit)?;
+    if is_by_register {
+        // The index lacks the numbers within open registers.
+        let stored = view.read(&positions)?;
+        return Ok(stored.iter().map(|it| Numbered::new(it.position, it.envelope.header(), true)).collect());
+    }
+    Ok(read_entries(&view, &positions)?.iter().map(Entry::to_numbered).collect())
+}
+
+/// See `Store::dated_numbers_in`.
+pub(crate) fn read_dated(
+    shared: &Shared,
+    run: Run,
+    limit: usize,
+) -> Result<Vec<(Numbered, WallTime)>, StoreError> {
+    let (view, positions) = find_positions(shared, &[run], limit)?;
+    let entries = read_entries(&view, &positions)?;
+    Ok(entries.iter().map(|entry| (entry.to_numbered(), entry.row.key.published)).collect())
+}
+
+/// See `Store::highest_numbers_until`.
+pub(crate) fn read_highest(
+    shared: &Shared,
+    position: u64,
+    last_unnumbered: u64,
+    limit: usize,
+) -> Result<BTreeMap<Stream, DatedNumber>, StoreError> {
+    let contents = shared.contents.lock();
+    let (view, removed) = (contents.view.clone(), Arc::clone(&contents.state.removed.ranges));
+    drop(contents);
+    let mut highest: BTreeMap<Stream, DatedNumber> = BTreeMap::new();
+    let mut raise = |stream: Stream, sequence: u64, published: WallTime| {
+        let number = DatedNumber { sequence, published };
+        highest.entry(stream).and_modify(|known| *known = number.max(*known)).or_insert(number);
+        if highest.len() > limit {
+            highest.pop_first();
+        }
+    };
+    // A range that ends before `last_unnumbered` may not be the last of its stream.
+    for range in removed.iter().filter(|it| it.positions.0 <= position && it.positions.1 > last_unnumbered) {
+        raise(range.stream, range.numbers.1, range.published);
+    }
+    for part in view.parts().iter().filter(|part| part.first <= position) {
+        if part.last < position {
+            for label in part.table().label_rows(0..part.table().label_count())? {
+                let series = if label.register.is_private {
+                    Series::Private(label.register.id)
+                } else {
+                    Series::AllOpen
+                };
+                let stream = Stream { incarnation: label.incarnation, origin: label.origin, series };
+                raise(stream, label.highest_sequence, label.oldest);
+            }
+        } else {
+            let earlier: RoaringTreemap = part.held.iter().take_while(|held| *held <= position).collect();
+            for entry in part.entries_among(&earlier)? {
+                raise(entry.to_numbered().stream, entry.row.sequence, entry.row.key.published);
+            }
+        }
+    }
+    Ok(highest)
+}
+
+/// The positions of the first `limit` transactions in these ascending runs, and a view that has them.
+fn find_positions(shared: &Shared, runs: &[Run], limit: usize) -> Result<(View, Vec<u64>), StoreError> {
     let contents = shared.contents.lock();
     let (view, held) = (contents.view.clone(), &contents.state.positions.held);
     let within =
@@ -25,17 +102,17 @@ pub(crate) fn read_numbers(
     // A damaged transaction returns to its position, which must not count as empty meanwhile.
     let end = positions.last().filter(|_| positions.len() == limit).map_or(u64::MAX, |last| *last);
     runs.iter().try_for_each(|(from, to)| shared.damage.check_gap((*from, end.min(*to))))?;
-    let (Some((first, _)), Some(last)) = (runs.first(), positions.last()) else { return Ok(Vec::new()) };
-    if is_by_register {
-        // The index lacks the numbers within open registers.
-        let stored = view.read(&positions)?;
-        return Ok(stored.iter().map(|it| Numbered::new(it.position, it.envelope.header(), true)).collect());
-    }
+    Ok((view, positions))
+}
+
+/// The index entries at ascending positions.
+fn read_entries(view: &View, positions: &[u64]) -> Result<Vec<Entry>, StoreError> {
+    let (Some(first), Some(last)) = (positions.first(), positions.last()) else { return Ok(Vec::new()) };
     let wanted: RoaringTreemap = positions.iter().collect();
-    let mut found = Vec::with_capacity(positions.len());
+    let mut found: Vec<Entry> = Vec::with_capacity(positions.len());
     for part in view.parts().iter().filter(|part| part.first <= *last && part.last >= *first) {
-        found.extend(part.entries_among(&(&wanted & &part.held))?.iter().map(Entry::to_numbered));
+        found.extend(part.entries_among(&(&wanted & &part.held))?);
     }
-    found.sort_unstable_by_key(|numbered| numbered.position);
+    found.sort_unstable_by_key(|entry| entry.row.position);
     Ok(found)
 }

@@ -33,6 +33,19 @@ fn removed_numbers_outlast_restarts_and_compaction() {
 }
 
 #[test]
+fn the_highest_number_is_found_behind_lower_ones_that_arrived_later() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, _) = open_small(directory.path());
+    let transactions: Vec<_> = (1..=100).rev().chain([101]).map(small).collect();
+    persist_in_groups(&store, &transactions);
+    for (position, expected) in [(100, 100), (101, 101), (102, 101)] {
+        let highest = store.highest_numbers_until(position, 1).expect("readable");
+        assert_eq!(highest.values().next().map(|it| it.sequence), Some(expected));
+    }
+    store.close();
+}
+
+#[test]
 fn a_partial_peer_remembers_the_numbers_within_each_register() {
     let directory = tempfile::tempdir().expect("a directory");
     let settings = Settings { is_partial: true, ..usual_settings() };
