@@ -35,10 +35,7 @@ impl RemovedWhileAway {
         *self.0.lock() = numbers;
         let removed = self.count();
         if removed > before {
-            tracing::warn!(
-                removed,
-                "retention removed transactions from all peers while this one was offline"
-            );
+            tracing::warn!(removed, "retention removed transactions from all peers before this one got them");
         }
     }
 }

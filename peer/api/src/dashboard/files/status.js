@@ -30,7 +30,7 @@ function facts(status) {
     ["in the outbox", ifAny(status.outbox)],
     ["in quarantine", ifAny(status.quarantined)],
     ["dated in the future", ifAny(status.heldBack)],
-    ["missed while away", ifAny(status.removedWhileAway)],
+    ["missed transactions", ifAny(status.removedWhileAway)],
     ["bans", ifAny(status.bans)],
     ["certificate", expiry === 0 ? "none" : `until ${moment(expiry)}, ${remaining(expiry)}`],
     ["renewal", status.certificateFault],

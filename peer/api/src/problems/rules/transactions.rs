@@ -92,7 +92,7 @@ fn quarantined(facts: &Facts, first: &QuarantinedTransaction, number: u64) -> Pr
 fn missed(facts: &Facts) -> Option<Problem> {
     let (name, missed) = (&facts.status.name, facts.status.removed_while_away);
     (missed > 0).then(|| {
-        let message = format!("Retention removed {} while {name} was away.", count(missed, "transaction"));
+        let message = format!("Retention removed {} that {name} had not received.", count(missed, "transaction"));
         Problem::new(Code::TransactionsMissed, name, message).with_step(format!(
             "If its applications need them, restore them from a backup. Then restart {name} to end this warning."
         ))

@@ -41,7 +41,7 @@ pub struct Snapshot<'a> {
     pub disk_space: Option<DiskSpace>,
     /// The members of a network without an operator.
     pub members: &'a MembersResponse,
-    /// Transactions that retention removed from all peers while this one was away.
+    /// Transactions that retention removed from all peers before this one got them.
     pub missed: u64,
     /// The last report for each backup location, the worst first.
     pub backups: &'a [Arc<BackupReport>],
@@ -103,7 +103,7 @@ const GAUGES: &[(&str, &str, ReadValue)] = &[
         |snapshot| Some(snapshot.status?.fetches_pending as f64)),
     ("cursors", "Number of cursors stored on this peer.",
         |snapshot| Some(snapshot.cursors.len() as f64)),
-    ("missed_transactions", "Transactions that this peer missed while it was stopped, because retention deleted them from all other peers in the meantime.",
+    ("missed_transactions", "Transactions that this peer missed, because retention deleted them from all other peers before it could fetch them.",
         |snapshot| Some(snapshot.missed as f64)),
     ("backup_completed_timestamp_seconds", "Unix time up to which the backup of this peer is complete. 0 if no backup run has finished since the peer started. \
      With several locations, the value of the one that is overdue first.",
