@@ -9,6 +9,7 @@ mod name_locks;
 mod own_labels;
 mod problem_board;
 mod removed_while_away;
+mod running_restore;
 mod serving;
 mod settings;
 mod submission;
@@ -54,6 +55,8 @@ pub use self::own_labels::{OwnLabels, SavedLabels};
 pub use self::problem_board::ProblemBoard;
 pub use self::removed_while_away::RemovedWhileAway;
 pub(crate) use self::removed_while_away::SeriesId;
+pub(crate) use self::running_restore::RESTORE_TIME_MAX;
+pub use self::running_restore::RunningRestore;
 pub use self::serving::{
     Duty, Failover, HAND_OVER_MAX, PortState, Serving, SubmissionKey, describe_difference,
 };
@@ -86,6 +89,7 @@ pub struct NodeHandle {
     members: Arc<ArcSwap<MembersResponse>>,
     removed_issuers: Arc<ArcSwap<Vec<String>>>,
     backups: BackupReports,
+    running_restore: RunningRestore,
     problems: ProblemBoard,
     caught_up_at: Arc<Mutex<Option<WallTime>>>,
     register_settings: Arc<RegisterSettings>,
@@ -116,6 +120,7 @@ impl NodeHandle {
             members: Arc::default(),
             removed_issuers: Arc::default(),
             backups: BackupReports::default(),
+            running_restore: RunningRestore::default(),
             problems: ProblemBoard::default(),
             caught_up_at: Arc::default(),
             register_settings: Arc::default(),
@@ -245,7 +250,7 @@ impl NodeHandle {
         &self.reach
     }
 
-    /// Transactions that retention removed from all peers while this one was offline.
+    /// Transactions that retention removed from all peers before this one got them.
     pub fn removed_while_away(&self) -> &RemovedWhileAway {
         &self.removed_while_away
     }
@@ -272,6 +277,11 @@ impl NodeHandle {
     /// What the backup writers have reported since the start.
     pub fn backups(&self) -> &BackupReports {
         &self.backups
+    }
+
+    /// The restore of a backup into this peer, if one is unfinished.
+    pub fn running_restore(&self) -> &RunningRestore {
+        &self.running_restore
     }
 
     /// What needs an administrator.
@@ -401,6 +411,16 @@ impl NodeHandle {
     /// The full names of the private registers that this peer owns.
     pub(crate) async fn owned_registers(&self) -> Result<Vec<String>, Stopped> {
         self.ask(Command::OwnedRegisters).await
+    }
+
+    /// The retention of each private register that has one, if this peer is a member.
+    pub(crate) async fn retention_ages(&self) -> Result<Vec<(RegisterId, Duration)>, Stopped> {
+        self.ask(Command::RetentionAges).await
+    }
+
+    /// Waits until a private register, or this peer's part in one, has changed since the last call.
+    pub(crate) async fn wait_for_register_change(&self) {
+        self.history.register_changed.notified().await;
     }
 
     /// The private register with this full name.
