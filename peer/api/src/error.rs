@@ -124,6 +124,12 @@ impl ApiError {
         SubmitRefused::Draining.into()
     }
 
+    /// Says that this error of a read has followed a change, which the caller must not take for refused.
+    pub(crate) fn after_change(self) -> Self {
+        let message = format!("the change was made, but its result cannot be read in full: {self}");
+        Self { message, ..self }
+    }
+
     /// Whether the client should continue at another peer.
     pub(crate) fn is_failover(&self) -> bool {
         matches!(self.kind, ErrorKind::Misdirected | ErrorKind::Unavailable)

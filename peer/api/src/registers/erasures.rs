@@ -61,7 +61,8 @@ pub(crate) async fn erase(
     let members = node.erasures(signed.erasure.name.clone()).await?.unwrap_or_default().members;
     Ok(v1::ErasureInfo {
         unconfirmed: members.into_iter().map(|member| member.uri).collect(),
-        not_held: find_not_held(context, &signed.erasure).await?,
+        // The erasure is durable, and must not look refused because this hint cannot be read.
+        not_held: find_not_held(context, &signed.erasure).await.unwrap_or_default(),
         ..describe(&signed)
     })
 }

@@ -55,6 +55,12 @@ pub(crate) async fn list(
 
 /// One register with its history.
 pub(crate) async fn get(context: &RequestContext, name: &str) -> Result<v1::RegisterInfo, ApiError> {
+    let view = find(context, name).await?;
+    describe_with_history(context, &view).await
+}
+
+/// Fails unless this peer knows the register, and the caller may read or write it.
+async fn find(context: &RequestContext, name: &str) -> Result<RegisterView, ApiError> {
     let name = full_name(name, trust_domain_of(&context.node.identity().uri))
         .map_err(|error| ApiError::invalid("name", error.to_string()))?;
     if !context.access.may_write(&name) {
@@ -73,7 +79,7 @@ pub(crate) async fn get(context: &RequestContext, name: &str) -> Result<v1::Regi
         };
         return Err(ApiError::new(ErrorKind::NotFound, message));
     };
-    describe_with_history(context, &view).await
+    Ok(view)
 }
 
 /// Creates a register.
@@ -148,7 +154,7 @@ pub(crate) async fn recover(
     let action =
         if owner.is_empty() { "claimed it".to_owned() } else { format!("consented to {owner} as its owner") };
     context.record("register.recovered", format!("register {}: {action}", view.declaration.name)).await;
-    describe_with_history(context, &view).await
+    Ok(describe_changed(context, &view).await)
 }
 
 /// Discards this peer's copy of a register.
@@ -171,7 +177,8 @@ pub(crate) async fn rejoin(context: &RequestContext, name: &str) -> Result<v1::R
     let name = erasures::parse_name(context, name)?;
     rejoin_register(&context.node, &name).await?;
     context.record("register.rejoined", format!("register {name}: rejoined it")).await;
-    get(context, &name).await
+    let view = find(context, &name).await?;
+    Ok(describe_changed(context, &view).await)
 }
 
 fn check_peers(peers: &[String]) -> Result<(), ApiError> {
@@ -197,7 +204,7 @@ async fn apply(
     let action = describe_request(&change);
     let view = RegisterEditor::new(&context.node).change(name, change).await?;
     context.record("register.changed", format!("register {}: {action}", view.declaration.name)).await;
-    let mut info = describe_with_history(context, &view).await?;
+    let mut info = describe_changed(context, &view).await;
     info.warnings.extend(name_warnings);
     Ok(info)
 }
@@ -223,6 +230,20 @@ fn describe_request(change: &RegisterChange) -> String {
             format!("set the retention to {}", age.map(format_duration).as_deref().unwrap_or("none"))
         }
     }
+}
+
+/// The answer to a change. The change is durable by now, so a failed read of the store is only a warning.
+async fn describe_changed(context: &RequestContext, view: &RegisterView) -> v1::RegisterInfo {
+    let error = match describe_with_history(context, view).await {
+        Ok(info) => return info,
+        Err(error) => error.after_change(),
+    };
+    // The number of transactions is in memory, and is known unless the store is closed.
+    let counted = describe_all(context, std::slice::from_ref(view)).await.unwrap_or_default().pop();
+    let node = &context.node;
+    let mut info = counted.unwrap_or_else(|| describe(view, 0, &node.identity().uri, &ShutOut::at(node)));
+    info.warnings.push(error.message);
+    v1::RegisterInfo { history: history(&view.declaration), ..info }
 }
 
 async fn describe_with_history(

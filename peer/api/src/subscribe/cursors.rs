@@ -109,7 +109,7 @@ pub(crate) async fn move_to(
     ask_serving_peer(context, &stored, Request::Move(read_start(open))).await?;
     tracing::info!(cursor = stored, to = ?read_start(open), "a cursor was moved");
     context.record("cursor.moved", format!("moved cursor {stored} to {place}")).await;
-    get(context, &open.cursor).await
+    get(context, &open.cursor).await.map_err(ApiError::after_change)
 }
 
 /// Deletes a cursor and ends the subscription that uses it; returns the remaining cursors.
@@ -117,7 +117,7 @@ pub(crate) async fn delete(context: &RequestContext, name: &str) -> Result<v1::C
     let stored = check_exists(context, name).await?;
     context.cursors.ask(&stored, Request::Delete).await?;
     context.record("cursor.deleted", format!("deleted cursor {stored}")).await;
-    list(context).await
+    list(context).await.map_err(ApiError::after_change)
 }
 
 /// Acknowledges a delivery of a subscription over REST; returns when that is durable.

@@ -128,7 +128,7 @@ pub(crate) async fn retry(
         }
     }
     context.cursors.ask(&stored, Request::SetParked(entries)).await?;
-    list(context, cursor).await
+    list(context, cursor).await.map_err(ApiError::after_change)
 }
 
 /// Takes transactions off the list; without ids, all. Returns the list.
@@ -146,7 +146,7 @@ pub(crate) async fn discard(
         let action = format!("dropped {}, which cursor {stored} had parked", describe_ids(&dropped));
         context.record("cursor.dropped", action).await;
     }
-    list(context, cursor).await
+    list(context, cursor).await.map_err(ApiError::after_change)
 }
 
 /// Parks or drops transactions that are being retried; without ids, all.

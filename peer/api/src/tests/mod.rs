@@ -7,6 +7,7 @@ mod applications;
 mod backup;
 mod bans;
 mod browsers;
+mod failed_reads;
 mod gaps;
 mod grpc;
 mod headers;
