@@ -164,6 +164,10 @@ impl StoreError {
             {
                 OpenError::of_directory(directory, &io::Error::new(error.kind(), self.to_string()))
             }
+            // The fault's own text promises to resume, which a program that exits cannot do.
+            Self::Refused(StoreFault::Full(_)) => {
+                OpenError::of_directory(directory, &io::ErrorKind::StorageFull.into())
+            }
             _ => OpenError::failed(directory, self),
         }
     }

@@ -85,6 +85,13 @@ fn an_error_of_the_system_is_classified_and_gets_its_advice() {
 }
 
 #[test]
+fn a_start_whose_first_write_lacks_room_advises_to_start_again() {
+    let refused = StoreError::Refused(failure(Errno::NOSPC).to_fault());
+    let message = refused.to_open_error(Path::new("state")).to_string();
+    assert!(message.contains("free some and start again") && !message.contains("accepting"), "{message}");
+}
+
+#[test]
 fn naming_the_folder_of_the_store_points_to_the_directory_around_it() {
     let directory = temporary_directory();
     let describe = |path: &Path| OpenError::Missing(path.to_owned()).to_string();
