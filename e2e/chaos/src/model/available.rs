@@ -136,9 +136,21 @@ fn check_crashes(facts: &Facts, verdict: &mut Verdict) {
             Some(peer) if peer.had(Impairment::ReadErrors, recently) && !output.contains("panicked") => {
                 verdict.excuse("the store was unreadable");
             }
+            Some(peer) if lacks_reserve(peer, *at_ms) && output.contains("free some and start again") => {
+                verdict.excuse("upgraded on a full disk");
+            }
             _ => verdict.fail(*at_ms, &format!("{name} has ended by itself: {output}")),
         }
     }
+}
+
+/// Whether the disk was full from the peer's upgrade to its last start. An earlier release leaves no reserve (docs/operating/upgrade.md).
+fn lacks_reserve(peer: &PeerFacts, at_ms: u64) -> bool {
+    let starts_ms = || peer.starts_ms.iter().copied().filter(|start_ms| *start_ms <= at_ms);
+    let upgraded_ms = starts_ms().rfind(|start_ms| peer.ran_release(Period::at(*start_ms)));
+    upgraded_ms.zip(starts_ms().next_back()).is_some_and(|(from_ms, to_ms)| {
+        peer.impairments.throughout(Period::new(from_ms, to_ms)).any(|had| had == Impairment::DiskFull)
+    })
 }
 
 #[cfg(test)]
@@ -191,6 +203,17 @@ mod tests {
             .then(Event::Stalled { began_ms: 0 });
         assert_eq!(script.broken(check), 0);
         assert_eq!(availability(&script.entries), Availability { submitted: 1, in_time: 0 });
+    }
+
+    #[test]
+    fn a_peer_must_start_on_a_disk_that_has_filled_after_its_upgrade() {
+        let start = |released| Event::PeerStarted { peer: "a".into(), firm: "acme".into(), released };
+        let fill = || Event::Impaired { peer: "a".into(), impairment: Impairment::DiskFull };
+        for (first, second, broken) in [(fill(), start(false), 0), (start(false), fill(), 1)] {
+            let script = Script::new().then(start(true)).then(first).wait(1).then(second).wait(60);
+            let exit = Event::PeerCrashed { peer: "a".into(), output: "free some and start again".into() };
+            assert_eq!(script.then(start(false)).then(exit).broken(check), broken);
+        }
     }
 
     #[test]
