@@ -7,6 +7,7 @@ use sorcha_proto::v1::{BackupFinding, BackupJournalEntry, TransactionBatch};
 
 use crate::catalog::{Series, Stretch};
 use crate::encryption::Keys;
+use crate::journal::LOST_ENTRIES;
 use crate::names::ObjectName;
 use crate::objects::Repository;
 use crate::pack::{Pack, mark_transaction};
@@ -81,7 +82,7 @@ pub(crate) async fn accept_losses(
             }
             LostPart::JournalEntries(ids) => {
                 entry.replaced_ids = ids;
-                "objects in journal/".to_owned()
+                LOST_ENTRIES.to_owned()
             }
             LostPart::Series(name) => {
                 entry.lost_series.push(name.clone());

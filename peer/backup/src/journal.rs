@@ -18,6 +18,9 @@ use crate::catalog::Series;
 use crate::names::{Checksum, ObjectName, RecordKind, RecordName};
 use crate::objects::{Repository, read_object};
 
+/// How `accepted_losses` names lost journal entries. Backups store these words, so they must stay.
+pub(crate) const LOST_ENTRIES: &str = "objects in journal/";
+
 /// Entries that are read at a time.
 const READS_MAX: usize = 8;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_proto::v1::BackedUpRegister;
 
-use crate::journal::ErasedIds;
+use crate::journal::{ErasedIds, LOST_ENTRIES};
 use crate::loaded::LoadedSeries;
 use crate::pack::mark_transaction;
 use crate::verdict::mark_register;
@@ -15,6 +15,8 @@ pub(super) struct GivenUp {
     marks: BTreeSet<u64>,
     /// The names of the registers that have no definition left.
     registers: BTreeSet<String>,
+    /// If the loss of journal entries was accepted: the names of the registers whose definitions have survived it.
+    surviving: Option<BTreeSet<String>>,
     /// The transactions whose erasures were given up.
     erased: ErasedIds,
 }
@@ -30,7 +32,13 @@ impl GivenUp {
         let registers = &names(true) - &names(false);
         let erasures = journals().flat_map(|it| &it.erasures).filter(|(mark, _)| marks.contains(*mark));
         let erased = ErasedIds::of(erasures.map(|(_, erasure)| erasure));
-        Self { marks, registers, erased }
+        let surviving = journals().any(|it| it.accepted_losses.contains(LOST_ENTRIES)).then(|| names(false));
+        Self { marks, registers, surviving, erased }
+    }
+
+    fn lacks_definition(&self, register: &str) -> bool {
+        self.registers.contains(register)
+            || self.surviving.as_ref().is_some_and(|names| !names.contains(register))
     }
 
     pub(super) fn has_register(&self, register: &BackedUpRegister) -> bool {
@@ -39,13 +47,13 @@ impl GivenUp {
 
     /// An erasure is also lost with its register.
     pub(super) fn has_erasure(&self, mark: u64, register: &str) -> bool {
-        self.marks.contains(&mark) || self.registers.contains(register)
+        self.marks.contains(&mark) || self.lacks_definition(register)
     }
 
     /// A transaction is also lost with its register or its erasure.
     pub(super) fn has_transaction(&self, envelope: &Envelope) -> bool {
         self.marks.contains(&mark_transaction(envelope.id().as_bytes()))
-            || self.registers.contains(&envelope.header().register)
+            || envelope.header().private.is_some() && self.lacks_definition(&envelope.header().register)
             || self.erased.covers(envelope)
     }
 }

@@ -27,6 +27,9 @@ pub(crate) struct Restored {
     pub(crate) expired: u64,
     /// Transactions that the removal of their writer has made void, both in the backup and at the peer.
     pub(crate) void: u64,
+    /// Refused transactions that belong to an accepted loss. A warning gives their number.
+    #[serde(skip)]
+    pub(crate) given_up: u64,
     /// Transactions that were sent although the peer has revoked their signer. The other peers do not fetch these.
     pub(crate) of_revoked_signers: u64,
     pub(crate) registers: u64,

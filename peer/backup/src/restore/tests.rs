@@ -22,6 +22,7 @@ use super::initial::restore_awaiting_roles;
 use super::outcome::Restored;
 use super::revocations::{Revocations, SignerStanding};
 use super::target::RestoreTarget;
+use crate::journal::LOST_ENTRIES;
 use crate::loaded::LoadedSeries;
 use crate::names::{ObjectName, SeriesName};
 use crate::objects::Repository;
@@ -44,6 +45,8 @@ struct RecordingPeer {
     refusal: Cell<Option<RestoreRefusal>>,
     /// How the last restore has ended.
     is_partial: Cell<bool>,
+    /// It refuses every transaction, as if it did not know the register.
+    lacks_register: bool,
 }
 
 impl RestoreTarget for RecordingPeer {
@@ -65,7 +68,12 @@ impl RestoreTarget for RecordingPeer {
         if self.fails_at.get().is_some_and(|number| numbers.contains(&number)) {
             return Err(Failure::failed("the connection broke"));
         }
-        if let Some(refusal) = self.refusal.take() {
+        let unknown = RestoreRefusal {
+            cause: "register".to_owned(),
+            count: numbers.len() as u64,
+            ..RestoreRefusal::default()
+        };
+        if let Some(refusal) = self.refusal.take().or(self.lacks_register.then_some(unknown)) {
             return Ok(RestoreResult { refusals: vec![refusal], ..RestoreResult::default() });
         }
         let (sent, mut held) = (numbers.len(), self.held.borrow_mut());
@@ -105,6 +113,8 @@ struct TestBackup {
     repository: Repository,
     /// The certificate of the signer of all transactions.
     certificate: Bytes,
+    /// What the headers of all transactions have in common.
+    header: TransactionHeader,
     _directory: TempDir,
 }
 
@@ -114,7 +124,12 @@ impl TestBackup {
         let address = directory.path().join("backup").display().to_string().parse().unwrap();
         let repository = LocationArgs { address, credentials: None, key_file: None }.open().unwrap();
         repository.location.prepare_for_writing().await.unwrap();
-        Self { repository, certificate: issue_certificate(), _directory: directory }
+        Self {
+            repository,
+            certificate: issue_certificate(),
+            header: TransactionHeader::default(),
+            _directory: directory,
+        }
     }
 
     /// Writes a series between two times, with packs for these positions. Its cursor is marked with the first time.
@@ -148,7 +163,7 @@ impl TestBackup {
                 origin: Bytes::from_static(&[1; 32]),
                 body_root: Bytes::from_static(&[2; 32]),
                 sequence: position,
-                ..TransactionHeader::default()
+                ..self.header.clone()
             };
             BatchedTransaction {
                 position,
@@ -355,4 +370,28 @@ fn a_restore_is_incomplete_if_another_peer_lacks_the_revoked_history() {
         restored.add_other_peer(there);
         assert_eq!(restored.is_complete(), is_complete, "{restored:?}");
     }
+}
+
+#[tokio::test]
+async fn transactions_are_given_up_with_the_lost_definition_of_their_register() {
+    let header = TransactionHeader {
+        register: "\0".to_owned(),
+        private_id: Bytes::from_static(&[3; 16]),
+        private_name: "example.org/orders".to_owned(),
+        ..TransactionHeader::default()
+    };
+    let backup = TestBackup { header, ..TestBackup::create().await };
+    let (peer, args) =
+        (RecordingPeer { lacks_register: true, ..RecordingPeer::default() }, RestoreArgs::default());
+    let mut loaded = backup.write_series("root", (10, 20), &[(0, 2)]).await;
+    assert!(!backup.restore(&peer, &args).await.unwrap().is_complete());
+
+    let entry = BackupJournalEntry {
+        accepted_losses: vec![LOST_ENTRIES.to_owned()],
+        ..BackupJournalEntry::default()
+    };
+    loaded.append(&backup.repository, entry, 30).await.unwrap();
+    let restored = backup.restore(&peer, &args).await.unwrap();
+    assert!(restored.is_complete(), "{restored:?}");
+    assert!(restored.warnings.iter().any(|it| it.starts_with("2 transactions were not restored")));
 }

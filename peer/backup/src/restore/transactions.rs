@@ -257,7 +257,8 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         self.restored.present += result.present;
         self.restored.void +=
             self.deduct(void, |it| it.cause == REMOVED_WRITER, &mut result.refusals).await?;
-        self.deduct(given_up, |it| !it.by_present_retention, &mut result.refusals).await?;
+        self.restored.given_up +=
+            self.deduct(given_up, |it| !it.by_present_retention, &mut result.refusals).await?;
         self.restored.add_refusals(result.refusals);
         Ok(())
     }
