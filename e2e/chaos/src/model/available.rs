@@ -1,6 +1,6 @@
 //! The promise "available": while enough healthy peers remain for its `ack`, a submission succeeds in time. No peer ends by itself.
 
-use super::facts::{CLOCK_TOLERANCE_MS, Facts, NOTICE_MS, Order, PeerFacts, Period};
+use super::facts::{CLOCK_TOLERANCE_MS, CalmCheck, Facts, NOTICE_MS, Order, PeerFacts, Period};
 use super::verdict::{Excuse, RELEASED, Verdict};
 use crate::cast::{Peer, SUBMISSION_DEADLINE};
 use crate::journal::{Ack, Entry, Event, Impairment, Outcome, Role};
@@ -123,7 +123,27 @@ fn knew_role(facts: &Facts, peer: &PeerFacts, order: &Order, role: Role, period:
         && !(facts.is_private(order) && peer.lost_data(since_calm));
     let has_spread =
         facts.network(order.firm).all(|other| other.was_healthy(period) && !other.lost_data(since_calm));
-    facts.had_role(peer, order, role, period) && (is_old || has_spread)
+    facts.had_role(peer, order, role, period)
+        && (is_old || has_spread)
+        && !last_check.is_some_and(|calm| is_register_lost(facts, calm, order))
+}
+
+/// Whether all members of the order's private register had lost data before a calm check, and none had got anything of the register back.
+/// An empty peer fetches a private register only from its other members (docs/operating/restore.md).
+fn is_register_lost(facts: &Facts, calm: &CalmCheck, order: &Order) -> bool {
+    let mut members = facts
+        .network(order.firm)
+        .filter(|peer| facts.had_role(peer, order, Role::Member, calm.survey))
+        .peekable();
+    let holds_any = |peer: &PeerFacts| {
+        facts
+            .orders
+            .values()
+            .any(|other| other.register == order.register && calm.listed(peer.name, other).is_some())
+    };
+    facts.is_private(order)
+        && members.peek().is_some()
+        && members.all(|peer| peer.lost_data(Period::new(0, calm.survey.to_ms)) && !holds_any(peer))
 }
 
 fn check_crashes(facts: &Facts, verdict: &mut Verdict) {
@@ -214,6 +234,13 @@ mod tests {
             let exit = Event::PeerCrashed { peer: "a".into(), output: "free some and start again".into() };
             assert_eq!(script.then(start(false)).then(exit).broken(check), broken);
         }
+    }
+
+    #[test]
+    fn a_calm_check_brings_a_register_back_only_if_a_member_has_kept_it() {
+        let two_lost = || Script::new().lose_disk("a").lose_disk("b");
+        assert_eq!(submit_slowly(two_lost().calm(&[]).wait(20), &["a"], Ack::Local), 1);
+        assert_eq!(submit_slowly(two_lost().lose_disk("c").calm(&[]).wait(20), &["a"], Ack::Local), 0);
     }
 
     #[test]
