@@ -116,8 +116,8 @@ impl<A: Ask> Session<'_, A> {
 
     /// A peer that does not get this report gets the next one.
     async fn send_report(&self) {
-        let mut report = self.report.borrow().clone();
         let Ok(client) = self.connect().await else { return };
+        let mut report = prepare_report(&self.report, &Clock::default());
         let sending = async {
             // A peer before 0.3.0 shows no problems, but only the fault.
             if report.fault.is_empty()
@@ -299,6 +299,15 @@ impl<A: Ask> Session<'_, A> {
     }
 }
 
+/// The report to send. It never repeats a time from a clock that was ahead, so the peer keeps the time that it has corrected.
+fn prepare_report(report: &watch::Sender<BackupReport>, clock: &Clock) -> BackupReport {
+    report.send_if_modified(|report| {
+        clock.forget_if_future(&mut report.completed_unix_ms);
+        false
+    });
+    report.borrow().clone()
+}
+
 /// A line for each warning and problem of a report.
 fn list_findings(report: &BackupReport) -> Vec<String> {
     let lacking = report.lacking_registers.iter().map(|register| {
@@ -307,4 +316,16 @@ fn list_findings(report: &BackupReport) -> Vec<String> {
     let warnings = report.warnings.iter().map(|finding| format!("warning: {}", describe_finding(finding)));
     let problems = report.problems.iter().map(|finding| format!("problem: {}", describe_finding(finding)));
     lacking.chain(warnings).chain(problems).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_a_run_is_not_repeated_after_the_clock_was_set_back() {
+        let report = watch::Sender::new(BackupReport { completed_unix_ms: 5_000, ..BackupReport::default() });
+        let send_at = |now_unix_ms: u64| prepare_report(&report, &Clock::new(move || now_unix_ms));
+        assert_eq!([5_000, 1_000, 6_000].map(send_at).map(|sent| sent.completed_unix_ms), [5_000, 0, 0]);
+    }
 }

@@ -133,10 +133,7 @@ impl Writer {
         peer: &impl Peer,
         report: &mut BackupReport,
     ) -> Result<Outcome, Failure> {
-        if report.completed_unix_ms > self.clock.now_unix_ms() {
-            // The clock was set back, so that time says nothing about the backup's age.
-            report.completed_unix_ms = 0;
-        }
+        self.clock.forget_if_future(&mut report.completed_unix_ms);
         self.prepare(repo, peer).await?;
         let mut acknowledged: Option<Copied> = None;
         for _ in 0..ATTEMPTS_MAX {
