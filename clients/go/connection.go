@@ -121,7 +121,8 @@ func (client *Client) dialTLS(ctx context.Context, network, address string) (net
 	if elapsed := time.Since(began); err == nil {
 		client.connectTimeout.Store(int64(min(max(4*elapsed, connectTimeoutMin), connectTimeoutMax)))
 	} else if elapsed >= timeout {
-		client.connectTimeout.Store(int64(min(timeout*3/2, connectTimeoutMax)))
+		// Another connection may have measured the network meanwhile.
+		client.connectTimeout.CompareAndSwap(int64(timeout), int64(min(timeout*3/2, connectTimeoutMax)))
 	}
 	return socket, err
 }

@@ -21,7 +21,10 @@ import unittest.mock
 import uuid
 
 from sorcha import AsyncPeer, Closed, Peer, Pending, Refused, Unavailable, UsageError
+from sorcha.connection import Connection
+from sorcha.endpoint import Endpoint, Settings
 from sorcha.route import Route
+from sorcha.runtime import Stop
 
 FILM = bytes(range(256)) * 8192
 
@@ -111,6 +114,22 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             await peer.submit("y", key="hurried", patience=0.1)
         self.assertEqual(raised.exception.key, "hurried")
         self.assertTrue(patient.cancel())
+
+    async def test_a_late_timeout_does_not_replace_what_another_connection_has_measured(self):
+        endpoint, timeouts = Endpoint(Settings("https://127.0.0.1:1")), []
+        connection = Connection(endpoint, None, None, Stop(), None)
+
+        async def time_out(_runtime, _host, _tls, timeout, _stop):
+            timeouts.append(timeout)
+            if len(timeouts) == 2:
+                endpoint.connect_timeout = 0.01
+            raise TimeoutError
+
+        with unittest.mock.patch("sorcha.channel.Channel.open", time_out):
+            for _ in range(3):
+                with self.assertRaises(Unavailable):
+                    await connection.send("GET /v1/status")
+        self.assertEqual(timeouts, [0.5, 0.75, 0.5])
 
     async def test_a_wrong_port_is_named(self):
         admin = b'HTTP/1.1 404 Not Found\r\n\r\n{"detail":"there is no such page here: / lists the pages"}'

@@ -198,13 +198,14 @@ function awaitHandshake(
   socket: TLSSocket,
   then: () => void,
 ): void {
-  const timeoutMs = Math.min(
-    Math.max(endpoint.connectTimeoutMs, CONNECT_TIMEOUT_MS_MIN),
-    CONNECT_TIMEOUT_MS_MAX,
-  );
+  const estimateMs = endpoint.connectTimeoutMs;
+  const timeoutMs = Math.min(Math.max(estimateMs, CONNECT_TIMEOUT_MS_MIN), CONNECT_TIMEOUT_MS_MAX);
   const beganMs = performance.now();
   const watchdog = new Watchdog(() => {
-    endpoint.connectTimeoutMs = 1.5 * timeoutMs;
+    // Another connection may have measured the network meanwhile.
+    if (endpoint.connectTimeoutMs === estimateMs) {
+      endpoint.connectTimeoutMs = 1.5 * timeoutMs;
+    }
     outgoing.destroy(new Error(`no connection within ${Math.round(timeoutMs)} ms`));
   });
   watchdog.start(timeoutMs);

@@ -118,11 +118,19 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         };
         if (!isSilent && error is OperationCanceledException)
         {
-            (endpoint.ConnectTimeout, isUnsent) = (1.5 * connectTimeout, true);
+            isUnsent = true;
+            // Another connection may have measured the network meanwhile.
+            if (ChooseConnectTimeout() == connectTimeout)
+            {
+                endpoint.ConnectTimeout = 1.5 * connectTimeout;
+            }
         }
         var problem = isSilent ? "it is silent for too long" : error.GetBaseException().Message;
         return new UnavailableException($"the peer does not answer: {address}: {problem}", error) { IsSilent = isSilent, IsAnswerLost = !isUnsent };
     }
+
+    private TimeSpan ChooseConnectTimeout() =>
+        TimeSpan.FromTicks(Math.Clamp(endpoint.ConnectTimeout.Ticks, ConnectTimeoutMin.Ticks, ConnectTimeoutMax.Ticks));
 
     private HttpMessageInvoker CreateHttp()
     {
@@ -130,7 +138,7 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         if (endpoint.IsSecure)
         {
             // Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network.
-            connectTimeout = TimeSpan.FromTicks(Math.Clamp(endpoint.ConnectTimeout.Ticks, ConnectTimeoutMin.Ticks, ConnectTimeoutMax.Ticks));
+            connectTimeout = ChooseConnectTimeout();
             handler.ConnectTimeout = connectTimeout;
             handler.PlaintextStreamFilter = (connected, _) =>
             {

@@ -183,15 +183,17 @@ class Connection:
 
     async def _connect(self) -> Channel:
         self.close()
-        endpoint, began = self.endpoint, time.monotonic()
+        endpoint, estimate, began = self.endpoint, self.endpoint.connect_timeout, time.monotonic()
         # Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network. After a refusal
         # each address has only one attempt, which gets more time.
         shortest = CONNECT_TIMEOUT_MIN if self.route.refusal is None or self.route.failing_since else SILENCE_MIN
-        timeout = min(max(endpoint.connect_timeout, shortest), CONNECT_TIMEOUT_MAX) if endpoint.tls else SILENCE_MAX
+        timeout = min(max(estimate, shortest), CONNECT_TIMEOUT_MAX) if endpoint.tls else SILENCE_MAX
         try:
             self._channel = await Channel.open(self.runtime, self.route.host, endpoint.tls, timeout, self.stop)
         except TimeoutError:
-            endpoint.connect_timeout = 1.5 * timeout
+            # Another connection may have measured the network meanwhile.
+            if endpoint.connect_timeout == estimate:
+                endpoint.connect_timeout = 1.5 * timeout
             raise ConnectionError(f"no connection within {timeout:.1f} s") from None
         endpoint.connect_timeout = 4 * (time.monotonic() - began)
         return self._channel
