@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorReplica};
+use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorReplica, ParkedSet};
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::{CursorChange, CursorState, Run, Store};
 use sorcha_peer_wire::{decode_replica, encode_replica};
@@ -70,18 +70,35 @@ impl NumbersCache {
 
 /// Merges the progress in an encoded replica into its cursor. A subscription then skips what it has acknowledged. The inner error is a
 /// sentence.
-pub(super) async fn restore(store: &Store, encoded: &[u8]) -> Result<Result<(), String>, ApiError> {
+pub(super) async fn restore(node: &NodeHandle, encoded: &[u8]) -> Result<Result<(), String>, ApiError> {
     let (name, replica) = match decode_replica(encoded) {
         Ok(decoded) => decoded,
         Err(error) => return Ok(Err(format!("a cursor cannot be decoded: {error}"))),
     };
+    let store = node.store();
     let start = read_store(store, Store::position_before_first).await?;
-    let update = CursorReplica { claim: None, filter: None, ..replica };
+    let parked = remove_foreign_reasons(node, &replica.parked).await?;
+    let update = CursorReplica { claim: None, filter: None, parked, ..replica };
     match store.change_cursor(&name, CursorChange { start, ..update.into() }).await {
         Ok(_) => Ok(Ok(())),
         Err(StoreFault::Refused(reason)) => Ok(Err(reason)),
         Err(fault) => Err(fault.into()),
     }
+}
+
+/// Removes the reasons in the private registers of which this peer is not a member, because a reason may quote the body. Such an entry
+/// loses against the complete one, so the members keep their reason.
+async fn remove_foreign_reasons(node: &NodeHandle, parked: &ParkedSet) -> Result<ParkedSet, ApiError> {
+    let registers = parked.with_private_reason().map(|(register, _)| register).collect();
+    let own = node.disclosable(vec![node.identity().id], registers).await?.pop().unwrap_or_default();
+    let entries = parked.iter().map(|(id, entry)| {
+        let mut entry = entry.clone();
+        if entry.private.is_some_and(|register| !own.contains(&register)) {
+            entry.reason.clear();
+        }
+        (*id, entry)
+    });
+    Ok(entries.collect())
 }
 
 /// Acknowledges the positions whose numbers the replicas of the cursors have, so that they no longer count as behind.

@@ -104,7 +104,7 @@ pub(crate) async fn restore_records(
         }
     }
     for encoded in &records.cursors {
-        tally.add("cursor", cursors::restore(node.store(), encoded).await?);
+        tally.add("cursor", cursors::restore(node, encoded).await?);
     }
     Ok(tally.into_result())
 }

@@ -1,15 +1,19 @@
 //! What a peer tells a backup writer, how it shows the writers' reports, and what it accepts in a restore.
 
+use sorcha_peer_core::failover::{CursorIdentity, CursorReplica, ParkedEntry, ParkedState};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::TxId;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::testing::RunningNode;
 use sorcha_peer_store::Store;
 use sorcha_peer_system::clock::wall_now;
+use sorcha_peer_wire::encode_replica;
 use sorcha_proto::v1;
 use sorcha_proto::v1::backup_server::Backup as _;
 
 use super::port_fixture::until;
 use crate::backup::read::{describe, export_transaction};
-use crate::backup::restore::restore_transactions;
+use crate::backup::restore::{restore_records, restore_transactions};
 use crate::grpc::backup::BackupService;
 use crate::testing::{TEST_TIMEOUT, TestPeer, get};
 
@@ -42,6 +46,26 @@ async fn the_only_peer_of_a_network_is_caught_up_and_a_peer_that_has_lost_its_li
     let cut_off = describe_source(&peer.node).await;
     assert!(cut_off.behind_for_ms.is_some_and(|ms| (1..u64::MAX).contains(&ms)), "{cut_off:?}");
     assert!(cut_off.behind_reason.contains("no link"), "{cut_off:?}");
+}
+
+#[tokio::test]
+async fn a_restore_brings_the_reason_for_parking_a_private_transaction_only_to_a_member() {
+    let peer = TestPeer::start().await;
+    let request = v1::CreateRegisterRequest { name: "orders".to_owned(), ..Default::default() };
+    let name = peer.client().await.create_register(request).await.expect("created").into_inner().name;
+    let own = peer.node.register(name).await.expect("it runs").expect("a register").id;
+    let mut replica = CursorReplica::empty(CursorIdentity::created(None, 1));
+    for (number, private) in [(1, None), (2, Some(own)), (3, Some(RegisterId::MAX))] {
+        let (state, reason) = (ParkedState::Parked, "quote".to_owned());
+        let entry = ParkedEntry { changed: wall_now(), state, attempts: 1, reason, private };
+        replica.parked.extend([(TxId::from_bytes([number; 32]), entry)]);
+    }
+    let cursors = vec![encode_replica("shop/all", &replica).into()];
+    let records = v1::BackupRecords { cursors, ..Default::default() };
+    restore_records(&peer.node, records).await.expect("restored");
+    let restored = peer.store.replica("shop/all").expect("a cursor");
+    let reasons: Vec<&str> = restored.parked.present().map(|(_, entry)| entry.reason.as_str()).collect();
+    assert_eq!(reasons, ["quote", "quote", ""]);
 }
 
 #[tokio::test]
