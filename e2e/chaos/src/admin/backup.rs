@@ -68,14 +68,19 @@ fn is_expected_refusal(refusal: &Value, entries: &[Entry]) -> bool {
 /// Returns the result for the journal, and the command's own report.
 fn verify_and_run(
     terminal: Terminal<'_>,
-    command: impl FnOnce() -> Result<ProgramOutput>,
+    command: impl Fn() -> Result<ProgramOutput>,
 ) -> Result<(Restore, Value)> {
     let began_ms = terminal.journal.now_ms();
+    let mishaps = terminal.world.backup().count_mishaps();
     let mut whole = verify(terminal)?.code == Some(0);
     let output = command()?;
     let failure = describe_failure(&output);
     if whole && failure.is_some() {
-        // A mishap may have struck the backup between the two commands.
+        if terminal.world.backup().count_mishaps() > mishaps {
+            // The writer may have repaired the damage already, so only another attempt tells whether the two commands agree.
+            return verify_and_run(terminal, command);
+        }
+        // The backup may have changed between the two commands.
         whole = is_mounted(terminal) && verify(terminal)?.code == Some(0);
     }
     let report = output.json().unwrap_or_default();

@@ -32,6 +32,8 @@ pub(crate) struct Backup {
     folder: PathBuf,
     service: Command,
     writer: Mutex<Option<Worker>>,
+    /// How often a file was deleted or the volume hidden. Locked while that happens.
+    mishaps: Mutex<usize>,
     _volume: SmallDisk,
 }
 
@@ -46,7 +48,8 @@ impl Backup {
         [LOCATION, BENEATH_MOUNT].iter().try_for_each(|name| fs::create_dir_all(folder.join(name)))?;
         let volume = SmallDisk::mount(&folder.join(LOCATION), VOLUME_MEGABYTES)
             .context("cannot mount the backup's volume")?;
-        let backup = Self { folder, service, writer: Mutex::default(), _volume: volume };
+        let backup =
+            Self { folder, service, writer: Mutex::default(), mishaps: Mutex::default(), _volume: volume };
         backup.start_writer()?;
         Ok(backup)
     }
@@ -59,6 +62,11 @@ impl Backup {
     /// The location, and the folder that has whatever was written there while the volume was unmounted.
     pub(crate) fn folders(&self) -> [PathBuf; 2] {
         [LOCATION, BENEATH_MOUNT].map(|name| self.folder.join(name))
+    }
+
+    /// How many mishaps have struck the location so far.
+    pub(crate) fn count_mishaps(&self) -> usize {
+        *self.mishaps()
     }
 
     /// Restarts the writer, unless a mishap keeps it down.
@@ -82,6 +90,8 @@ impl Backup {
     /// Covers the location with a folder of its parent's file system, which looks to the writer as if the volume were unmounted.
     pub(super) fn hide_volume(&self) -> Result<()> {
         let [location, beneath] = self.folders();
+        let mut mishaps = self.mishaps();
+        *mishaps += 1;
         programs::run(Command::new("mount").arg("--bind").args([beneath, location]))?.ok().map(drop)
     }
 
@@ -95,7 +105,13 @@ impl Backup {
         let mut files: Vec<&str> = listing.lines().collect();
         files.sort_unstable();
         let file = pick.checked_rem(files.len()).map(|index| files[index].to_owned());
+        let mut mishaps = self.mishaps();
+        *mishaps += 1;
         Ok(file.filter(|file| fs::remove_file(file).is_ok()))
+    }
+
+    fn mishaps(&self) -> MutexGuard<'_, usize> {
+        self.mishaps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn writer(&self) -> MutexGuard<'_, Option<Worker>> {
