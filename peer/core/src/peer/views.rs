@@ -15,7 +15,7 @@ use crate::failure_domain::FailureDomain;
 use crate::links::budget::LOADS_MAX;
 use crate::register::RegisterId;
 use crate::types::{Now, PeerId, TxId};
-use crate::view::{OutboxView, PeerView, QuarantineView, RegisterView, Size, StatusView};
+use crate::view::{OutboxView, PeerView, QuarantineView, RegisterView, Size, State, StatusView};
 
 /// Allowance for pending effects that no subsystem limits: dials, record verifications, store queries of a round, lookups and loads for
 /// relaying. Generous: it only has to catch unbounded growth.
@@ -35,11 +35,13 @@ impl Views<'_> {
         } = self.peer;
         let (directory, grid) = (&membership.directory, &membership.directory.wanted_grid);
         let peers_known = directory.network_size() - 1;
-        let is_alone = peers_known == 0
+        let state = membership.connector.dial_scheduler.state(directory, links, ctx);
+        // A peer is online without links if all the peers that it knows are removed.
+        let is_alone = (peers_known == 0 || state == State::Online)
             && links.linked() == 0
             && !membership.connector.dial_scheduler.is_connecting(links, ctx);
         StatusView {
-            state: membership.connector.dial_scheduler.state(directory, links, ctx),
+            state,
             peers_known,
             peers_linked: links.linked(),
             sites: ctx.sites.len().max(1),

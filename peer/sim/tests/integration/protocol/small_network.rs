@@ -109,6 +109,20 @@ fn a_peer_is_online_without_a_link_to_a_removed_peer() {
 }
 
 #[test]
+fn the_last_member_is_caught_up_after_a_restart() {
+    let mut network = linked(2);
+    network.run_for(10 * SECOND);
+    network.kill(1);
+    network.kill(0);
+    network.start(0);
+    let removed = network.machines[1].id;
+    network.input(0, Input::Excluded([removed].into()));
+    network.run_until(15 * SECOND, "it has caught up", |network| {
+        network.machines[0].peer().view().status().caught_up
+    });
+}
+
+#[test]
 fn a_transaction_reaches_all_and_each_is_sent_it_once() {
     let mut network = linked(5);
     network.probe.sent.clear();
