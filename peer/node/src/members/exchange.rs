@@ -340,7 +340,7 @@ mod tests {
         let incoming = stream::iter([Ok(v1::ShareMessage { content })]).chain(stream::pending());
         let (outgoing, _sent) = mpsc::channel(MESSAGES_MAX);
         tokio::spawn(async move {
-            exchange.share_with("office", None, RosterFormat::Changes, incoming, outgoing).await
+            exchange.share_with("office", None, RosterFormat::Changes, incoming, outgoing).await;
         });
         sleep(WRITE_RETRY_DELAY * 3 / 2).await;
         assert!(files.roster().unwrap().trusted_roots().is_empty());
