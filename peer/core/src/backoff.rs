@@ -18,6 +18,15 @@ const INITIAL_RETRY_MAX: Duration = Duration::from_secs(2);
 const INITIAL_FAILURES: u32 = 18;
 /// Doublings until `RETRY_MAX` is reached for certain.
 const DOUBLINGS_MAX: u32 = 8;
+/// Longest total wait in which a peer that is cut off tries all addresses of a member. Guess: submissions wait for that link.
+const CUT_OFF_ROUND: Duration = Duration::from_secs(4);
+/// Lengthens that round in a larger network, so that all peers together dial one address about twice a second. Guess.
+const CUT_OFF_ROUND_PER_PEER: Duration = Duration::from_millis(500);
+
+/// The longest wait of a peer that is cut off, after one of a member's `addresses` has not answered.
+pub(crate) fn cut_off_wait_max(network_size: usize, addresses: usize) -> Duration {
+    CUT_OFF_ROUND.max(CUT_OFF_ROUND_PER_PEER * network_size as u32) / addresses.max(1) as u32
+}
 
 /// When to try again: exponential backoff with jitter.
 #[derive(Debug, Clone, Copy, Default)]
@@ -51,10 +60,10 @@ impl Retry {
         self.next = self.next.max(next);
     }
 
-    /// Allows one attempt now if the last one failed. If that fails too, the waits go on growing.
-    pub(crate) fn end_backoff(&mut self, now: Time) {
+    /// Allows one attempt by `latest` if the last one failed. If that fails too, the waits go on growing.
+    pub(crate) fn end_backoff(&mut self, latest: Time) {
         if self.failures > 0 {
-            self.next = self.next.min(now);
+            self.next = self.next.min(latest);
         }
     }
 
@@ -83,6 +92,12 @@ mod tests {
         assert!(waits.iter().all(|wait| *wait <= RETRY_MAX));
         assert!(waits[11] >= RETRY_MAX / 2);
         assert_ne!(waits[10], waits[11]);
+    }
+
+    #[test]
+    fn the_wait_when_cut_off_is_shared_by_the_addresses_and_grows_with_the_network() {
+        let wait = |(peers, addresses)| cut_off_wait_max(peers, addresses).as_secs();
+        assert_eq!([(3, 1), (3, 2), (1_000, 2)].map(wait), [4, 2, 250]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use super::failure::{Contacts, RECONNECT_DIVISOR, REPORTED_MISSING_DIVISOR};
 use super::gossip::Gossip;
 use super::known_records::Member;
 use super::near_links::NearLinks;
+use crate::backoff::cut_off_wait_max;
 use crate::context::{Context, Phase};
 use crate::envelope::SignedRecord;
 use crate::event::{DialError, Event, EvidenceKind, Output, TransportKind};
@@ -207,6 +208,14 @@ impl Connector {
                 } else {
                     contacts.failed(&peer, error.to_string(), now, &mut ctx.rng)
                 };
+                // No neighbour can report that the member is back, and the member may be unable to dial this peer.
+                if links.is_cut_off()
+                    && matches!(error, DialError::Unreachable(_))
+                    && let Some(member) = directory.members.get(&peer)
+                {
+                    let addresses = member.record.record.addresses.len();
+                    contacts.end_backoff(&peer, now + cut_off_wait_max(directory.network_size(), addresses));
+                }
                 ctx.wake_in(Timer::Forget, ctx.config.forget_after / REPORTED_MISSING_DIVISOR);
                 if !was_gone && contacts.get(&peer).is_some_and(|contact| contact.is_gone) {
                     gossip.report_missing(&peer, directory, links, ctx);

@@ -146,6 +146,13 @@ impl Contacts {
         }
     }
 
+    /// Shortens the backoff after a failed dial, so that it ends by `latest`.
+    pub(super) fn end_backoff(&mut self, peer: &PeerId, latest: Time) {
+        if let Some(contact) = self.all.get_mut(peer) {
+            contact.retry.end_backoff(latest);
+        }
+    }
+
     /// A dial opened a link whose hello has not arrived yet.
     pub(crate) fn answered(&mut self, peer: &PeerId) {
         self.dialled.remove(peer);

@@ -430,6 +430,23 @@ fn a_peer_behind_a_nat_finds_a_forgotten_peer_that_returns_while_the_bootstrap_p
 }
 
 #[test]
+fn a_peer_behind_a_nat_links_within_seconds_when_the_only_dialable_peer_returns() {
+    let mut network = Network::with(2, |at, config| {
+        if at == 1 {
+            config.advertise.clear();
+        }
+    });
+    network.run_until(10 * SECOND, "both are linked", |network| all_linked(network, 2));
+    for seconds in [90, 120, 150, 180] {
+        network.run_for(10 * SECOND);
+        network.kill(0);
+        network.run_for(seconds * SECOND);
+        network.start(0);
+        network.run_until(6 * SECOND, "both are linked again", |network| all_linked(network, 2));
+    }
+}
+
+#[test]
 fn a_partition_heals_without_loss() {
     let mut network = linked(5);
     let across = [(0, 3), (0, 4), (1, 3), (1, 4), (2, 3), (2, 4)];
