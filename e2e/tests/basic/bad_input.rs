@@ -217,6 +217,37 @@ fn a_disk_that_another_program_has_filled_is_freed_without_more_room() -> anyhow
 }
 
 #[test]
+fn a_member_starts_on_a_full_disk_with_outdated_certificate_files() -> anyhow::Result<()> {
+    let mut solo = Solo::prepare("office")?;
+    std::fs::create_dir(solo.state())?;
+    let Some(disk) = SmallDisk::mount(&solo.state(), 128) else {
+        skip!("a_member_starts_on_a_full_disk_with_outdated_certificate_files", "mounting needs root");
+    };
+    std::fs::remove_file(solo.config_file())?;
+    let mut init = programs::command("sorcha-peer");
+    init.args(["init", "solo", "--name", "office", "--no-start", "--advertise", &solo.peer_address()]);
+    programs::run(init.arg("--config").arg(solo.config_file()).arg("--state").arg(solo.state()))?.ok()?;
+    solo.set_environment(vec![
+        ("SORCHA_LISTEN_PEER".to_owned(), solo.peer_address()),
+        ("SORCHA_LISTEN_API".to_owned(), solo.api()),
+        ("SORCHA_LISTEN_ADMIN".to_owned(), solo.admin()),
+        ("SORCHA_NAT_PORT_MAPPING".to_owned(), "false".to_owned()),
+    ]);
+    solo.start()?.stop()?;
+    // The file has a root that the roster lacks, as after the removal of an issuer.
+    let file = solo.state().join("tls/ca.crt");
+    let roots = std::fs::read_to_string(&file)?;
+    std::fs::write(&file, format!("{roots}{}", std::fs::read_to_string(solo.path().join("tls/ca.crt"))?))?;
+    let filler = disk.fill(0)?;
+
+    let _running = solo.start()?;
+    std::fs::remove_file(filler)?;
+    wait::until("the file follows the roster", Duration::from_secs(60), || {
+        (std::fs::read_to_string(&file).ok()? == roots).then_some(())
+    })
+}
+
+#[test]
 fn an_oversized_body_is_refused_with_its_bound() -> anyhow::Result<()> {
     let solo = Solo::prepare("oversized")?;
     solo.configure("limits: {bodyBytesMax: 1Ki}\n")?;
