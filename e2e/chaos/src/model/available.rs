@@ -85,7 +85,9 @@ fn could_serve(facts: &Facts, writer: &PeerFacts, order: &Order, period: Period)
         return impairments
             .all(|had| is_mild(had) || matches!(had, Impairment::Isolated | Impairment::Banned));
     }
-    let works = |peer: &PeerFacts| peer.impairments.during(period).all(is_mild);
+    let works = |peer: &PeerFacts| {
+        peer.impairments.during(period).all(is_mild) && !awaits_bootstrap(facts, peer, period.from_ms)
+    };
     let is_partitioned = |peer: &PeerFacts| peer.had(Impairment::Partitioned, period);
     let holders = facts.network(order.firm).filter(|peer| {
         let is_too_near = matches!(&order.submission.ack, Ack::OneOf(peers) if !peers.contains(peer.name));
@@ -101,6 +103,17 @@ fn could_serve(facts: &Facts, writer: &PeerFacts, order: &Order, period: Period)
     works(writer)
         && facts.network(order.firm).any(|peer| works(peer) && is_reachable(peer))
         && holders.count() >= order.further_copies()
+}
+
+/// Whether the peer is a shop that the office has invited, and the office has been down since the shop started without its store. The shop
+/// then knows only the office's addresses (docs/internals/discovery.md), and no other peer can dial it.
+fn awaits_bootstrap(facts: &Facts, peer: &PeerFacts, at_ms: u64) -> bool {
+    let Some(office) = facts.peers.get(Peer::Office.name()) else { return false };
+    let is_down_since = |from_ms| {
+        office.impairments.throughout(Period::new(from_ms, at_ms)).any(|had| had == Impairment::Down)
+    };
+    [Peer::Shop1, Peer::Shop2].iter().any(|shop| shop.name() == peer.name)
+        && peer.periods_without_store().any(|empty| empty.to_ms <= at_ms && is_down_since(empty.to_ms))
 }
 
 /// Whether a peer with this impairment still stores transactions and exchanges them with the peers that it reaches.
@@ -241,6 +254,22 @@ mod tests {
         let two_lost = || Script::new().lose_disk("a").lose_disk("b");
         assert_eq!(submit_slowly(two_lost().calm(&[]).wait(20), &["a"], Ack::Local), 1);
         assert_eq!(submit_slowly(two_lost().lose_disk("c").calm(&[]).wait(20), &["a"], Ack::Local), 0);
+    }
+
+    #[test]
+    fn only_a_shop_without_its_store_depends_on_the_office() {
+        let awaits = |script: Script| {
+            let start = Event::PeerStarted { peer: "shop1".into(), firm: "acme".into(), released: false };
+            let script = script.then(start);
+            let facts = Facts::new(&script.entries);
+            awaits_bootstrap(&facts, &facts.peers["shop1"], 200_000)
+        };
+        let impairment = Impairment::Down;
+        let down = || Script::new().impair("office", impairment);
+        assert!(awaits(down().lose_disk("shop1")));
+        assert!(!awaits(down()));
+        let back = Event::Recovered { peer: "office".into(), impairment };
+        assert!(!awaits(down().lose_disk("shop1").then(back)));
     }
 
     #[test]
