@@ -538,8 +538,9 @@ impl Durability {
                 Some(Loaded::Envelope { envelope, body } | Loaded::Untrusted { envelope, body }),
             ) => {
                 let op = self.operations.begin(DurabilityOperation::Sign(id, body), ctx);
-                let at = ctx.now.wall.max(envelope.key().published);
-                ctx.output(Output::SignAgain { op, envelope, at });
+                // The store keeps the new signature only if its date is later.
+                let later = WallTime::from_unix_ms(envelope.key().published.as_unix_ms().saturating_add(1));
+                ctx.output(Output::SignAgain { op, envelope, at: ctx.now.wall.max(later) });
             }
             (DurabilityOperation::Read(id), _) => self.renewed(id, None, ctx),
             _ => {}

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::Peer;
 use super::rounds::Rounds;
 use crate::config::{Identity, ProtocolConfig};
+use crate::durability::DurabilityOperation;
 use crate::envelope::{Envelope, Header, SignedRecord};
 use crate::event::{
     DialError, Event, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, TransportKind,
@@ -413,6 +414,16 @@ fn a_held_back_transaction_is_not_requested_in_every_round() {
     );
     outputs(&mut peer);
     assert_eq!(wanted_of(&mut peer, 3, testing::envelope(1, 10).id(), now), Some(Vec::new()));
+}
+
+#[test]
+fn a_new_signature_has_a_later_date_also_if_the_transaction_is_dated_ahead() {
+    let (mut peer, envelope) = (peer(ProtocolConfig::default()), testing::envelope(1, 10));
+    let key = envelope.key();
+    let op = peer.durability.operations.begin(DurabilityOperation::Read(key.id), &mut peer.context);
+    peer.durability.loaded(op, Some(Loaded::Untrusted { envelope, body: None }), &mut peer.context);
+    let is_later = |output: &Output| matches!(output, Output::SignAgain { at, .. } if *at > key.published);
+    assert!(outputs(&mut peer).iter().any(is_later));
 }
 
 /// The remote peer opens a round and lists this id. Returns the ids that the peer requests.
