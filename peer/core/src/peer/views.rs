@@ -10,7 +10,7 @@ use crate::clock_trust::TimeBounds;
 use crate::dissemination::PENDING_MAX;
 use crate::erasure::ErasuresView;
 use crate::event::TransportKind;
-use crate::failover::SILENCE_MAX;
+use crate::failover::{Numbered, SILENCE_MAX};
 use crate::failure_domain::FailureDomain;
 use crate::links::budget::LOADS_MAX;
 use crate::register::RegisterId;
@@ -184,6 +184,12 @@ impl Views<'_> {
     /// Transactions that are quarantined because their signer is not trusted, oldest first.
     pub fn quarantine(&self) -> Vec<QuarantineView> {
         self.peer.trust.quarantine.views()
+    }
+
+    /// The numbers of the transactions that wait for their dates; `None` if there are too many to list.
+    pub fn held_back_numbers(&self) -> Option<Vec<Numbered>> {
+        let headers = self.peer.dissemination.intake.held_back_headers()?;
+        Some(headers.map(|header| Numbered::new(0, header, false)).collect())
     }
 
     /// All bans.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sorcha_peer_core::delivery::{self, CursorState, Run};
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::Stream;
+use sorcha_peer_core::failover::{Numbered, Stream};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::bounds::RETAINED_AGE_MIN;
 use sorcha_peer_core::types::{PeerId, WallTime};
@@ -43,8 +43,12 @@ impl Series {
     }
 
     fn add(&mut self, number: DatedNumber) {
-        self.seen.add((number.sequence, number.sequence));
+        self.mark_seen(number.sequence);
         self.highest = self.highest.max(number);
+    }
+
+    fn mark_seen(&mut self, sequence: u64) {
+        self.seen.add((sequence, sequence));
         if self.seen.ahead.len() > GAPS_MAX {
             self.seen.add_up_to(self.seen.ahead[0].1);
         }
@@ -162,6 +166,17 @@ impl Arrivals {
         let series = self.series.entry(stream).or_insert_with(|| Series::after(first));
         series.add(number);
         Some(series)
+    }
+
+    /// Takes the transactions that wait for their dates out of the gaps. They are not verified yet, so they open no gap.
+    pub(super) fn add_held_back(&mut self, numbers: &[Numbered]) {
+        for number in numbers {
+            if let Some(series) = self.series.get_mut(&number.stream)
+                && number.sequence < series.highest.sequence
+            {
+                series.mark_seen(number.sequence);
+            }
+        }
     }
 
     /// Records a moment at which the peer has nothing to fetch. The gaps of `quarantined` origins may still close.
@@ -294,6 +309,15 @@ mod tests {
         assert!(!arrivals.is_settled());
         assert_eq!(missed_in_the_end(&mut arrivals, &[]).len(), 2);
         assert!(arrivals.is_settled());
+    }
+
+    #[tokio::test]
+    async fn a_transaction_that_waits_for_its_date_is_not_missed_and_hides_no_gap() {
+        let mut arrivals = restart_between(&[("a", 100, 1)], &[("a", 100, 4)]).await;
+        let stream = Stream { incarnation: 100, origin: id("a"), series: delivery::Series::AllOpen };
+        arrivals.add_held_back(&[3, 9].map(|sequence| Numbered { position: 0, stream, sequence }));
+        let expected = BTreeMap::from([((None, id("a"), 100), vec![(2, 2)])]);
+        assert_eq!(missed_in_the_end(&mut arrivals, &[]), expected);
     }
 
     #[tokio::test]

@@ -12,7 +12,7 @@ use sorcha_peer_system::clock::wall_now;
 use tokio::task::spawn_blocking;
 
 use self::arrivals::{Ages, Arrivals};
-use crate::handle::{NodeHandle, Stopped};
+use crate::handle::{Command, NodeHandle, Stopped};
 
 /// The shortest time between two reads of the log.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,6 +43,7 @@ async fn follow_log(node: &NodeHandle, mut start: u64, open_age: Option<Duration
         spawn_blocking(move || Arrivals::read(&store, start, own)).await.map_err(|_| Stopped)?;
     while let Some(ages) = read_ages(node, open_age).await? {
         arrivals.set_ages(ages);
+        let held_back = node.ask(Command::HeldBackNumbers).await?;
         let (status, quarantined) = (node.status().await?, read_quarantined_origins(node).await?);
         let store = node.store().clone();
         let (read, followed) =
@@ -50,7 +51,8 @@ async fn follow_log(node: &NodeHandle, mut start: u64, open_age: Option<Duration
         arrivals = followed;
         if let Err(error) = &read {
             tracing::debug!(%error, "cannot look for missed transactions");
-        } else if has_nothing_to_fetch(&status) {
+        } else if let Some(held_back) = held_back.filter(|_| has_nothing_to_fetch(&status)) {
+            arrivals.add_held_back(&held_back);
             arrivals.sample(wall_now(), &quarantined);
         }
         node.removed_while_away().set(arrivals.missed());
@@ -65,13 +67,13 @@ async fn follow_log(node: &NodeHandle, mut start: u64, open_age: Option<Duration
     Ok(())
 }
 
-/// Whether the peer can receive transactions, and knows of none that it has yet to store, except in quarantine.
+/// Whether the peer can receive transactions, and knows of none that it has yet to store, except those in quarantine or dated ahead.
 fn has_nothing_to_fetch(status: &StatusView) -> bool {
     status.caught_up
         && status.peers_linked > 0
         && status.store_fault.is_none()
         && status.unfetched_body_bytes.is_none()
-        && status.fetches_pending + status.held_back + status.registers.catching_up == 0
+        && status.fetches_pending + status.registers.catching_up == 0
 }
 
 async fn read_quarantined_origins(node: &NodeHandle) -> Result<BTreeSet<PeerId>, Stopped> {

@@ -294,6 +294,7 @@ impl Driver {
                 self.handle(input);
                 reply(sender, ());
             }
+            Command::HeldBackNumbers(sender) => reply(sender, self.core.view().held_back_numbers()),
             Command::Quarantine(sender) => reply(sender, self.core.view().quarantine()),
             Command::Status(sender) => reply(sender, self.core.view().status()),
             Command::TimeBounds(sender) => reply(sender, self.core.view().time_bounds(self.clock.now())),

@@ -9,7 +9,7 @@ use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::erasure::{ErasuresView, SignedErasure};
 use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
-use sorcha_peer_core::failover::SharedKey;
+use sorcha_peer_core::failover::{Numbered, SharedKey};
 use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::participation::ParticipationChange;
@@ -125,6 +125,8 @@ pub enum Command {
     Outbox(usize, oneshot::Sender<Vec<OutboxView>>),
     /// Passes an input to the core. The reply comes once the core has handled it.
     Handle(Input, oneshot::Sender<()>),
+    /// Lists the numbers of the transactions that wait for their dates, unless there are too many.
+    HeldBackNumbers(oneshot::Sender<Option<Vec<Numbered>>>),
     /// Lists the quarantined transactions.
     Quarantine(oneshot::Sender<Vec<QuarantineView>>),
     /// Lists the full names of the private registers that this peer is or was a member of.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::transfer::{SOURCES_MAX, VerifiedChunk};
 use foldhash::HashMap;
 
-use crate::envelope::SyncKey;
+use crate::envelope::{Header, SyncKey};
 use crate::generations::Generations;
 use crate::message::Push;
 use crate::payload::Payload;
@@ -268,6 +268,12 @@ impl Intake {
         let kept: BTreeSet<TxId> = self.held_back.keys().map(|(_, id)| *id).collect();
         let limit = WallTime::from_unix_ms(now.as_unix_ms().saturating_add(PUBLISHED_AHEAD_MS_MAX));
         move |id| kept.contains(id) || self.dropped_ahead.get(id).is_some_and(|published| *published > limit)
+    }
+
+    /// The headers of the transactions that are held back; `None` if there is no room for more.
+    pub(crate) fn held_back_headers(&self) -> Option<impl Iterator<Item = &Header>> {
+        let headers = self.held_back.values().map(|incoming| incoming.push.envelope.header());
+        (self.held_back.len() < HELD_BACK_MAX).then_some(headers)
     }
 
     /// Takes the transactions published up to `until`.
