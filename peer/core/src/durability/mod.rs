@@ -179,7 +179,9 @@ impl Durability {
             {
                 continue;
             }
-            answer_holders(self.holders.confirmed(holder, id, ctx.now.time), ctx);
+            if !self.outbox.is_below(id, |private| floor_now(private, open_floor, ctx)) {
+                answer_holders(self.holders.confirmed(holder, id, ctx.now.time), ctx);
+            }
             let floor_of = |private| {
                 floor_now(private, open_floor, ctx).filter(|_| ctx.registers.may_disclose(private, peer))
             };
@@ -214,7 +216,11 @@ impl Durability {
         // A round with a floor proves nothing about older transactions.
         let is_compared = |transaction: &TxId, presence: StoredAs| match presence {
             StoredAs::Absent => false,
-            StoredAs::Open => scope == Scope::Open && coverage.floor == WallTime::default(),
+            StoredAs::Open => {
+                scope == Scope::Open
+                    && coverage.floor == WallTime::default()
+                    && !self.outbox.is_below(transaction, |_| Some(open_floor))
+            }
             // A round leaves out the void transactions of a removed writer, so both stores look equal without them.
             StoredAs::Private(id) => {
                 coverage.floor_of(Some(id), open_floor, ctx) == Some(WallTime::default())

@@ -392,6 +392,11 @@ impl Outbox {
         }
     }
 
+    /// Whether a tracked transaction was published before its floor. Another peer's copy of it is about to expire, and cannot spread.
+    pub(super) fn is_below(&self, id: &TxId, floors: impl Floors) -> bool {
+        self.followed.get(id).is_some_and(|followed| followed.is_above(&floors) == Some(false))
+    }
+
     /// Ids published before their floor, which a round does not compare.
     pub(crate) fn below(&self, floors: impl Floors) -> impl Iterator<Item = &TxId> {
         self.followed

@@ -323,10 +323,15 @@ fn a_transaction_that_a_slow_clock_made_too_old_reaches_all_peers_once_the_clock
     network.machines[0].wall_ahead_ms = -DAY_MS;
     network.submit(0, 1, b"dated too early".to_vec());
     network.run_until(2 * MINUTE, "one peer has taken it", |network| held(network) == [1, 1, 0]);
+    let id = network.accepted(0, 1);
+    network.input(0, Input::AwaitHolders { token: 7, id, wanted: 1, wait: 10 * MINUTE });
     network.run_for(MINUTE);
     assert_eq!(network.machines[0].peer().view().status().outbox, 1);
+    assert!(network.machines[0].journal.holders_replies.is_empty(), "that copy cannot spread");
     network.machines[0].wall_ahead_ms = 0;
     network.run_until(5 * MINUTE, "all peers hold it", |network| held(network) == [1, 1, 1]);
+    network.run_for(5 * SECOND);
+    assert_eq!(network.machines[0].journal.holders_replies, [(7, 1)]);
 }
 
 #[test]
