@@ -222,7 +222,7 @@ impl Fleet {
                     }
                 }
             }
-            PeerUpdate::Exited { how, restart_in, crash_loop } => {
+            PeerUpdate::Exited { how, restart_in, crash_loop, .. } => {
                 if current {
                     member.pid = None;
                     member.status = PeerStatus::default();
@@ -369,10 +369,10 @@ impl Fleet {
         others.flat_map(|(_, member)| member.process.ports.all()).collect()
     }
 
-    /// Whether the message reports the exit of a peer's current process.
-    pub(super) fn reports_exit(&self, message: &PeerMessage) -> bool {
+    /// Whether the message reports that a peer's current process has ended, and another program held one of its ports.
+    pub(super) fn reports_lost_port(&self, message: &PeerMessage) -> bool {
         let current = self.members.get(&message.peer).is_some_and(|it| it.generation == message.generation);
-        current && matches!(message.update, PeerUpdate::Exited { .. })
+        current && matches!(message.update, PeerUpdate::Exited { has_lost_port: true, .. })
     }
 
     pub(super) fn ports_of(&self, name: &str) -> Vec<u16> {

@@ -17,6 +17,7 @@ use sorcha_proto::v1::DrainResponse;
 use tokio::sync::{mpsc, watch};
 
 use super::log;
+use super::observe::is_taken;
 use super::process::{ChildProcess, exit_reason, spawn};
 use super::restarts::Restarts;
 use super::state::PeerFolder;
@@ -63,6 +64,8 @@ pub(super) enum PeerUpdate {
         restart_in: Duration,
         /// The number of consecutive failures, if it should be reported to the user.
         crash_loop: Option<u32>,
+        /// Another program held one of its ports. Only the task can tell: when this is read, the next process may hold them.
+        has_lost_port: bool,
     },
     /// The handover is slow.
     HandingOver(DrainResponse),
@@ -186,7 +189,8 @@ impl Peer {
     async fn wait_for_restart(&mut self, how: String, uptime: Duration) -> Option<PeerCommand> {
         let restart_in = self.restarts.delay_after(uptime);
         let crash_loop = self.restarts.crash_loop();
-        self.report(PeerUpdate::Exited { how, restart_in, crash_loop }).await;
+        let has_lost_port = self.process.ports.all().into_iter().any(is_taken);
+        self.report(PeerUpdate::Exited { how, restart_in, crash_loop, has_lost_port }).await;
         tokio::select! {
             () = tokio::time::sleep(restart_in) => None,
             command = self.commands.recv() => Some(command.unwrap_or(PeerCommand::Stop)),
@@ -325,5 +329,50 @@ fn poll_interval(last: Option<&PeerStatus>, peers: usize) -> Duration {
         Some(status) if status.is_linked(peers) => shared.max(LINKED_INTERVAL),
         Some(status) if !status.state.is_empty() => shared.max(JOINING_INTERVAL),
         _ => JOINING_INTERVAL,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use sorcha_config::ConfigFile;
+    use sorcha_operator_plan::processes::Ports;
+
+    use super::*;
+
+    /// The first update of a peer that cannot be started.
+    async fn first_update(api: u16) -> PeerUpdate {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let process = PeerProcess {
+            name: "trial-peers-0".to_owned(),
+            pool: "peers".to_owned(),
+            ordinal: 0,
+            uri: String::new(),
+            directory: folder.path().to_owned(),
+            ports: Ports { peer: 0, api, admin: 0 },
+            config: ConfigFile::default(),
+            bootstrap: Vec::new(),
+            denied: String::new(),
+            federated: String::new(),
+            retired_partner_roots: String::new(),
+            partners: String::new(),
+        };
+        let (updates, mut messages) = mpsc::channel(1);
+        let (_, network) = watch::channel(NetworkTarget::default());
+        let (_, kill) = watch::channel(false);
+        // A file in place of the state directory ends the start early.
+        std::fs::write(PeerFolder(&process.directory).state(), "").expect("written");
+        let _commands = start(process, PeerContext { binary: PathBuf::new(), updates, network, kill });
+        messages.recv().await.expect("a message").update
+    }
+
+    #[tokio::test]
+    async fn an_exit_says_whether_a_port_was_taken_before_the_next_start() {
+        // Port 0 can always be bound.
+        assert!(matches!(first_update(0).await, PeerUpdate::Exited { has_lost_port: false, .. }));
+        let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
+        let held = listener.local_addr().expect("an address").port();
+        assert!(matches!(first_update(held).await, PeerUpdate::Exited { has_lost_port: true, .. }));
     }
 }

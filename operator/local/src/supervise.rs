@@ -364,12 +364,13 @@ impl Supervisor {
 
     fn handle_message(&mut self, message: PeerMessage) {
         let peer = message.peer.clone();
-        let has_exited = self.fleet.reports_exit(&message);
+        let has_lost_port = self.fleet.reports_lost_port(&message);
         let is_status = matches!(message.update, PeerUpdate::StatusChanged(_));
         for event in self.fleet.handle_message(message, false) {
             self.reporter.report(&event);
         }
-        if has_exited
+        // The other program may have released the port since.
+        if has_lost_port
             && self.fleet.ports_of(&peer).into_iter().any(is_taken)
             && let Err(error) = self.reassign_ports(&peer)
         {
