@@ -12,6 +12,7 @@ mod refused;
 mod renewals;
 mod retention;
 mod scripted;
+mod signed_again;
 mod sites;
 mod small_network;
 mod sparse;
