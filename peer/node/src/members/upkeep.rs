@@ -16,7 +16,7 @@ use sorcha_peer_system::clock::wall_now;
 use sorcha_roster::{InvitationId, Roster};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::caller::{self, UpdateError};
 use super::certificate_fault::{LocalKeys, certificate_fault, membership_fault};
@@ -190,16 +190,20 @@ async fn call_unlinked_peers(
 ) {
     let mut changes = exchange.roster.subscribe();
     let mut wait = CALL_INTERVAL;
+    let is_certified = || context.readiness.has_valid_certificate(wall_now());
     loop {
-        if timeout(wait, changes.changed()).await.is_ok() {
-            wait = CALL_INTERVAL;
-            continue;
+        tokio::select! {
+            biased;
+            _ = changes.changed() => {
+                wait = CALL_INTERVAL;
+                continue;
+            }
+            () = wait_for_next_call(wait, is_certified) => {}
         }
         let roster = Arc::clone(&changes.borrow());
         let peers = context.node.peers().await.unwrap_or_default();
         let is_linked = peers.iter().any(|known| known.peer.link.is_some());
-        let is_certified = context.readiness.has_valid_certificate(wall_now());
-        let is_cut_off = !is_linked || !is_certified;
+        let is_cut_off = !is_linked || !is_certified();
         let unlinked = peers.iter().filter(|known| known.peer.link.is_none());
         let unlinked = unlinked.filter_map(|known| known.peer.addresses.first());
         let mut addresses: BTreeSet<String> = unlinked.map(ToString::to_string).collect();
@@ -208,8 +212,18 @@ async fn call_unlinked_peers(
         }
         let error = exchange_with(exchange, context.proxy.as_ref(), &roster, addresses).await;
         call_error.send_replace(error);
-        let wait_max = if is_certified { CALL_INTERVAL_MAX } else { CALL_INTERVAL_EXPIRED_MAX };
-        wait = if is_cut_off { (wait * 2).min(wait_max) } else { wait_max };
+        wait = if is_cut_off { (wait * 2).min(CALL_INTERVAL_MAX) } else { CALL_INTERVAL_MAX };
+    }
+}
+
+/// Ends early without a valid certificate, also if the certificate expires during the wait.
+async fn wait_for_next_call(wait: Duration, is_certified: impl Fn() -> bool) {
+    let end = Instant::now() + wait;
+    loop {
+        sleep_until(end.min(Instant::now() + CALL_INTERVAL_EXPIRED_MAX)).await;
+        if Instant::now() >= end || !is_certified() {
+            return;
+        }
     }
 }
 
@@ -326,4 +340,18 @@ async fn publish_members(
     };
     track_members(&context.reports, &exchange.links, &files.directory, exchange.roster.subscribe(), publish)
         .await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_certificate_that_expires_shortens_the_wait_for_the_next_call() {
+        for (wait, valid_for, expected) in [(60, 100, 60), (60, 15, 20), (60, 0, 10), (2, 0, 2)] {
+            let start = Instant::now();
+            wait_for_next_call(Duration::from_secs(wait), || start.elapsed().as_secs() < valid_for).await;
+            assert_eq!(start.elapsed().as_secs(), expected);
+        }
+    }
 }
