@@ -20,7 +20,7 @@ use sorcha_peer_core::view::{DrainView, OutboxView, PeerView, QuarantineView, Re
 use sorcha_peer_net::transport::Traffic;
 use tokio::sync::oneshot;
 
-use super::submission::SubmissionSeries;
+use super::submission_series::SubmissionSeries;
 
 /// Another peer, with the traffic that the transport has counted for it.
 #[derive(Debug, Clone, PartialEq, Eq)]

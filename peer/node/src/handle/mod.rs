@@ -13,6 +13,7 @@ mod running_restore;
 mod serving;
 mod settings;
 mod submission;
+mod submission_series;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -32,8 +33,6 @@ use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::label;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
-use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_peer_core::view::{DrainView, OutboxView, QuarantineView, RegisterView, StatusView};
 use sorcha_peer_identity::tls::TlsState;
@@ -61,12 +60,10 @@ pub use self::serving::{
     Duty, Failover, HAND_OVER_MAX, PortState, Serving, SubmissionKey, describe_difference,
 };
 pub use self::settings::{Identity, RegisterSettings, SubmitSettings};
-pub use self::submission::{NewSubmission, SubmissionSeries};
+pub use self::submission::NewSubmission;
+pub use self::submission_series::SubmissionSeries;
 use crate::admin_log::AdminLog;
 use crate::bans::BanFile;
-
-/// Bodies up to this size are hashed on the calling task, which takes about 0.25 ms (guess at what does not delay other tasks).
-const HASH_INLINE_BYTES_MAX: usize = 256 * 1024;
 
 /// How often the status is read while a caller waits for it to change (guess: no user notices the delay).
 const STATUS_INTERVAL: Duration = Duration::from_millis(50);
@@ -322,8 +319,7 @@ impl NodeHandle {
         self.ask(|reply| Command::Handle(input, reply)).await
     }
 
-    /// Submits a transaction and waits until it is durable here. Bodies above `HASH_INLINE_BYTES_MAX` are hashed on another thread. Bodies
-    /// that are pushed with their header are compressed here, once for all peers; chunks of larger ones when they are read.
+    /// Submits a transaction and waits until it is durable here.
     pub async fn submit(
         &self,
         register: String,
@@ -350,37 +346,8 @@ impl NodeHandle {
         submission: NewSubmission,
         on_queued: impl FnOnce(),
     ) -> Result<Accepted, SubmitRefused> {
-        let NewSubmission { register, body, headers, key, holders_wanted, privacy, series } = submission;
-        let SubmitSettings { body_bytes_max: max, compresses, .. } = self.submit_settings;
-        let bytes = body.len() as u64;
-        if bytes > max {
-            return Err(SubmitRefused::BodyTooLarge { bytes, max });
-        }
-        let body = if compresses && body.len() <= PUSH_BODY_BYTES_MAX {
-            Body::of(sorcha_peer_wire::pack(body))
-        } else if body.len() <= HASH_INLINE_BYTES_MAX {
-            Body::new(body)
-        } else {
-            let hashed = tokio::task::spawn_blocking(move || Body::new(body));
-            hashed.await.map_err(|_| SubmitRefused::Draining)?
-        };
-        let body = Arc::new(body);
-        let (idempotency_key, shared_key) = match key {
-            SubmissionKey::Local(key) => (key, None),
-            SubmissionKey::Shared(key) => (key.stored_key(), Some(key)),
-        };
         let (reply, answer) = oneshot::channel();
-        let command = Command::Submit {
-            register,
-            body,
-            idempotency_key,
-            shared_key,
-            headers,
-            holders_wanted,
-            privacy,
-            series,
-            reply,
-        };
+        let command = submission.into_command(self.submit_settings, reply).await?;
         self.commands.send(command).await.map_err(|_| SubmitRefused::Draining)?;
         on_queued();
         answer.await.unwrap_or(Err(SubmitRefused::Draining))

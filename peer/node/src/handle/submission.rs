@@ -1,12 +1,21 @@
-//! What a caller passes to `NodeHandle::submit_for`.
+//! What a caller passes to `NodeHandle::submit_for`, and the work on its body that is done before the driver gets it.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_peer_core::event::{Privacy, SubmitRefused};
+use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
 use sorcha_peer_core::headers::Headers;
+use sorcha_peer_core::tree::Body;
+use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
+use tokio::sync::oneshot;
 
+use super::command::Command;
 use super::serving::SubmissionKey;
+use super::settings::SubmitSettings;
+use super::submission_series::SubmissionSeries;
+
+/// Bodies up to this size are hashed on the calling task, which takes about 0.25 ms (guess at what does not delay other tasks).
+const HASH_INLINE_BYTES_MAX: usize = 256 * 1024;
 
 /// A transaction to submit, with the caller's conditions.
 #[derive(Debug)]
@@ -22,21 +31,44 @@ pub struct NewSubmission {
     pub series: Option<SubmissionSeries>,
 }
 
-/// Ties together submissions that are numbered in the order in which they are queued. After a temporary refusal of one, the driver refuses
-/// those that it has yet to start, because they would overtake the retry. Clones stand for the same series.
-#[derive(Debug, Clone, Default)]
-pub struct SubmissionSeries(Arc<OnceLock<SubmitRefused>>);
-
-impl SubmissionSeries {
-    /// Ends the series if the refusal is temporary.
-    pub(crate) fn note_refusal(&self, refused: &SubmitRefused) {
-        if refused.is_temporary() {
-            self.0.get_or_init(|| refused.clone());
-        }
+impl NewSubmission {
+    /// The command that has the driver store this transaction and answer to `reply`.
+    pub(super) async fn into_command(
+        self,
+        settings: SubmitSettings,
+        reply: oneshot::Sender<Result<Accepted, SubmitRefused>>,
+    ) -> Result<Command, SubmitRefused> {
+        let Self { register, body, headers, key, holders_wanted, privacy, series } = self;
+        let body = Arc::new(prepare_body(body, settings).await?);
+        let (idempotency_key, shared_key) = match key {
+            SubmissionKey::Local(key) => (key, None),
+            SubmissionKey::Shared(key) => (key.stored_key(), Some(key)),
+        };
+        Ok(Command::Submit {
+            register,
+            body,
+            idempotency_key,
+            shared_key,
+            headers,
+            holders_wanted,
+            privacy,
+            series,
+            reply,
+        })
     }
+}
 
-    /// The refusal that has ended the series.
-    pub(crate) fn refusal(&self) -> Option<&SubmitRefused> {
-        self.0.get()
+/// Checks the size of a body, and hashes it. A body that is pushed with its header is compressed here, once for all peers. The chunks of a
+/// larger one are compressed when they are read.
+async fn prepare_body(body: Bytes, settings: SubmitSettings) -> Result<Body, SubmitRefused> {
+    let (bytes, max) = (body.len() as u64, settings.body_bytes_max);
+    if bytes > max {
+        Err(SubmitRefused::BodyTooLarge { bytes, max })
+    } else if settings.compresses && body.len() <= PUSH_BODY_BYTES_MAX {
+        Ok(Body::of(sorcha_peer_wire::pack(body)))
+    } else if body.len() <= HASH_INLINE_BYTES_MAX {
+        Ok(Body::new(body))
+    } else {
+        tokio::task::spawn_blocking(move || Body::new(body)).await.map_err(|_| SubmitRefused::Draining)
     }
 }
