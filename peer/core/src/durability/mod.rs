@@ -7,6 +7,7 @@
 //! A floor is the publication time before which a peer keeps and accepts nothing. Outbox transactions older than that are republished:
 //! signed again with a new time. A round is one reconciliation, in which two peers compare their stores.
 
+mod coverage;
 mod drain;
 mod hand_over;
 mod holders;
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 use rand::seq::SliceRandom;
 
+pub(crate) use self::coverage::Coverage;
 use self::drain::Drain;
 use self::hand_over::HandOver;
 pub(crate) use self::holders::WantedHolders;
@@ -40,7 +42,7 @@ use crate::payload::Payload;
 use crate::register::{RegisterId, Scope, StoredAs};
 use crate::timers::Timer;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
-use crate::types::{LinkId, OpId, PeerId, Time, TxId, WallTime};
+use crate::types::{LinkId, OpId, PeerId, TxId, WallTime};
 use crate::view::DrainView;
 
 /// Longest delay before removals from the outbox are written to the store. A removal lost in a crash only costs another query. Guess: long
@@ -65,42 +67,10 @@ pub(crate) enum DurabilityOperation {
     Write(Arc<Envelope>, Option<Payload>),
 }
 
-/// What a complete reconciliation round has shown another peer to hold.
-#[derive(Debug)]
-pub(crate) struct Coverage<'a> {
-    pub(crate) peer: PeerId,
-    /// Start of the round. The peer holds what was stored here at that time, with the two exceptions below.
-    pub(crate) began: Time,
-    /// Transactions published before this were not compared. With [`Scope::Private`]: the time from which each register's floor is
-    /// computed.
-    pub(crate) floor: WallTime,
-    /// Transactions that the peer is not known to hold.
-    pub(crate) uncovered: &'a [TxId],
-    pub(crate) scope: Scope,
-    /// The registers that were compared, by id, unless the scope is [`Scope::Open`].
-    pub(crate) registers: &'a [RegisterId],
-}
-
-impl Coverage<'_> {
-    /// The earliest publication time that the round compared, for open registers (`None`) or a private one; `None` if it did not compare
-    /// them. The outbox does not know a transaction's open register, so a round about only some of them (`Scope::Chosen`) proves nothing.
-    fn floor_of(&self, private: Option<RegisterId>, open_floor: WallTime, ctx: &Context) -> Option<WallTime> {
-        match (private, self.scope) {
-            (None, Scope::Open) => Some(self.floor.max(open_floor)),
-            (Some(id), Scope::Private) if self.registers.binary_search(&id).is_ok() => ctx
-                .registers
-                .get(&id)
-                .filter(|register| register.is_shared_with(&self.peer))
-                .map(|register| register.floor(self.floor)),
-            _ => None,
-        }
-    }
-}
-
-/// The floor of a private register now, or `open` for open ones. `None` for a register that this peer is no member of.
-fn floor_now(private: Option<RegisterId>, open: WallTime, ctx: &Context) -> Option<WallTime> {
+/// The floor of a private register at the time `wall`, or `open` for open ones. `None` for a register that this peer is no member of.
+fn floor_at(private: Option<RegisterId>, open: WallTime, wall: WallTime, ctx: &Context) -> Option<WallTime> {
     let Some(id) = private else { return Some(open) };
-    ctx.registers.get(&id).filter(|register| register.is_member).map(|register| register.floor(ctx.now.wall))
+    ctx.registers.get(&id).filter(|register| register.is_member).map(|register| register.floor(wall))
 }
 
 /// State of the durability subsystem.
@@ -172,18 +142,24 @@ impl Durability {
             return;
         }
         let Some(holder) = as_holder(peer, links) else { return };
-        let open_floor = retention::confirmation_floor(links, ctx);
+        let wall = retention::confirmation_time(links, ctx);
+        let open_floor = retention::coming_floor(wall, ctx);
         for id in ids {
             // A peer that was removed from the private register may still hold the transaction, but does not count.
             if matches!(self.holders.presence(id), Some(StoredAs::Private(id)) if !ctx.registers.may_disclose(Some(id), peer))
             {
                 continue;
             }
-            if !self.outbox.is_below(id, |private| floor_now(private, open_floor, ctx)) {
+            let floors = |private| floor_at(private, open_floor, wall, ctx);
+            // A copy of a transaction that is being republished normally counts, but this clock would date it too early again.
+            if self.outbox.is_below(id, |private| floors(private).filter(|floor| *floor > ctx.now.wall)) {
+                continue;
+            }
+            if !self.outbox.is_below(id, floors) {
                 answer_holders(self.holders.confirmed(holder, id, ctx.now.time), ctx);
             }
             let floor_of = |private| {
-                floor_now(private, open_floor, ctx).filter(|_| ctx.registers.may_disclose(private, peer))
+                floor_at(private, open_floor, wall, ctx).filter(|_| ctx.registers.may_disclose(private, peer))
             };
             self.outbox.confirmed(id, floor_of);
             if let Some(drain) = &mut self.drain {
@@ -210,8 +186,9 @@ impl Durability {
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
         let Coverage { peer, began, uncovered, scope, registers, .. } = *coverage;
         let Some(holder) = as_holder(&peer, links) else { return };
-        let open_floor = retention::confirmation_floor(links, ctx);
-        self.outbox.covered(began, |private| coverage.floor_of(private, open_floor, ctx), uncovered);
+        let wall = retention::confirmation_time(links, ctx);
+        let open_floor = retention::coming_floor(wall, ctx);
+        self.outbox.covered(began, |private| coverage.floor_of(private, wall, ctx), uncovered);
         self.schedule_outbox_write(ctx);
         // A round with a floor proves nothing about older transactions.
         let is_compared = |transaction: &TxId, presence: StoredAs| match presence {
@@ -223,7 +200,7 @@ impl Durability {
             }
             // A round leaves out the void transactions of a removed writer, so both stores look equal without them.
             StoredAs::Private(id) => {
-                coverage.floor_of(Some(id), open_floor, ctx) == Some(WallTime::default())
+                coverage.floor_of(Some(id), wall, ctx) == Some(WallTime::default())
                     && ctx.registers.get(&id).is_some_and(|register| register.is_writer(&ctx.me))
                     && !self.outbox.is_returned(transaction)
             }
@@ -231,7 +208,7 @@ impl Durability {
         answer_holders(self.holders.covered(holder, began, uncovered, is_compared, ctx.now.time), ctx);
         if let Some(drain) = &mut self.drain {
             // Transactions accepted here that were not compared may exist nowhere else.
-            let below = self.outbox.below(|private| coverage.floor_of(private, open_floor, ctx));
+            let below = self.outbox.below(|private| coverage.floor_of(private, wall, ctx));
             let uncovered: Vec<TxId> = uncovered.iter().chain(below).copied().collect();
             if scope == Scope::Private {
                 drain.covered_private(&peer, began, registers, &uncovered);
@@ -504,7 +481,8 @@ impl Durability {
     fn publish_again(&mut self, floor: WallTime, ctx: &mut Context) {
         // A floor in the future means that a clock is wrong, and a transaction published now would be refused too.
         self.renew_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
-        for id in self.outbox.renew(|private| floor_now(private, self.renew_before, ctx), ctx.now) {
+        let floors = |private| floor_at(private, self.renew_before, ctx.now.wall, ctx);
+        for id in self.outbox.renew(floors, ctx.now) {
             let op = self.operations.begin(DurabilityOperation::Read(id), ctx);
             ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
         }

@@ -149,11 +149,14 @@ pub(super) fn coming_floor(wall: WallTime, ctx: &Context) -> WallTime {
     ctx.store.floor.max(by_age.unwrap_or_default())
 }
 
-/// The floor below which another peer's copy does not count. A clock that is behind makes new transactions too old for other peers, so
-/// the time of most linked peers applies if it is later. One peer alone cannot raise this floor.
-pub(super) fn confirmation_floor(links: &Links, ctx: &Context) -> WallTime {
-    let of_peers = ctx.config.retention_age.and_then(|_| links.clocks(ctx.now.time).majority_time());
-    coming_floor(ctx.now.wall.max(of_peers.unwrap_or_default()), ctx)
+/// The time whose floors decide whether another peer's copy counts. A clock that is behind makes new transactions too old for other peers,
+/// so the time of most linked peers applies if it is later. One peer alone cannot advance this time.
+pub(super) fn confirmation_time(links: &Links, ctx: &Context) -> WallTime {
+    if ctx.config.retention_age.is_none() && ctx.registers.is_empty() {
+        // No floor depends on the time, and this runs for every acknowledgement.
+        return ctx.now.wall;
+    }
+    ctx.now.wall.max(links.clocks(ctx.now.time).majority_time().unwrap_or_default())
 }
 
 /// Schedules the first run, if a retention limit is configured.

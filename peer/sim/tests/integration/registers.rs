@@ -136,6 +136,34 @@ fn a_member_takes_a_private_history_from_its_own_site_if_that_has_it() {
 }
 
 #[test]
+fn two_members_with_slow_clocks_do_not_confirm_what_the_others_ignore_as_expired() {
+    const HOUR_MS: i64 = 3_600_000;
+    let mut world = network(4, false, |_| ());
+    change(&mut world, 0, &[0, 1, 2, 3].map(|peer| (peer, Some(OWNER))));
+    wait(&mut world, 2);
+    let founded = known(&world, 0).expect("it is declared");
+    let edit = Edit { retention_age_ms: Some(1_800_000), ..Edit::of(&founded) };
+    let limited = founded.edited(&edit, &world.state.machines[0].identity.uri, world.state.now / 1000);
+    world.declare(0, limited.expect("it is allowed"));
+    wait(&mut world, 5);
+    let held = |world: &World| [0, 1, 2, 3].map(|at| world.state.machines[at].disk.store.transactions.len());
+    let outbox =
+        |world: &World| world.state.machines[0].core.as_ref().expect("it runs").view().status().outbox;
+
+    world.set_wall_ahead(0, -HOUR_MS);
+    world.set_wall_ahead(1, -HOUR_MS);
+    world.submit_to(0, NAME, "dated too early".into(), "");
+    // Long enough for reconciliation rounds, and for republishing under the slow clock.
+    wait(&mut world, 180);
+    assert_eq!((held(&world), outbox(&world)), ([1, 1, 0, 0], 1));
+
+    world.set_wall_ahead(0, 0);
+    world.set_wall_ahead(1, 0);
+    wait(&mut world, 300);
+    assert_eq!((held(&world), outbox(&world)), ([1, 1, 1, 1], 0));
+}
+
+#[test]
 fn seeds_that_once_failed_hold() {
     for seed in sample([
         6_622_436, 6_623_299, 33_576_700, 43_621_350, 52_274_440, 52_274_548, 84_002_317, 86_001_456,
