@@ -40,7 +40,7 @@ pub use self::start::Start;
 pub use self::views::Views;
 use crate::config::{Identity, ProtocolConfig};
 use crate::context::{Context, Signal, StoreStatus};
-use crate::dissemination::{self, Dissemination};
+use crate::dissemination::{self, Dissemination, Refetch};
 use crate::durability::{Durability, WantedHolders};
 use crate::erasure_table::ErasureTable;
 use crate::erasures::{ErasureSource, Erasures};
@@ -216,7 +216,7 @@ impl Peer {
                 registers::request_untrusted(links, ctx);
                 dissemination.trust_changed();
                 sync.sweeps.forget_all();
-                self.release_quarantine(false);
+                self.release_quarantine(Refetch::Later);
             }
             Input::CertificateChanged => membership.sign_record(SignReason::Update, ctx),
             Input::Addresses { addresses } => {
@@ -356,7 +356,7 @@ impl Peer {
             Timer::Holds => dissemination.confirm_stored(links, ctx),
             Timer::FlowControl => submissions.start_delayed(links.count_backlog(ctx), ctx),
             Timer::Undecided => submissions.start_undecided(links.count_backlog(ctx), ctx),
-            Timer::Quarantine => self.release_quarantine(true),
+            Timer::Quarantine => self.release_quarantine(Refetch::AtOnce),
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => {
                 durability.retention.expire(links, ctx);
@@ -380,12 +380,11 @@ impl Peer {
         }
     }
 
-    /// Verifies quarantined transactions again, because trust may have changed. `may_refetch`: those that stay untrusted are requested
-    /// again, in case they have a new signature.
-    fn release_quarantine(&mut self, may_refetch: bool) {
+    /// Verifies quarantined transactions again, because trust may have changed. `refetch` applies to those that stay untrusted.
+    fn release_quarantine(&mut self, refetch: Refetch) {
         let Self { context: ctx, links, dissemination, trust, .. } = self;
         for (push, from) in trust.release_quarantine(ctx) {
-            dissemination.reconsider(push, from, may_refetch, links, ctx);
+            dissemination.reconsider(push, from, refetch, links, ctx);
         }
     }
 }

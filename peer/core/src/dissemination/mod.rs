@@ -30,6 +30,7 @@ use self::neighbours::offer_interval;
 use self::receiver::{Receiver, download, offers, verification};
 use self::sender::{FetchRequest, Sender};
 use self::tables::bodies::Bodies;
+pub(crate) use self::tables::intake::Refetch;
 use self::tables::intake::{Intake, VerifiedPart};
 use self::tables::misses::LossEstimate;
 use self::tables::references::CertificateDigests;
@@ -168,12 +169,12 @@ impl Dissemination {
         &mut self,
         push: Push,
         from: PeerId,
-        may_refetch: bool,
+        refetch: Refetch,
         links: &Links,
         ctx: &mut Context,
     ) {
         let (tables, _, receiver) = &mut self.split();
-        receiver.reconsider(push, from, may_refetch, tables, links, ctx);
+        receiver.reconsider(push, from, refetch, tables, links, ctx);
     }
 
     /// Handles a newly established link, which may lead to a holder of a body that is being fetched.

@@ -22,7 +22,7 @@ pub(crate) use self::fetcher::fetch_lost;
 use self::origins::OriginSequences;
 use self::verification::{REFUSED_FOR, acknowledge_all};
 use super::sender::Sender;
-use super::tables::intake::Incoming;
+use super::tables::intake::{Incoming, Refetch};
 use super::tables::seen::TransactionStatus;
 use super::tables::{DisseminationOperation, Tables};
 use crate::context::{Context, Signal};
@@ -257,7 +257,7 @@ impl Receiver {
         &mut self,
         push: Push,
         from: PeerId,
-        may_refetch: bool,
+        refetch: Refetch,
         tables: &mut Tables<'_>,
         links: &Links,
         ctx: &mut Context,
@@ -266,7 +266,7 @@ impl Receiver {
         // The original hop count no longer means anything, and the chunks that followed the push were dropped.
         let push = Push::plain(push.envelope, push.body, push.rows, 0);
         let mut incoming = Incoming::new(push, from, None);
-        incoming.may_refetch = may_refetch;
+        incoming.refetch = refetch;
         self.admit(incoming, true, tables, links, ctx);
     }
 

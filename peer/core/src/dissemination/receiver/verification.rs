@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::download;
 use crate::context::{Context, Signal};
 use crate::dissemination::sender::Sender;
-use crate::dissemination::tables::intake::{Incoming, VerifiedPart};
+use crate::dissemination::tables::intake::{Incoming, Refetch, VerifiedPart};
 use crate::dissemination::tables::{DisseminationOperation, Tables};
 use crate::event::{Event, EvidenceKind, Output, Verdict, Verifiable};
 use crate::links::Links;
@@ -104,11 +104,9 @@ pub(crate) fn finish(
         }
         Verdict::Untrusted(reason) => {
             let until = net.ctx.now.time + REFUSED_FOR;
-            if incoming.may_refetch {
-                // Other peers may hold a newer signature by now, so reconciliation must be free to request the transaction.
-                tables.seen.release(&id);
-            } else {
-                tables.seen.refused(id, published, until);
+            match incoming.refetch {
+                Refetch::Later => tables.seen.refused(id, published, until),
+                Refetch::AtOnce => tables.seen.release(&id),
             }
             // Quarantined and not acknowledged, or its origin would count this peer as a holder.
             if let Some(incoming) = tables.intake.remove(&id) {

@@ -34,6 +34,15 @@ const ALTERNATES_MAX: usize = 2;
 /// dropped, and requested later.
 const EARLY_CHUNK_BUFFERS_MAX: usize = 256;
 
+/// When a transaction whose signer is not trusted may be requested again.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Refetch {
+    /// After its refusal has expired.
+    Later,
+    /// It has waited in the quarantine, so other peers may hold a newer signature by now.
+    AtOnce,
+}
+
 /// An arriving transaction.
 #[derive(Debug, Clone)]
 pub(crate) struct Incoming {
@@ -49,8 +58,8 @@ pub(crate) struct Incoming {
     pub(crate) verified: VerifiedPart,
     /// This peer stores it already: its origin has published it again with a later date, and only the signature is new.
     pub(crate) is_stored: bool,
-    /// If the signer is not trusted, the transaction may be requested again at once.
-    pub(crate) may_refetch: bool,
+    /// Applies if the signer turns out not to be trusted.
+    pub(crate) refetch: Refetch,
     /// [`Intake::trust_changes`] when its signature check began.
     pub(crate) checked_under: u64,
     /// Links whose remote peer has asked whether this peer stores the transaction.
@@ -77,7 +86,7 @@ impl Incoming {
             acks: ack.into_iter().collect(),
             verified: VerifiedPart::Nothing,
             is_stored: false,
-            may_refetch: false,
+            refetch: Refetch::Later,
             checked_under: 0,
             asked: Vec::new(),
             promised: Vec::new(),
