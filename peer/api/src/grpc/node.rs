@@ -87,9 +87,9 @@ impl NodeService {
         let submission =
             CompleteSubmission { register, body, headers, idempotency_key, submitted, level, privacy };
         let durable = submit::accept(&context, &self.api.holder_waits, submission, None, || ()).await?;
-        let response = durable.response(&context.node).await;
-        let metadata = MetadataMap::from_headers(submit::failover_headers([&response]));
-        Ok(Response::from_parts(metadata, response, Extensions::new()))
+        let answer = durable.answer(&context.node).await;
+        let metadata = MetadataMap::from_headers(submit::failover_headers([&answer]));
+        Ok(Response::from_parts(metadata, answer.response, Extensions::new()))
     }
 
     fn submit_many(

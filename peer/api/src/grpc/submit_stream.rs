@@ -24,7 +24,7 @@ use crate::error::ApiError;
 use crate::publish::ack_level::AckLevel;
 use crate::publish::body_budget::{PART_TIMEOUT, part_timed_out};
 use crate::publish::pipeline::Pipeline;
-use crate::publish::submit::CompleteSubmission;
+use crate::publish::submit::{CompleteSubmission, SubmissionAnswer};
 use crate::state::LocalApi;
 
 /// Request metadata that sets the window: how many submissions may wait to become durable, and how many more may wait for other peers to
@@ -101,9 +101,11 @@ async fn run(
         tokio::select! {
             biased;
             // Fails if the client has gone, which ends this function.
-            Some(response) = responses.next() => drop(answers.send(Ok(response)).await),
+            Some(SubmissionAnswer { response, .. }) = responses.next() => {
+                drop(answers.send(Ok(response)).await);
+            }
             next = durable.next(), if responses.len() < window => match next {
-                Some(Ok(submission)) => responses.push_back(submission.response(&context.node)),
+                Some(Ok(submission)) => responses.push_back(submission.answer(&context.node)),
                 Some(Err(error)) => break Some(error),
                 None => break None,
             },
@@ -115,7 +117,7 @@ async fn run(
     }
     let later = durable.map(|later| later.map_or_else(|_| "-".to_owned(), |later| later.id().to_string()));
     let later: Vec<String> = later.collect().await;
-    while let Some(response) = responses.next().await {
+    while let Some(SubmissionAnswer { response, .. }) = responses.next().await {
         drop(answers.send(Ok(response)).await);
     }
     if let Some(error) = error {

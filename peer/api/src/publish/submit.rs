@@ -1,5 +1,5 @@
 //! The path of a submission, for REST and gRPC. `accept` checks the caller's rights, passes the transaction to the node and returns when it
-//! is durable. `DurableSubmission::response` then waits until as many other peers have stored it (its holders) as the caller has asked
+//! is durable. `DurableSubmission::answer` then waits until as many other peers have stored it (its holders) as the caller has asked
 //! for: the acknowledgement level.
 //!
 //! If the wait ends first, the response says `pending`; the transaction is accepted in each case.
@@ -48,14 +48,22 @@ pub(crate) struct DurableSubmission {
     _wait_share: Option<Reservation>,
 }
 
+/// What the caller of an accepted submission is told.
+#[derive(Debug)]
+pub(crate) struct SubmissionAnswer {
+    pub(crate) response: v1::SubmitResponse,
+    /// The transaction is pending and dated in the future, so a retry at this peer cannot succeed.
+    is_stranded: bool,
+}
+
 impl DurableSubmission {
     /// The id of the transaction.
     pub(crate) fn id(&self) -> TxId {
         self.accepted.id
     }
 
-    /// The response, once the level is reached or the wait is over.
-    pub(crate) async fn response(self, node: &NodeHandle) -> v1::SubmitResponse {
+    /// The answer, once the level is reached or the wait is over.
+    pub(crate) async fn answer(self, node: &NodeHandle) -> SubmissionAnswer {
         let Accepted { id, duplicate, published_unix_ms, is_private, .. } = self.accepted;
         let AckLevel { holders: wanted, outside, wait } = self.level;
         let holders = match outside {
@@ -72,7 +80,7 @@ impl DurableSubmission {
             self.warning.as_deref().into_iter().chain(is_stranded.then_some(STRANDED)).collect();
         let (private, warning) = (Some(is_private), warnings.join("; "));
         let other_register = self.other_register;
-        v1::SubmitResponse {
+        let response = v1::SubmitResponse {
             id,
             duplicate,
             published_unix_ms,
@@ -83,14 +91,15 @@ impl DurableSubmission {
             other_register,
             outside: outside.map(|domain| domain.as_str().to_owned()),
             headers_accepted: self.has_headers,
-        }
+        };
+        SubmissionAnswer { response, is_stranded }
     }
 }
 
-/// The headers or gRPC metadata for these responses. They send the client to another peer if a retry at this one cannot succeed.
-pub(crate) fn failover_headers<'a>(responses: impl IntoIterator<Item = &'a v1::SubmitResponse>) -> HeaderMap {
+/// The headers or gRPC metadata for these answers. They send the client to another peer if a retry at this one cannot succeed.
+pub(crate) fn failover_headers<'a>(answers: impl IntoIterator<Item = &'a SubmissionAnswer>) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    if responses.into_iter().any(|response| response.warning.ends_with(STRANDED)) {
+    if answers.into_iter().any(|answer| answer.is_stranded) {
         headers.insert("sorcha-alone", HeaderValue::from_static("true"));
     }
     headers

@@ -72,7 +72,7 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
         )
         .await
         .expect("accepted")
-        .response(&peer.node)
+        .answer(&peer.node)
         .await
     };
     let room = async {

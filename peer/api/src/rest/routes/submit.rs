@@ -120,9 +120,10 @@ async fn read_and_submit(
         privacy,
     };
     let durable = submit::accept(context, &api.holder_waits, submission, None, || ()).await?;
-    let response = durable.response(&context.node).await;
+    let answer = durable.answer(&context.node).await;
+    let failover = submit::failover_headers([&answer]);
+    let response = answer.response;
     let location = format!("/v1/transactions/{}", hex::encode(&response.id));
-    let failover = submit::failover_headers([&response]);
     Ok((status_of(&response), [(header::LOCATION, location)], failover, Json(response)).into_response())
 }
 

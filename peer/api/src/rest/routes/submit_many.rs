@@ -20,7 +20,9 @@ use crate::error::ApiError;
 use crate::publish::ack_level::{AckLevel, HolderWaits};
 use crate::publish::body_budget::BufferedBody;
 use crate::publish::pipeline::{Pipeline, is_temporary};
-use crate::publish::submit::{CompleteSubmission, DurableSubmission, failover_headers, read_caller_time};
+use crate::publish::submit::{
+    CompleteSubmission, DurableSubmission, SubmissionAnswer, failover_headers, read_caller_time,
+};
 use crate::rest::extractors::parse_json;
 use crate::rest::query::Query;
 use crate::rest::route::{ApiState, Route};
@@ -66,11 +68,9 @@ async fn submit_many(
         accept_all(&context, &api.holder_waits, list.submissions, level, read_caller_time(&headers)).await;
     drop(request);
     repeat_temporary_refusal(&mut outcomes);
-    let results = join_all(outcomes.into_iter().map(|outcome| await_result(&context.node, outcome))).await;
-    let failover = failover_headers(results.iter().filter_map(|result| match result {
-        SubmissionResult::Accepted(accepted) => Some(&accepted.response),
-        SubmissionResult::Refused(_) => None,
-    }));
+    let answers = join_all(outcomes.into_iter().map(|outcome| await_answer(&context.node, outcome))).await;
+    let failover = failover_headers(answers.iter().flatten());
+    let results = answers.into_iter().map(into_result).collect();
     Ok((failover, Json(SubmissionResults { results })))
 }
 
@@ -126,10 +126,13 @@ fn repeat_temporary_refusal(outcomes: &mut [Outcome]) {
     }
 }
 
-async fn await_result(node: &NodeHandle, outcome: Outcome) -> SubmissionResult {
-    match outcome {
-        Ok(durable) => {
-            let response = durable.response(node).await;
+async fn await_answer(node: &NodeHandle, outcome: Outcome) -> Result<SubmissionAnswer, ApiError> {
+    Ok(outcome?.answer(node).await)
+}
+
+fn into_result(answer: Result<SubmissionAnswer, ApiError>) -> SubmissionResult {
+    match answer {
+        Ok(SubmissionAnswer { response, .. }) => {
             SubmissionResult::Accepted(AcceptedSubmission { status: status_of(&response).as_u16(), response })
         }
         Err(error) => SubmissionResult::Refused(error.problem()),
