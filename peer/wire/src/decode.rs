@@ -346,6 +346,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
         | Body::Reports(_)
         | Body::Relay(_)
         | Body::PushGroup(_)
+        | Body::ExpiredNumbers(_)
         | Body::CursorExchange(_) => Message::Unknown,
     })
 }

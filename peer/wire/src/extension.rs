@@ -24,6 +24,8 @@ pub enum Extension {
     RemovalReports,
     /// Steps towards a link between two peers that cannot be dialled.
     Traversal,
+    /// The sequence numbers that retention has removed.
+    ExpiredNumbers,
 }
 
 impl Extension {
@@ -40,6 +42,7 @@ impl Extension {
             Self::ErasureExchange => &[43],
             Self::RemovalReports => &[44],
             Self::Traversal => &[45],
+            Self::ExpiredNumbers => &[46],
         }
     }
 
