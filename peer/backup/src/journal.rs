@@ -51,6 +51,8 @@ pub(crate) struct Journal {
     pub(crate) lost_series: BTreeSet<String>,
     pub(crate) accepted_losses: BTreeSet<String>,
     pub(crate) accepted_items: BTreeSet<u64>,
+    /// Whether the loss of entries was accepted. Any definition of a register may then be missing or outdated.
+    pub(crate) has_given_up_entries: bool,
     /// When each entry was written, by its id.
     written_unix_ms: BTreeMap<u64, u64>,
     replaced_ids: BTreeSet<u64>,
@@ -180,6 +182,7 @@ impl Journal {
         self.known_series.extend(entry.known_series);
         self.expired_series.extend(entry.expired_series);
         self.lost_series.extend(entry.lost_series);
+        self.has_given_up_entries |= entry.accepted_losses.iter().any(|words| words == LOST_ENTRIES);
         self.accepted_losses.extend(entry.accepted_losses);
         self.accepted_items.extend(entry.accepted_items);
         self.replaced_ids.extend(entry.replaced_ids);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_proto::v1::BackedUpRegister;
 
-use crate::journal::{ErasedIds, LOST_ENTRIES};
+use crate::journal::ErasedIds;
 use crate::loaded::LoadedSeries;
 use crate::pack::mark_transaction;
 use crate::verdict::mark_register;
@@ -32,7 +32,7 @@ impl GivenUp {
         let registers = &names(true) - &names(false);
         let erasures = journals().flat_map(|it| &it.erasures).filter(|(mark, _)| marks.contains(*mark));
         let erased = ErasedIds::of(erasures.map(|(_, erasure)| erasure));
-        let surviving = journals().any(|it| it.accepted_losses.contains(LOST_ENTRIES)).then(|| names(false));
+        let surviving = journals().any(|it| it.has_given_up_entries).then(|| names(false));
         Self { marks, registers, surviving, erased }
     }
 
