@@ -142,9 +142,7 @@ impl<'a> Backup<'a> {
         restored
             .warnings
             .extend(remarks.filter(|it| KINDS_SHOWN.contains(&it.kind.as_str())).map(describe_finding));
-        if restored.given_up > 0 {
-            restored.warnings.push(format!("{} transactions were not restored, because they or the definitions that they need were accepted as lost", restored.given_up));
-        }
+        restored.warnings.extend(restored.describe_given_up());
         if args.revoked_only {
             // Every peer is offered these transactions, whichever registers it holds.
             restored.refusals.retain(|refusal| !["not-held", "register"].contains(&refusal.cause.as_str()));

@@ -171,6 +171,10 @@ fn add_further_peer(mut sum: Restored, further: Restored) -> Restored {
     sum.void += further.void;
     sum.registers += further.registers;
     sum.erasures += further.erasures;
+    let outdated = sum.describe_given_up();
+    sum.warnings.retain(|warning| Some(warning) != outdated.as_ref());
+    sum.given_up += further.given_up;
+    sum.warnings.extend(sum.describe_given_up());
     sum.add_refusals(further.refusals);
     if sum.damage.is_empty() {
         sum.damage = further.damage;
@@ -201,6 +205,13 @@ mod tests {
                 assert_eq!(&plan.last().unwrap().0, expected);
             }
         }
+    }
+
+    #[test]
+    fn one_warning_counts_what_all_temporary_peers_have_given_up() {
+        let results = [0, 2, 3].map(|given_up| Restored { given_up, ..Restored::default() });
+        let warnings = results.into_iter().reduce(add_further_peer).unwrap().warnings;
+        assert!(warnings.len() == 1 && warnings[0].starts_with("5 transactions"), "{warnings:?}");
     }
 
     #[test]

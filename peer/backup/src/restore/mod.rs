@@ -11,6 +11,7 @@
 
 mod backup;
 mod copies;
+mod definitions;
 mod drill;
 mod given_up;
 mod initial;

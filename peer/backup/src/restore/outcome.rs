@@ -80,6 +80,13 @@ impl Restored {
         }
     }
 
+    /// The warning about the transactions that belong to an accepted loss, if the peer has refused any.
+    pub(super) fn describe_given_up(&self) -> Option<String> {
+        let cause = "they or the definitions that they need were accepted as lost";
+        (self.given_up > 0)
+            .then(|| format!("{} transactions were not restored, because {cause}", self.given_up))
+    }
+
     pub(crate) fn is_complete(&self) -> bool {
         self.check_complete().is_ok()
     }

@@ -41,9 +41,9 @@ pub(super) async fn restore_records(
         .flat_map(|journal| &journal.erasures)
         .filter(|(_, it)| selection.has_register(&it.signed.erasure.name))
         .collect();
-    let erasures = erasures.into_iter().map(|(mark, it)| {
-        (selection.given_up.has_erasure(*mark, &it.signed.erasure.name), erasure::to_proto(&it.signed))
-    });
+    let erasures = erasures
+        .into_iter()
+        .map(|(mark, it)| (selection.given_up.has_erasure(*mark), erasure::to_proto(&it.signed)));
     let with_loss = |register: BackedUpRegister| (selection.given_up.has_register(&register), register);
 
     let mut sender = RecordSender { target, refusals: Vec::new() };

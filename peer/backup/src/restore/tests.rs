@@ -8,16 +8,20 @@ use jiff::Timestamp;
 use prost::Message as _;
 use sorcha_cli::Failure;
 use sorcha_peer_core::failover::{CursorIdentity, CursorReplica};
+use sorcha_peer_core::types::PeerId;
 use sorcha_peer_wire::{decode_replica, encode_replica};
 use sorcha_pki::authority::ROOT_VALIDITY;
 use sorcha_pki::{Authority, IssueRequest, certificates_from_pem};
 use sorcha_proto::v1::{
-    BackupCheckpoint, BackupJournalEntry, BackupRecords, BackupSource, BatchedTransaction, RestoreRefusal,
-    RestoreResult, RestoreState, TransactionBatch, TransactionHeader,
+    BackedUpRegister, BackupCheckpoint, BackupJournalEntry, BackupRecords, BackupSource, BatchedTransaction,
+    RestoreRefusal, RestoreResult, RestoreState, SignedDeclaration, SignedErasure, TransactionBatch,
+    TransactionHeader,
 };
+use sorcha_registers::{Declaration, Edit, Erasure, RegisterId, Roles, encode};
 use tempfile::TempDir;
 
 use super::backup::Backup;
+use super::given_up::GivenUp;
 use super::initial::restore_awaiting_roles;
 use super::outcome::Restored;
 use super::revocations::{Revocations, SignerStanding};
@@ -30,6 +34,7 @@ use crate::options::{LocationArgs, RestoreArgs};
 use crate::pack::Pack;
 
 const PEER: &str = "spiffe://example.org/ledger/a";
+const FOUNDER: &str = "spiffe://example.org/ledger/b";
 
 #[derive(Default)]
 struct RecordingPeer {
@@ -160,7 +165,7 @@ impl TestBackup {
     async fn write_pack(&self, loaded: &mut LoadedSeries, (after, until): (u64, u64)) {
         let transaction = |position| {
             let header = TransactionHeader {
-                origin: Bytes::from_static(&[1; 32]),
+                origin: Bytes::copy_from_slice(PeerId::of_uri(PEER).as_bytes()),
                 body_root: Bytes::from_static(&[2; 32]),
                 sequence: position,
                 ..self.header.clone()
@@ -394,4 +399,58 @@ async fn transactions_are_given_up_with_the_lost_definition_of_their_register() 
     let restored = backup.restore(&peer, &args).await.unwrap();
     assert!(restored.is_complete(), "{restored:?}");
     assert!(restored.warnings.iter().any(|it| it.starts_with("2 transactions were not restored")));
+}
+
+/// A definition of one register, in which these peers have all roles.
+fn define_register(members: &[&str]) -> (RegisterId, BackedUpRegister) {
+    let founded = Declaration::founded("ledger", "example.org/orders", FOUNDER, [1; 16]);
+    let mut edit = Edit::of(&founded);
+    for uri in members {
+        edit.members.insert((*uri).to_owned(), Roles { is_writer: true, is_owner: true });
+    }
+    let declarations = vec![SignedDeclaration {
+        declaration: encode(&founded.edited(&edit, FOUNDER, 1).unwrap()),
+        signature: Bytes::from_static(&[1; 64]),
+        certificate: issue_certificate(),
+    }];
+    let name = founded.name.clone();
+    (founded.id(), BackedUpRegister { name, declarations, member: true, ..BackedUpRegister::default() })
+}
+
+#[tokio::test]
+async fn only_what_an_outdated_definition_does_not_allow_is_given_up() {
+    for (members, is_given_up) in [(vec![FOUNDER], true), (vec![FOUNDER, PEER], false)] {
+        let (id, register) = define_register(&members);
+        let header = TransactionHeader {
+            register: "\0".to_owned(),
+            private_id: Bytes::copy_from_slice(&id.0),
+            private_name: register.name.clone(),
+            ..TransactionHeader::default()
+        };
+        let backup = TestBackup { header, ..TestBackup::create().await };
+        let erasure = Erasure {
+            network: "ledger".to_owned(),
+            register: id,
+            name: register.name.clone(),
+            signer: PEER.to_owned(),
+            issued_unix_ms: 1,
+            reason: "asked".to_owned(),
+            ids: vec![[7; 32]],
+        };
+        let (signature, certificate) = (Bytes::from_static(&[1; 64]), backup.certificate.clone());
+        let entry = BackupJournalEntry {
+            registers: vec![register],
+            erasures: vec![SignedErasure { erasure: erasure.encode(), signature, certificate }],
+            accepted_losses: vec![LOST_ENTRIES.to_owned()],
+            ..BackupJournalEntry::default()
+        };
+        let mut loaded = backup.write_series("root", (10, 20), &[(0, 2)]).await;
+        loaded.append(&backup.repository, entry, 30).await.unwrap();
+
+        let peer = RecordingPeer { lacks_register: true, ..RecordingPeer::default() };
+        let restored = backup.restore(&peer, &RestoreArgs::default()).await.unwrap();
+        assert_eq!(restored.refusals.is_empty(), is_given_up, "{restored:?}");
+        let mark = *loaded.journal.erasures.keys().next().unwrap();
+        assert_eq!(GivenUp::of(&[&loaded]).has_erasure(mark), is_given_up);
+    }
 }

@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::types::PeerId;
-use sorcha_proto::declaration;
-use sorcha_proto::v1::BackedUpRegister;
 use sorcha_registers::{Declaration, RegisterId, TransactionNumber};
 
+use super::definitions::merge_definitions;
 use crate::loaded::LoadedSeries;
 
 /// The last valid transaction of each writer whose removal is final, if any is valid.
@@ -23,7 +22,7 @@ impl FinalRemovals {
         sources.sort_by_key(|it| it.checkpoint.written_unix_ms.max(it.series.name.started_unix_ms));
         let registers = sources.iter().flat_map(|source| source.journal.registers.values());
         let latest: BTreeMap<RegisterId, Declaration> =
-            registers.filter_map(merge_declarations).map(|it| (it.id(), it)).collect();
+            registers.flat_map(|register| merge_definitions([register])).collect();
         let mut last_valid = BTreeMap::new();
         for (id, register) in &latest {
             for peer in register.peers() {
@@ -40,9 +39,4 @@ impl FinalRemovals {
         let last_valid = header.private.and_then(|id| self.0.get(&(id, header.origin)));
         last_valid.is_some_and(|last_valid| Some(header.number()) > *last_valid)
     }
-}
-
-fn merge_declarations(register: &BackedUpRegister) -> Option<Declaration> {
-    let decoded = register.declarations.iter().filter_map(|signed| declaration::from_proto(signed).ok());
-    decoded.map(|signed| Declaration::clone(&signed.declaration)).reduce(|all, next| all.merged(&next))
 }

@@ -1,0 +1,20 @@
+//! Merges the signed declarations of private registers into one definition each.
+
+use std::collections::BTreeMap;
+
+use sorcha_proto::declaration;
+use sorcha_proto::v1::BackedUpRegister;
+use sorcha_registers::{Declaration, RegisterId};
+
+/// What the declarations of each register say together. Two registers of one name stay apart.
+pub(super) fn merge_definitions<'a>(
+    registers: impl IntoIterator<Item = &'a BackedUpRegister>,
+) -> BTreeMap<RegisterId, Declaration> {
+    let mut merged: BTreeMap<RegisterId, Declaration> = BTreeMap::new();
+    let encoded = registers.into_iter().flat_map(|register| &register.declarations);
+    for signed in encoded.filter_map(|it| declaration::from_proto(it).ok()) {
+        let new = &*signed.declaration;
+        merged.entry(new.id()).and_modify(|known| *known = known.merged(new)).or_insert_with(|| new.clone());
+    }
+    merged
+}
