@@ -11,6 +11,7 @@ use sorcha_proto::v1::{
     BackupRecords, BackupSource, CursorUpdate, RestoreRefusal, RestoreResult, RestoreState, TransactionBatch,
 };
 use sorcha_proto::{declaration, erasure};
+use sorcha_registers::RegisterId;
 
 use super::network::{Item, Network};
 use super::signer::PEERS;
@@ -60,6 +61,10 @@ impl<'a> ModelTarget<'a> {
 impl RestoreTarget for ModelTarget<'_> {
     async fn describe_target(&self) -> Result<BackupSource, Failure> {
         Ok(BackupSource { uri: PEERS[0].to_owned(), ..BackupSource::default() })
+    }
+
+    async fn list_memberships(&self) -> Result<Vec<RegisterId>, Failure> {
+        Ok(Vec::new())
     }
 
     async fn accept_expired(&self) -> Result<(), Failure> {

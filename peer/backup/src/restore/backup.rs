@@ -9,7 +9,7 @@ use sorcha_proto::v1::BackupFinding;
 
 use super::copies::{describe_copies, is_restored};
 use super::outcome::Restored;
-use super::records::restore_records;
+use super::records::{restore_cursors, restore_records};
 use super::revocations::describe_missing_revocations;
 use super::selection::Selection;
 use super::target::RestoreTarget;
@@ -25,6 +25,8 @@ use crate::verdict::{Evidence, describe_finding, judge};
 const LISTINGS_MAX: usize = 100;
 /// The kinds of the verdict's warnings and notes that bear on what a restore brings back.
 const KINDS_SHOWN: [&str; 3] = ["accepted", "hidden", "versions"];
+const LIMITED_CURSORS: &str = "the cursors lack their progress in private registers of which this peer is not a member: if you make it \
+                               a member, restore again before your applications read those registers";
 
 /// A backup that is ready to be restored.
 pub(crate) struct Backup<'a> {
@@ -95,17 +97,25 @@ impl<'a> Backup<'a> {
         let mut sender =
             TransactionSender::start(target, Restored { unknown_registers, ..Restored::default() }).await?;
         for _ in 0..LISTINGS_MAX {
-            let mut sources = self.sources(args);
+            let sources = self.sources(args);
             let selection = Selection::new(args, &peer, &sources);
             // The packs of a new listing may need new declarations and erasures.
             let refusals =
                 Box::pin(restore_records(target, &sources, &selection, &mut sender.restored)).await?;
-            sources.retain(|source| !self.evidence.is_half_deleted(source));
-            let faults = sender.send_series(self.repository, &sources, &selection, &mut on_progress).await?;
+            let mut cursor_refusals =
+                Box::pin(restore_cursors(target, &sources, &selection, &mut sender.restored)).await?;
+            let mut whole = sources.clone();
+            whole.retain(|source| !self.evidence.is_half_deleted(source));
+            let faults = sender.send_series(self.repository, &whole, &selection, &mut on_progress).await?;
+            if sender.restored.has_limited_cursors {
+                // The peer may have become a member meanwhile, and have stored transactions that its cursors must skip.
+                cursor_refusals =
+                    Box::pin(restore_cursors(target, &sources, &selection, &mut sender.restored)).await?;
+            }
             let is_outdated = faults.iter().any(|(_, _, fault)| *fault == ObjectFault::Gone);
             self.note_faults(faults);
             if !is_outdated {
-                sender.restored.add_refusals(refusals);
+                sender.restored.add_refusals(refusals.into_iter().chain(cursor_refusals));
                 let restored = self.add_verdict(sender.finish().await?, args);
                 target.finish_restore(args.is_partial() || !restored.is_complete()).await?;
                 return Ok(restored);
@@ -143,6 +153,10 @@ impl<'a> Backup<'a> {
             .warnings
             .extend(remarks.filter(|it| KINDS_SHOWN.contains(&it.kind.as_str())).map(describe_finding));
         restored.warnings.extend(restored.describe_given_up());
+        // A drill restores such registers into further peers.
+        if restored.has_limited_cursors && args.registers_elsewhere.is_empty() {
+            restored.warnings.push(LIMITED_CURSORS.to_owned());
+        }
         if args.revoked_only {
             // Every peer is offered these transactions, whichever registers it holds.
             restored.refusals.retain(|refusal| !["not-held", "register"].contains(&refusal.cause.as_str()));

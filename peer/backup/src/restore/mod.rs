@@ -11,6 +11,7 @@
 
 mod backup;
 mod copies;
+mod cursors;
 mod definitions;
 mod drill;
 mod given_up;

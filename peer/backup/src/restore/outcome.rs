@@ -35,6 +35,9 @@ pub(crate) struct Restored {
     pub(crate) registers: u64,
     pub(crate) erasures: u64,
     pub(crate) cursors: u64,
+    /// The cursors lack their progress in a private register of which the peer is not a member.
+    #[serde(skip)]
+    pub(crate) has_limited_cursors: bool,
     pub(crate) refusals: Vec<RestoreRefusal>,
     /// What the backup has lost, each as a sentence.
     pub(crate) damage: Vec<String>,

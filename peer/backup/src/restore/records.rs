@@ -3,13 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use prost::Message;
 use sorcha_cli::Failure;
-use sorcha_peer_wire::decode_replica;
 use sorcha_proto::erasure;
 use sorcha_proto::v1::{BackedUpRegister, BackupRecords, RestoreRefusal};
 
+use super::cursors::select_cursors;
 use super::outcome::Restored;
 use super::selection::Selection;
 use super::target::RestoreTarget;
@@ -17,10 +16,8 @@ use crate::loaded::LoadedSeries;
 
 /// Bytes of declarations, erasures or cursors in one request.
 const PAGE_BYTES: usize = 2 * 1024 * 1024;
-/// In the stored name of a cursor that fails over, after that of its application.
-const FAILOVER_SEPARATOR: char = '/';
 
-/// Sends the selected records, sets their counts in `restored`, and returns what the peer has refused.
+/// Sends the selected declarations and erasures, sets their counts in `restored`, and returns what the peer has refused.
 pub(super) async fn restore_records(
     target: &impl RestoreTarget,
     sources: &[&LoadedSeries],
@@ -51,27 +48,24 @@ pub(super) async fn restore_records(
     restored.registers = sender.send(latest.into_iter().map(with_loss), |page| &mut page.registers).await?;
     sender.send(earlier.into_iter().map(with_loss), |page| &mut page.registers).await?;
     restored.erasures = sender.send(erasures, |page| &mut page.erasures).await?;
-    if selection.has_cursors() {
-        let cursors = select_cursors(sources, selection.uri).into_values().map(|cursor| (false, cursor));
-        restored.cursors = sender.send(cursors, |page| &mut page.cursors).await?;
-    }
     Ok(sender.refusals)
 }
 
-/// Each cursor by name, from the latest checkpoint that has it. Of other peers only those that fail over: the rest belong to other
-/// applications, also where their names are equal.
-fn select_cursors(sources: &[&LoadedSeries], uri: &str) -> BTreeMap<String, Bytes> {
-    let mut sources = sources.to_vec();
-    sources.sort_by_key(|source| source.checkpoint.written_unix_ms.max(source.series.name.started_unix_ms));
-    let mut cursors = BTreeMap::new();
-    for LoadedSeries { series, checkpoint, .. } in sources {
-        let named = checkpoint
-            .cursors
-            .iter()
-            .filter_map(|encoded| Some((decode_replica(encoded).ok()?.0, encoded.clone())));
-        cursors.extend(named.filter(|(name, _)| series.name.is_of(uri) || name.contains(FAILOVER_SEPARATOR)));
+/// As [`restore_records`], for the cursors. The peer merges them, so they may be sent again.
+pub(super) async fn restore_cursors(
+    target: &impl RestoreTarget,
+    sources: &[&LoadedSeries],
+    selection: &Selection<'_>,
+    restored: &mut Restored,
+) -> Result<Vec<RestoreRefusal>, Failure> {
+    let mut sender = RecordSender { target, refusals: Vec::new() };
+    if selection.has_cursors() {
+        let selected = select_cursors(target, sources, selection.uri).await?;
+        restored.has_limited_cursors = selected.is_limited;
+        let cursors = selected.encoded.into_iter().map(|cursor| (false, cursor));
+        restored.cursors = sender.send(cursors, |page| &mut page.cursors).await?;
     }
-    cursors
+    Ok(sender.refusals)
 }
 
 struct RecordSender<'a, T> {

@@ -4,13 +4,16 @@ use std::time::Duration;
 
 use sorcha_cli::Failure;
 use sorcha_client::Client;
+use sorcha_proto::v1::read_records_request::Kind;
 use sorcha_proto::v1::{
     AcceptExpiredRequest, BackupRecords, BackupSource, FinishRestoreRequest, ReadRestoreStateRequest,
     RestoreResult, RestoreState, TransactionBatch,
 };
+use sorcha_registers::RegisterId;
 use tonic::{Code, Response, Status};
 
-use crate::calls::{answer, describe};
+use super::definitions::merge_definitions;
+use crate::calls::{Peer as _, answer, describe};
 
 /// How often, and after which pause, a batch is sent again that the peer's store was too busy for.
 const BUSY_RETRIES_MAX: usize = 10;
@@ -19,6 +22,8 @@ const BUSY_PAUSE: Duration = Duration::from_millis(300);
 /// The peer into which a backup is restored. `backup.proto` describes each call.
 pub(crate) trait RestoreTarget {
     async fn describe_target(&self) -> Result<BackupSource, Failure>;
+    /// The private registers of which the peer is a member now, from `ReadRecords`.
+    async fn list_memberships(&self) -> Result<Vec<RegisterId>, Failure>;
     async fn accept_expired(&self) -> Result<(), Failure>;
     async fn restore_records(&self, records: BackupRecords) -> Result<RestoreResult, Failure>;
     async fn restore_transactions(&self, batch: TransactionBatch) -> Result<RestoreResult, Failure>;
@@ -30,6 +35,18 @@ pub(crate) trait RestoreTarget {
 impl RestoreTarget for Client {
     async fn describe_target(&self) -> Result<BackupSource, Failure> {
         describe(self, 0).await
+    }
+
+    async fn list_memberships(&self) -> Result<Vec<RegisterId>, Failure> {
+        let (mut ids, mut page) = (Vec::new(), String::new());
+        loop {
+            let records = self.read_records(Kind::Registers, page).await?;
+            ids.extend(merge_definitions(records.registers.iter().filter(|it| it.member)).into_keys());
+            if records.next.is_empty() {
+                return Ok(ids);
+            }
+            page = records.next;
+        }
     }
 
     async fn accept_expired(&self) -> Result<(), Failure> {

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use prost::Message as _;
 use sorcha_cli::Failure;
-use sorcha_peer_core::failover::{CursorIdentity, CursorReplica};
+use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::failover::{CursorIdentity, CursorReplica, Stream};
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_wire::{decode_replica, encode_replica};
 use sorcha_pki::authority::ROOT_VALIDITY;
@@ -52,11 +53,17 @@ struct RecordingPeer {
     is_partial: Cell<bool>,
     /// It refuses every transaction, as if it did not know the register.
     lacks_register: bool,
+    /// It becomes a member of this register when the first transactions arrive.
+    joins: Option<RegisterId>,
 }
 
 impl RestoreTarget for RecordingPeer {
     async fn describe_target(&self) -> Result<BackupSource, Failure> {
         Ok(BackupSource { uri: PEER.to_owned(), ..BackupSource::default() })
+    }
+
+    async fn list_memberships(&self) -> Result<Vec<RegisterId>, Failure> {
+        Ok(self.joins.filter(|_| self.received.get() > 0).into_iter().collect())
     }
 
     async fn accept_expired(&self) -> Result<(), Failure> {
@@ -452,5 +459,40 @@ async fn only_what_an_outdated_definition_does_not_allow_is_given_up() {
         assert_eq!(restored.refusals.is_empty(), is_given_up, "{restored:?}");
         let mark = *loaded.journal.erasures.keys().next().unwrap();
         assert_eq!(GivenUp::of(&[&loaded]).has_erasure(mark), is_given_up);
+    }
+}
+
+#[tokio::test]
+async fn the_progress_of_another_peer_in_a_private_register_goes_only_to_a_member() {
+    // The last column has the number of streams in the cursor, each time that it is sent.
+    for (uri, members, is_joining, expected) in [
+        (FOUNDER, vec![FOUNDER], false, vec![1, 1]),
+        (FOUNDER, vec![FOUNDER], true, vec![1, 2]),
+        (FOUNDER, vec![FOUNDER, PEER], false, vec![2]),
+        (PEER, vec![FOUNDER], false, vec![2]),
+    ] {
+        let (backup, (id, register)) = (TestBackup::create().await, define_register(&members));
+        let mut cursor = CursorReplica::default();
+        for series in [Series::AllOpen, Series::Private(id)] {
+            cursor
+                .acknowledged
+                .add(Stream { incarnation: 1, origin: PeerId::of_uri(uri), series }, &[(1, 2)]);
+        }
+        let mut loaded = LoadedSeries::new(SeriesName::new(uri, 10, 0));
+        let entry = BackupJournalEntry { registers: vec![register], ..BackupJournalEntry::default() };
+        loaded.append(&backup.repository, entry, 10).await.unwrap();
+        backup.write_pack(&mut loaded, (0, 2)).await;
+        let cursors = vec![encode_replica("shop/orders", &cursor).into()];
+        let checkpoint =
+            BackupCheckpoint { uri: uri.to_owned(), position: 2, cursors, ..BackupCheckpoint::default() };
+        loaded.write_checkpoint(&backup.repository, checkpoint, 20).await.unwrap();
+
+        let peer = RecordingPeer { joins: is_joining.then_some(id), ..RecordingPeer::default() };
+        let restored = backup.restore(&peer, &RestoreArgs::default()).await.unwrap();
+        let sent = peer.cursors.take().into_iter().map(|encoded| decode_replica(&encoded).unwrap().1);
+        let streams: Vec<usize> = sent.map(|replica| replica.acknowledged.iter().count()).collect();
+        assert_eq!(streams, expected);
+        let has_warned = restored.warnings.iter().any(|it| it.starts_with("the cursors lack"));
+        assert_eq!(has_warned, expected.ends_with(&[1]));
     }
 }

@@ -157,6 +157,13 @@ impl CursorReplica {
         )
     }
 
+    /// The replica for a peer that may learn of only these private registers.
+    #[must_use]
+    pub fn limited_to(&self, shared: &BTreeSet<RegisterId>) -> Self {
+        let mut room = usize::MAX;
+        self.news_for(None, shared, &mut room).update.unwrap_or_default()
+    }
+
     /// What a remote peer lacks that has been sent `known`, is a member of the private registers `shared`, and has `room` bytes left in
     /// its message.
     ///
