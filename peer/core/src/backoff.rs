@@ -60,10 +60,23 @@ impl Retry {
         self.next = self.next.max(next);
     }
 
-    /// Allows one attempt by `latest` if the last one failed. If that fails too, the waits go on growing.
-    pub(crate) fn end_backoff(&mut self, latest: Time) {
+    /// Allows one attempt now if the last one failed. If that fails too, the waits go on growing.
+    pub(crate) fn end_backoff(&mut self, now: Time) {
         if self.failures > 0 {
-            self.next = self.next.min(latest);
+            self.next = self.next.min(now);
+        }
+    }
+
+    /// As [`Retry::end_backoff`], but the waits start short again.
+    pub(crate) fn restart_backoff(&mut self, now: Time) {
+        self.end_backoff(now);
+        self.failures = self.failures.min(1);
+    }
+
+    /// Halves the wait after a failure until it is at most `most`. Halving keeps the jitter.
+    pub(crate) fn shorten_backoff(&mut self, most: Duration, now: Time) {
+        while self.failures > 0 && self.next > now + most {
+            self.next = now + self.next.since(now) / 2;
         }
     }
 
@@ -98,6 +111,19 @@ mod tests {
     fn the_wait_when_cut_off_is_shared_by_the_addresses_and_grows_with_the_network() {
         let wait = |(peers, addresses)| cut_off_wait_max(peers, addresses).as_secs();
         assert_eq!([(3, 1), (3, 2), (1_000, 2)].map(wait), [4, 2, 250]);
+    }
+
+    #[test]
+    fn shortened_waits_of_many_peers_are_spread_evenly() {
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let mut per_half_second = [0; 9];
+        for _ in 0..10_000 {
+            let mut retry = Retry { failures: 99, next: Time::ZERO };
+            retry.failed(Time::ZERO, &mut rng);
+            retry.shorten_backoff(CUT_OFF_ROUND, Time::ZERO);
+            per_half_second[retry.next.since(Time::ZERO).as_millis() as usize / 500] += 1;
+        }
+        assert!(per_half_second.iter().all(|dials| *dials < 3_000), "{per_half_second:?}");
     }
 
     #[test]

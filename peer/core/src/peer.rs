@@ -46,7 +46,7 @@ use crate::erasure_table::ErasureTable;
 use crate::erasures::{ErasureSource, Erasures};
 use crate::event::{DialError, EvidenceKind, Input, Output, Privacy, Wake};
 use crate::links::{ClockWatch, Heartbeats, Links, PendingPings};
-use crate::membership::{Membership, SignReason};
+use crate::membership::Membership;
 use crate::registers::{self, DeclarationSource, Registers};
 use crate::restore::Restores;
 use crate::submission::Submissions;
@@ -218,7 +218,7 @@ impl Peer {
                 sync.sweeps.forget_all();
                 self.release_quarantine(Refetch::Later);
             }
-            Input::CertificateChanged => membership.sign_record(SignReason::Update, ctx),
+            Input::CertificateChanged => membership.certificate_changed(links, ctx),
             Input::Addresses { addresses } => {
                 membership.set_addresses(addresses, ctx);
                 traversal::start_timers(ctx);

@@ -129,7 +129,7 @@ pub enum Input {
         /// Forget what earlier comparisons have shown.
         is_new: bool,
     },
-    /// This peer has a new certificate: its record is signed again, so that other peers learn of it.
+    /// This peer has a new certificate: its record is signed again, so that other peers learn of it, and failed dials are repeated.
     CertificateChanged,
     /// Send these transactions to other peers now. Those not in the outbox (the list of those without a known holder) are skipped.
     RetryOutbox { ids: Vec<TxId> },

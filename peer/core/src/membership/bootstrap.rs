@@ -16,7 +16,7 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
-use crate::backoff::Retry;
+use crate::backoff::{Retry, cut_off_wait_max};
 use crate::types::{Address, PeerId, Time};
 use crate::view::BootstrapView;
 
@@ -29,6 +29,8 @@ const PEERS_MET_MIN: usize = 16;
 /// An address that a known peer claims is dialled within this time, but not in its first sixth, which a starting network needs to
 /// link up. Guess.
 const CLAIM_CHECK_DELAY_MAX: Duration = Duration::from_secs(60);
+/// Lengthens the wait of a peer that is cut off, so that many addresses that time out leave room for other dials. Guess.
+const CUT_OFF_WAIT_PER_ADDRESS: Duration = Duration::from_secs(2);
 
 /// Which peer is at a bootstrap address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -168,6 +170,19 @@ impl Bootstrap {
             entry.retry.failed_at_first(now, rng);
             entry.retry.failures
         })
+    }
+
+    /// Shortens the backoff of an address that has not answered, because the local peer is cut off.
+    pub(super) fn shorten_backoff(&mut self, address: &Address, network_size: usize, now: Time) {
+        let for_addresses = CUT_OFF_WAIT_PER_ADDRESS * self.entries.len() as u32;
+        if let Some(entry) = self.entry(address) {
+            entry.retry.shorten_backoff(cut_off_wait_max(network_size, 1).max(for_addresses), now);
+        }
+    }
+
+    /// The backoff of every address.
+    pub(super) fn retries_mut(&mut self) -> impl Iterator<Item = &mut Retry> {
+        self.entries.iter_mut().map(|entry| &mut entry.retry)
     }
 
     /// Records that the peer at this address refused the link, and blocks dials until `next`. Returns the number of consecutive
@@ -323,6 +338,21 @@ mod tests {
         assert_eq!(bootstrap.due(now, 9, &own, |peer| *peer == other), addresses[1..2]);
         bootstrap.failed(&addresses[1], "refused".into(), now, &mut rng);
         assert_eq!(bootstrap.due(now, 9, &own, |_| false), addresses[..1], "its peer is linked no longer");
+    }
+
+    #[test]
+    fn the_wait_when_cut_off_stays_long_in_a_large_network_and_with_many_addresses() {
+        for (peers, addresses, seconds) in [(1, 1, 2..=4), (10_000, 1, 15..=30), (1, 16, 15..=30)] {
+            let (mut bootstrap, mut rng) = (Bootstrap::default(), ChaCha8Rng::seed_from_u64(1));
+            let all: Vec<_> = (0..addresses).map(|number| Address::new(format!("{number}:1"))).collect();
+            bootstrap.replace(all.clone(), &mut rng);
+            for _ in 0..30 {
+                bootstrap.failed(&all[0], "refused".into(), Time::ZERO, &mut rng);
+            }
+            bootstrap.shorten_backoff(&all[0], peers, Time::ZERO);
+            let wait = bootstrap.next(&all[1..], |_| false).expect("it is tried again").since(Time::ZERO);
+            assert!(seconds.contains(&wait.as_secs()), "{peers} peers, {addresses} addresses: {wait:?}");
+        }
     }
 
     #[test]

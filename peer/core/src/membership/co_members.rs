@@ -168,6 +168,11 @@ impl CoMembers {
         self.targets.get(peer)?.last_error.clone()
     }
 
+    /// The backoff of every wanted peer.
+    pub(super) fn retries_mut(&mut self) -> impl Iterator<Item = &mut Retry> {
+        self.targets.values_mut().map(|target| &mut target.retry)
+    }
+
     /// Ends a dial. If it has failed, the backoff that was set at its start applies.
     pub(super) fn dial_ended(&mut self, op: OpId, error: Option<&DialError>) {
         if let Some(target) = self.operations.end(op).and_then(|peer| self.targets.get_mut(&peer)) {

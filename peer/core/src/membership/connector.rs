@@ -14,7 +14,8 @@ use super::failure::{Contacts, RECONNECT_DIVISOR, REPORTED_MISSING_DIVISOR};
 use super::gossip::Gossip;
 use super::known_records::Member;
 use super::near_links::NearLinks;
-use crate::backoff::cut_off_wait_max;
+use super::window::DialWindow;
+use crate::backoff::{Retry, cut_off_wait_max};
 use crate::context::{Context, Phase};
 use crate::envelope::SignedRecord;
 use crate::event::{DialError, Event, EvidenceKind, Output, TransportKind};
@@ -92,6 +93,25 @@ impl Connector {
     /// A ban has ended: the peer may be dialled at once.
     pub(crate) fn readmit(&mut self, peer: &PeerId, ctx: &Context) {
         self.dial_scheduler.contacts.renewed(peer, ctx.now.time);
+    }
+
+    /// Repeats the failed dials at once, because the old certificate may have been their cause.
+    pub(super) fn certificate_changed(&mut self, links: &Links, ctx: &mut Context) {
+        let now = ctx.now.time;
+        if links.is_cut_off() {
+            // One attempt is not enough: a pending dial has the old certificate, and other peers may not trust the new one yet.
+            self.retries_mut().for_each(|retry| retry.restart_backoff(now));
+            // A refused certificate can look like an overloaded peer, which narrows the window.
+            self.dial_scheduler.window = DialWindow::default();
+        } else {
+            self.retries_mut().for_each(|retry| retry.end_backoff(now));
+        }
+        self.dial_scheduler.invalidate_candidates(ctx);
+    }
+
+    fn retries_mut(&mut self) -> impl Iterator<Item = &mut Retry> {
+        let DialScheduler { bootstrap, contacts, .. } = &mut self.dial_scheduler;
+        bootstrap.retries_mut().chain(contacts.retries_mut()).chain(self.co_members.retries_mut())
     }
 
     /// Dials the peers that the grid or the configuration asks for, and those that may be gone. `is_caught_up`: see [`Connector::close_visits`].
@@ -186,10 +206,15 @@ impl Connector {
         self.co_members.dial_ended(op, Some(&error));
         let now = ctx.now.time;
         let is_unfinished = matches!(error, DialError::Unfinished(_));
+        // No neighbour can report that the remote peer is back, and that peer may be unable to dial this one.
+        let is_urgent = matches!(error, DialError::Unreachable(_)) && links.is_cut_off();
         let (address, peer, failures) = match self.dial_scheduler.end(op) {
             Some(DialPurpose::Bootstrap(address)) => {
                 let bootstrap = &mut self.dial_scheduler.bootstrap;
                 let failures = bootstrap.failed(&address, error.to_string(), now, &mut ctx.rng);
+                if is_urgent {
+                    bootstrap.shorten_backoff(&address, directory.network_size(), now);
+                }
                 (address, None, failures)
             }
             // It was not expected to answer, so that says nothing about it.
@@ -208,13 +233,10 @@ impl Connector {
                 } else {
                     contacts.failed(&peer, error.to_string(), now, &mut ctx.rng)
                 };
-                // No neighbour can report that the member is back, and the member may be unable to dial this peer.
-                if links.is_cut_off()
-                    && matches!(error, DialError::Unreachable(_))
-                    && let Some(member) = directory.members.get(&peer)
-                {
+                if is_urgent && let Some(member) = directory.members.get(&peer) {
                     let addresses = member.record.record.addresses.len();
-                    contacts.end_backoff(&peer, now + cut_off_wait_max(directory.network_size(), addresses));
+                    let most = cut_off_wait_max(directory.network_size(), addresses);
+                    contacts.shorten_backoff(&peer, most, now);
                 }
                 ctx.wake_in(Timer::Forget, ctx.config.forget_after / REPORTED_MISSING_DIVISOR);
                 if !was_gone && contacts.get(&peer).is_some_and(|contact| contact.is_gone) {
@@ -343,6 +365,11 @@ impl Connector {
                 can_be_dialled,
             );
             dial_scheduler.bootstrap.lost(&peer, next);
+            // Long waits may have begun while this peer still had links.
+            if links.is_cut_off() {
+                let most = cut_off_wait_max(directory.network_size(), 1);
+                self.retries_mut().for_each(|retry| retry.shorten_backoff(most, now));
+            }
         }
         self.dial_scheduler.lost(&peer, directory, links, ctx);
         ctx.wake_in(Timer::Forget, ctx.config.forget_after / RECONNECT_DIVISOR);

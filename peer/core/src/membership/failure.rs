@@ -146,11 +146,16 @@ impl Contacts {
         }
     }
 
-    /// Shortens the backoff after a failed dial, so that it ends by `latest`.
-    pub(super) fn end_backoff(&mut self, peer: &PeerId, latest: Time) {
+    /// Shortens the backoff after a failed dial to at most `most`.
+    pub(super) fn shorten_backoff(&mut self, peer: &PeerId, most: Duration, now: Time) {
         if let Some(contact) = self.all.get_mut(peer) {
-            contact.retry.end_backoff(latest);
+            contact.retry.shorten_backoff(most, now);
         }
+    }
+
+    /// The backoff of every member.
+    pub(super) fn retries_mut(&mut self) -> impl Iterator<Item = &mut Retry> {
+        self.all.values_mut().map(|contact| &mut contact.retry)
     }
 
     /// A dial opened a link whose hello has not arrived yet.

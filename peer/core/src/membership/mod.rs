@@ -160,6 +160,12 @@ impl Membership {
         self.own_record.sign(reason, &mut self.duplicates, ctx);
     }
 
+    /// Announces this peer's new certificate, and dials the peers that may have refused the old one.
+    pub(crate) fn certificate_changed(&mut self, links: &Links, ctx: &mut Context) {
+        self.sign_record(SignReason::Update, ctx);
+        self.connector.certificate_changed(links, ctx);
+    }
+
     /// Handles the result of signing this peer's record. Returns whether its departure has now been announced.
     pub(crate) fn record_signed(
         &mut self,

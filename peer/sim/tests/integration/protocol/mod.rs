@@ -1,5 +1,6 @@
 //! The protocol between a few peers, step by step.
 
+mod backoff;
 mod clocks;
 mod flow_control;
 mod grid;
