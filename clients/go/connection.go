@@ -21,8 +21,6 @@ import (
 
 // clients/README.md explains these times, which are the same in all client libraries.
 const (
-	connectTimeoutMin = 500 * time.Millisecond
-	connectTimeoutMax = 10 * time.Second
 	// silenceMin and silenceMax bound how long a peer may be silent beyond the time for which it was asked to wait.
 	silenceMin = 3 * time.Second
 	silenceMax = 30 * time.Second
@@ -115,14 +113,14 @@ func newConnection(client *Client) *connection {
 
 // dialTLS gives up soon, because connecting to a dead machine hangs. The timeout adapts to a slow network.
 func (client *Client) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
-	timeout, began := time.Duration(client.connectTimeout.Load()), time.Now()
+	began := time.Now()
+	timeout := client.connectTimeout.beginAttempt(began)
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: timeout}, Config: client.tls}
 	socket, err := dialer.DialContext(ctx, network, address)
 	if elapsed := time.Since(began); err == nil {
-		client.connectTimeout.Store(int64(min(max(4*elapsed, connectTimeoutMin), connectTimeoutMax)))
+		client.connectTimeout.noteSuccess(elapsed, time.Now())
 	} else if elapsed >= timeout {
-		// Another connection may have measured the network meanwhile.
-		client.connectTimeout.CompareAndSwap(int64(timeout), int64(min(timeout*3/2, connectTimeoutMax)))
+		client.connectTimeout.noteTimeout(timeout, time.Now())
 	}
 	return socket, err
 }

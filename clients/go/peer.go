@@ -51,7 +51,7 @@ type Client struct {
 
 	// preferred is the index of the address at which new connections start.
 	preferred      atomic.Int64
-	connectTimeout atomic.Int64
+	connectTimeout connectTimeout
 
 	mutex     sync.Mutex
 	idle      []*connection
@@ -87,7 +87,6 @@ func NewWithOptions(address string, options Options) (*Client, error) {
 		return nil, err
 	}
 	client := &Client{Token: options.Token, addresses: addresses, tokenFile: options.TokenFile}
-	client.connectTimeout.Store(int64(connectTimeoutMin))
 	if strings.HasPrefix(addresses[0], "https://") {
 		roots, err := loadRoots(options)
 		if err != nil {

@@ -21,6 +21,7 @@ import unittest.mock
 import uuid
 
 from sorcha import AsyncPeer, Closed, Peer, Pending, Refused, Unavailable, UsageError
+from sorcha.connect_timeout import ConnectTimeout
 from sorcha.connection import Connection
 from sorcha.endpoint import Endpoint, Settings
 from sorcha.route import Route
@@ -42,6 +43,21 @@ class RouteTest(unittest.TestCase):
     def test_pauses_stay_short_in_a_long_outage_of_the_local_peer(self):
         route = Route(unittest.mock.Mock(hosts=["peer"], preferred=0, tls=None))
         self.assertLessEqual(max(route.plan_retry(Unavailable("away"), None) for _ in range(20)), 5)
+
+
+class ConnectTimeoutTest(unittest.TestCase):
+    @unittest.mock.patch("sorcha.connect_timeout.time")
+    def test_the_timeout_grows_in_an_outage_and_is_short_after_idling(self, time):
+        time.monotonic.return_value = 0
+        timeout = ConnectTimeout()
+        for _ in range(10):
+            seconds = timeout.begin_attempt()
+            time.monotonic.return_value += seconds
+            timeout.note_timeout(seconds)
+            time.monotonic.return_value += 5
+        self.assertEqual(timeout.begin_attempt(), 10)
+        time.monotonic.return_value += 9
+        self.assertEqual(timeout.begin_attempt(), 2)
 
 
 class AsyncioTest(unittest.IsolatedAsyncioTestCase):
@@ -122,7 +138,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         async def time_out(_runtime, _host, _tls, timeout, _stop):
             timeouts.append(timeout)
             if len(timeouts) == 2:
-                endpoint.connect_timeout = 0.01
+                endpoint.connect_timeout.note_success(0.01)
             raise TimeoutError
 
         with unittest.mock.patch("sorcha.channel.Channel.open", time_out):

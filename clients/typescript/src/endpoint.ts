@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { createSecureContext, type SecureContext } from "node:tls";
+import { ConnectTimeout } from "./connect-timeout.js";
 import { messageOf } from "./errors.js";
 import { LinkedPeerSearch } from "./linked-peer.js";
 
@@ -33,8 +34,7 @@ export class Endpoint {
   preferred = 0;
   /** When a peer failed last. Connections that were idle then probably lead to it. */
   failedAtMs = 0;
-  /** How long connecting may take, as the last attempt suggests. */
-  connectTimeoutMs = 0;
+  readonly connectTimeout = new ConnectTimeout();
   readonly search: LinkedPeerSearch = new LinkedPeerSearch(this);
   readonly #options: PeerOptions;
   readonly #warned = new Map<string, number>();

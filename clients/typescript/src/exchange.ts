@@ -7,9 +7,6 @@ import type { TLSSocket } from "node:tls";
 import { readParts } from "./content.js";
 import type { Endpoint } from "./endpoint.js";
 
-/** clients/README.md explains these times, which are the same in all client libraries. */
-const CONNECT_TIMEOUT_MS_MIN = 500;
-const CONNECT_TIMEOUT_MS_MAX = 10_000;
 /** A body is written in parts of this size, so that its progress shows. */
 const PART_BYTES = 64 * 1024;
 /** As in the Fetch standard. */
@@ -198,21 +195,17 @@ function awaitHandshake(
   socket: TLSSocket,
   then: () => void,
 ): void {
-  const estimateMs = endpoint.connectTimeoutMs;
-  const timeoutMs = Math.min(Math.max(estimateMs, CONNECT_TIMEOUT_MS_MIN), CONNECT_TIMEOUT_MS_MAX);
+  const timeoutMs = endpoint.connectTimeout.beginAttempt();
   const beganMs = performance.now();
   const watchdog = new Watchdog(() => {
-    // Another connection may have measured the network meanwhile.
-    if (endpoint.connectTimeoutMs === estimateMs) {
-      endpoint.connectTimeoutMs = 1.5 * timeoutMs;
-    }
+    endpoint.connectTimeout.noteTimeout(timeoutMs);
     outgoing.destroy(new Error(`no connection within ${Math.round(timeoutMs)} ms`));
   });
   watchdog.start(timeoutMs);
   socket.once("close", () => watchdog.stop());
   socket.once("secureConnect", () => {
     watchdog.stop();
-    endpoint.connectTimeoutMs = 4 * (performance.now() - beganMs);
+    endpoint.connectTimeout.noteSuccess(performance.now() - beganMs);
     then();
   });
 }

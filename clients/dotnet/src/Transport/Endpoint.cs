@@ -52,8 +52,7 @@ internal sealed class Endpoint
     /// <summary>The timestamp at which a peer failed last. Connections that were idle then probably lead to it.</summary>
     public long FailedAt { get; set; }
 
-    /// <summary>How long connecting may take, as the last attempt suggests.</summary>
-    public TimeSpan ConnectTimeout { get; set; }
+    public ConnectTimeout ConnectTimeout { get; } = new(TimeProvider.System);
 
     public LinkedPeerFinder Finder { get; }
 

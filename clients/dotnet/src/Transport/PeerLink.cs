@@ -14,10 +14,6 @@ internal sealed record Request(HttpMethod Method, string Path, TimeSpan Wait = d
 /// </summary>
 internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
 {
-    // clients/README.md explains these times, which are the same in all client libraries.
-    private static readonly TimeSpan ConnectTimeoutMin = TimeSpan.FromMilliseconds(500);
-    private static readonly TimeSpan ConnectTimeoutMax = TimeSpan.FromSeconds(10);
-
     /// <summary>How long a peer counts as old, because it may be upgraded. Guess.</summary>
     private static readonly TimeSpan OldPeriod = TimeSpan.FromMinutes(1);
 
@@ -119,18 +115,11 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         if (!isSilent && error is OperationCanceledException)
         {
             isUnsent = true;
-            // Another connection may have measured the network meanwhile.
-            if (ChooseConnectTimeout() == connectTimeout)
-            {
-                endpoint.ConnectTimeout = 1.5 * connectTimeout;
-            }
+            endpoint.ConnectTimeout.NoteTimeout(connectTimeout);
         }
         var problem = isSilent ? "it is silent for too long" : error.GetBaseException().Message;
         return new UnavailableException($"the peer does not answer: {address}: {problem}", error) { IsSilent = isSilent, IsAnswerLost = !isUnsent };
     }
-
-    private TimeSpan ChooseConnectTimeout() =>
-        TimeSpan.FromTicks(Math.Clamp(endpoint.ConnectTimeout.Ticks, ConnectTimeoutMin.Ticks, ConnectTimeoutMax.Ticks));
 
     private HttpMessageInvoker CreateHttp()
     {
@@ -138,11 +127,11 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         if (endpoint.IsSecure)
         {
             // Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network.
-            connectTimeout = ChooseConnectTimeout();
+            connectTimeout = endpoint.ConnectTimeout.BeginAttempt();
             handler.ConnectTimeout = connectTimeout;
             handler.PlaintextStreamFilter = (connected, _) =>
             {
-                endpoint.ConnectTimeout = 4 * Stopwatch.GetElapsedTime(began);
+                endpoint.ConnectTimeout.NoteSuccess(Stopwatch.GetElapsedTime(began));
                 return ValueTask.FromResult(connected.PlaintextStream);
             };
         }

@@ -19,7 +19,6 @@ from sorcha.route import Rejection, Route, is_unfit
 from sorcha.runtime import Result, Runtime, Stop, pause
 
 # Seconds. clients/README.md explains these times, which are the same in all client libraries.
-CONNECT_TIMEOUT_MIN, CONNECT_TIMEOUT_MAX = 0.5, 10.0
 # How long a peer may be silent beyond the time for which it was asked to wait.
 SILENCE_MIN, SILENCE_MAX = 3.0, 30.0
 # The longest time for which a peer is asked to wait if another one could take its place.
@@ -183,19 +182,16 @@ class Connection:
 
     async def _connect(self) -> Channel:
         self.close()
-        endpoint, estimate, began = self.endpoint, self.endpoint.connect_timeout, time.monotonic()
-        # Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network. After a refusal
-        # each address has only one attempt, which gets more time.
-        shortest = CONNECT_TIMEOUT_MIN if self.route.refusal is None or self.route.failing_since else SILENCE_MIN
-        timeout = min(max(estimate, shortest), CONNECT_TIMEOUT_MAX) if endpoint.tls else SILENCE_MAX
+        endpoint, estimate, began = self.endpoint, self.endpoint.connect_timeout.begin_attempt(), time.monotonic()
+        # After a refusal each address has only one attempt, which gets more time.
+        shortest = 0 if self.route.refusal is None or self.route.failing_since else SILENCE_MIN
+        timeout = max(estimate, shortest) if endpoint.tls else SILENCE_MAX
         try:
             self._channel = await Channel.open(self.runtime, self.route.host, endpoint.tls, timeout, self.stop)
         except TimeoutError:
-            # Another connection may have measured the network meanwhile.
-            if endpoint.connect_timeout == estimate:
-                endpoint.connect_timeout = 1.5 * timeout
+            endpoint.connect_timeout.note_timeout(estimate)
             raise ConnectionError(f"no connection within {timeout:.1f} s") from None
-        endpoint.connect_timeout = 4 * (time.monotonic() - began)
+        endpoint.connect_timeout.note_success(time.monotonic() - began)
         return self._channel
 
     def _explain(self, error: OSError) -> Exception:

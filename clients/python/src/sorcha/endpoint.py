@@ -9,6 +9,8 @@ import ssl
 import time
 from dataclasses import dataclass
 
+from sorcha.connect_timeout import ConnectTimeout
+
 _log = logging.getLogger("sorcha")
 
 # Seconds before a warning is logged again.
@@ -50,8 +52,7 @@ class Endpoint:
         self.preferred = 0
         #: When a peer failed last. Connections that were idle then probably lead to it.
         self.failed_at = 0.0
-        #: Seconds that connecting may take, as the last attempt suggests.
-        self.connect_timeout = 0.0
+        self.connect_timeout = ConnectTimeout()
         self.read_token()
 
     def read_token(self) -> str:

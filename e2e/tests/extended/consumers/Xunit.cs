@@ -1,4 +1,4 @@
-// Stands in for xUnit and its runner, so that the test in the .NET library's README runs without packages from NuGet.
+// Stands in for xUnit and its runner, so that the tests of the .NET library and its README run without packages from NuGet.
 
 namespace Xunit;
 
@@ -32,7 +32,7 @@ static class Runner
             var instance = Activator.CreateInstance(test.DeclaringType!);
             using (instance as IDisposable)
             {
-                await (Task)test.Invoke(instance, null)!;
+                await (test.Invoke(instance, null) as Task ?? Task.CompletedTask);
             }
             Console.WriteLine($"passed: {test.Name}");
         }

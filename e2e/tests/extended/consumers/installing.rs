@@ -8,6 +8,13 @@ use sorcha_e2e::programs;
 
 use crate::consumers::client::{Client, repository};
 
+/// Builds and runs the C# files of the current directory.
+const RUN_DOTNET_TESTS: &str = r#"export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_SYSTEM_GLOBALIZATION_INVARIANT=1 NUGET_PACKAGES="$BUILT/packages"
+    export DOTNET_TieredPGO=0 DOTNET_TC_CallCountingDelayMs=FFFFF
+    cp "$BUILT/worker/Worker.csproj" .
+    "$PROGRAM" build --disable-build-servers -p:RunAnalyzers=false --source "$BUILT/feed" --output out
+    "$PROGRAM" out/Worker.dll"#;
+
 pub(crate) fn the_go_library_installs_without_a_module_proxy(_: &Client) -> anyhow::Result<()> {
     let (directory, readme) = (tempfile::tempdir()?, repository().join("clients/go/README.md"));
     let readme = std::fs::read_to_string(readme)?;
@@ -54,16 +61,7 @@ pub(crate) fn the_unit_test_of_the_readme_passes(client: &Client) -> anyhow::Res
             GOPROXY=off go test -v -vet=off -buildvcs=false"#,
             "--- PASS",
         ),
-        Language::DotNet => (
-            "dotnet",
-            "OrdersTest.cs",
-            r#"export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_SYSTEM_GLOBALIZATION_INVARIANT=1 NUGET_PACKAGES="$BUILT/packages"
-            export DOTNET_TieredPGO=0 DOTNET_TC_CallCountingDelayMs=FFFFF
-            cp "$BUILT/worker/Worker.csproj" .
-            "$PROGRAM" build --disable-build-servers -p:RunAnalyzers=false --source "$BUILT/feed" --output out
-            "$PROGRAM" out/Worker.dll"#,
-            "passed: ",
-        ),
+        Language::DotNet => ("dotnet", "OrdersTest.cs", RUN_DOTNET_TESTS, "passed: "),
     };
     let directory = tempfile::tempdir()?;
     let test = read_code_block(&format!("clients/{folder}/README.md"), "## Test your application")?;
@@ -76,7 +74,23 @@ pub(crate) fn the_unit_test_of_the_readme_passes(client: &Client) -> anyhow::Res
     Ok(())
 }
 
-pub(crate) fn the_tests_of_the_python_library_pass(client: &Client) -> anyhow::Result<()> {
-    client.run_script(r#""$PROGRAM" -B -S -m unittest"#, &repository().join("clients/python/tests"))?.ok()?;
+pub(crate) fn the_tests_of_the_library_pass(client: &Client) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    std::os::unix::fs::symlink(repository().join("clients"), directory.path().join("clients"))?;
+    let script = match client.language {
+        Language::Python => r#"cd clients/python/tests; "$PROGRAM" -B -S -m unittest"#.to_owned(),
+        Language::TypeScript => {
+            r#"cp -R clients/typescript/test .; ln -s "$BUILT/node_modules/sorcha/dist" .; node --test test/*"#
+                .to_owned()
+        }
+        Language::Go => "cd clients/go; GOPROXY=off go test -vet=off -buildvcs=false".to_owned(),
+        Language::DotNet => {
+            std::fs::write(directory.path().join("Xunit.cs"), include_str!("Xunit.cs"))?;
+            // The package hides its internal classes, so the tests compile the source.
+            let sources = "Xunit.cs clients/dotnet/tests/*.cs clients/dotnet/src/Transport/ConnectTimeout.cs";
+            format!("mkdir tests; cp {sources} tests; cd tests; {RUN_DOTNET_TESTS}")
+        }
+    };
+    client.run_script(&script, directory.path())?.ok()?;
     Ok(())
 }

@@ -109,6 +109,7 @@ fn run_in_all(test: &'static str, case: Case) -> anyhow::Result<()> {
 
 suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     kills::each_event_is_handled_once_while_everything_is_killed,
+    installing::the_tests_of_the_library_pass,
     submitting::too_few_holders_are_an_error_with_the_id,
     submitting::a_holder_in_another_zone_is_not_one_in_another_site,
     submitting::an_answer_without_an_id_is_no_success,
@@ -193,7 +194,6 @@ suite! { [asyncio: Python] {
 }}
 
 suite! { [only_python: Python] {
-    installing::the_tests_of_the_python_library_pass,
     handlers::a_handler_that_cannot_run_acknowledges_nothing,
     mistakes::a_key_or_register_that_is_no_text_is_converted_or_refused,
 }}
