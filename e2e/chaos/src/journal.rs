@@ -53,6 +53,8 @@ pub(crate) enum Event {
     Impaired { peer: String, impairment: Impairment },
     /// An impairment has ended, if the peer had it.
     Recovered { peer: String, impairment: Impairment },
+    /// The peer's disk is full now. On a busy machine, that can be many seconds after [`Event::Impaired`].
+    DiskFilled { peer: String },
     /// The stopped peer's disk was replaced by a copy made at `copied_ms`, or by an empty disk.
     DiskReplaced { peer: String, copied_ms: Option<u64> },
 

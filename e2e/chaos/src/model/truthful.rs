@@ -74,6 +74,12 @@ fn lasted(peer: &PeerFacts, impairment: Impairment, period: Period) -> bool {
     peer.impairments.throughout(period).any(|had| had == impairment)
 }
 
+/// Whether the disk had been filled before the period, and stayed full throughout it.
+fn was_full(peer: &PeerFacts, period: Period) -> bool {
+    let filled_ms = peer.fills_ms.iter().rfind(|at_ms| **at_ms <= period.from_ms);
+    filled_ms.is_some_and(|at_ms| lasted(peer, Impairment::DiskFull, Period::new(*at_ms, period.to_ms)))
+}
+
 /// Checks that a list has a problem for each cause that the peer has had the time to notice.
 fn check_known_causes(
     facts: &Facts,
@@ -105,7 +111,9 @@ fn check_known_causes(
             ran(period) && lasted(peer, impairment, period) && peer.impairments.during(period).count() == 1
         };
         match impairment {
-            Impairment::DiskFull if was_alone_for(NOTICE_MS) => {
+            Impairment::DiskFull
+                if was_alone_for(NOTICE_MS) && was_full(peer, request.with_lead(NOTICE_MS)) =>
+            {
                 expect("its disk is full", &["StoreRefuses", "DiskNearlyFull"]);
             }
             Impairment::Isolated if was_alone_for(NO_LINKS_MS) => {
@@ -230,7 +238,9 @@ mod tests {
 
     #[test]
     fn a_known_cause_must_show_after_its_delay() {
-        let full = || Script::new().impair("a", Impairment::DiskFull);
+        let filling = || Script::new().impair("a", Impairment::DiskFull).wait(20);
+        let full = || filling().then(Event::DiskFilled { peer: "a".into() });
+        assert_eq!(show(filling(), &[]).broken(check), 0);
         assert_eq!(show(full(), &[]).broken(check), 0);
         assert_eq!(show(full().wait(20), &["CursorParked"]).broken(check), 1);
         assert_eq!(show(full().wait(20), &["StoreRefuses"]).broken(check), 0);

@@ -63,7 +63,11 @@ impl Targets<'_> {
                 let [office, depot] = Peer::ISSUERS.map(machine);
                 Ending::Heal(office.line.cut_from(&depot.line)?)
             }
-            Mishap::FullDisk { peer } => Ending::DeleteFiller(machine(peer).disk.fill()?),
+            Mishap::FullDisk { peer } => {
+                let filler = machine(peer).disk.fill()?;
+                self.journal.record(Event::DiskFilled { peer: peer.to_string() });
+                Ending::DeleteFiller(filler)
+            }
             Mishap::LostDisk { peer } => {
                 machine(peer).stop(Signal::KILL)?;
                 machine(peer).record_disk_replaced(None);

@@ -123,6 +123,7 @@ impl<'a> Facts<'a> {
             Event::PeerStarted { peer, firm, released } => self.peer_mut(peer).start(at_ms, firm, *released),
             Event::Impaired { peer, impairment } => self.peer_mut(peer).impair(at_ms, *impairment),
             Event::Recovered { peer, impairment } => self.peer_mut(peer).recover(at_ms, *impairment),
+            Event::DiskFilled { peer } => self.peer_mut(peer).fills_ms.push(at_ms),
             Event::DiskReplaced { peer, copied_ms } => {
                 self.replace_disk(peer, Period::new(copied_ms.unwrap_or(0), at_ms));
             }

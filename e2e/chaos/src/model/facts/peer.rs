@@ -18,6 +18,8 @@ pub(crate) struct PeerFacts<'a> {
     pub(crate) impairments: Timeline<Impairment>,
     pub(crate) starts_ms: Vec<u64>,
     pub(crate) removals_ms: Vec<u64>,
+    /// When the harness finished filling the disk.
+    pub(crate) fills_ms: Vec<u64>,
     /// When a backup was restored into the peer.
     pub(crate) restores_ms: Vec<u64>,
     /// The periods whose writes were lost when the disk was replaced.
