@@ -86,7 +86,7 @@ pub(crate) struct Register {
     ignored_expiry: WallTime,
     pub(crate) is_of_operator: bool,
     /// When this peer was last made a member, if the declaration lists other members too.
-    shared_since_unix_ms: Option<u64>,
+    pub(crate) shared_since_unix_ms: Option<u64>,
     /// Whether this peer is an owner.
     pub(crate) is_owner: bool,
     /// False after owners have removed each other.

@@ -7,12 +7,11 @@ use sorcha_config::Config;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::types::bounds::RETAINED_AGE_MIN;
 use sorcha_peer_net::reach;
-use sorcha_peer_node::absences::track_absences;
+use sorcha_peer_node::absences::{compare_expired, track_absences};
 use sorcha_peer_node::assembly::Parts;
 use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::certificates::trust_log::record_trust_changes;
 use sorcha_peer_node::certificates::{CertificateUsers, maintain_certificates};
-use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::lag::track_lag;
 use sorcha_peer_node::members::{MembershipContext, RosterBackup, RosterExchange, maintain_membership};
 use sorcha_peer_node::presence::reports::Reports;
@@ -60,7 +59,7 @@ impl BackgroundTasks {
         let reach = spawn_address_detection(config, parts, stopping);
         abortable.push(tokio::spawn(Arc::clone(&parts.lan).run(config.discovers_lan)));
         abortable.extend(spawn_addresses_file(config, file, parts));
-        abortable.push(spawn_removed_while_away(config, node));
+        abortable.extend(spawn_removed_while_away(config, parts));
         let traces = config.traces.clone().map(|traces| {
             tokio::spawn(export_traces(traces, node.clone(), metrics.clone(), stopping.clone()))
         });
@@ -152,10 +151,13 @@ fn spawn_addresses_file(config: &Config, file: &ConfigFile, parts: &Parts) -> Op
 }
 
 /// Finds the transactions that retention removed from all peers before this one got them.
-fn spawn_removed_while_away(config: &Config, node: &NodeHandle) -> JoinHandle<()> {
+fn spawn_removed_while_away(config: &Config, parts: &Parts) -> [JoinHandle<()>; 2] {
     let by_size = config.retention_bytes.map(|_| RETAINED_AGE_MIN);
-    // A partial peer sees only a part of each origin's open sequence numbers.
-    let open_age = by_size.into_iter().chain(config.retention_age).min().filter(|_| !node.is_partial());
-    let (node, start) = (node.clone(), *node.store().head().borrow());
-    tokio::spawn(track_absences(node, start, open_age))
+    let open_age = by_size.into_iter().chain(config.retention_age).min();
+    let (node, start) = (&parts.node, *parts.node.store().head().borrow());
+    [
+        // A partial peer sees only a part of each origin's open sequence numbers.
+        tokio::spawn(track_absences(node.clone(), start, open_age.filter(|_| !node.is_partial()))),
+        tokio::spawn(compare_expired(node.clone(), parts.transport.clone(), start, open_age)),
+    ]
 }

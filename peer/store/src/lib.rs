@@ -512,6 +512,11 @@ impl Store {
         Arc::clone(&self.shared.contents.lock().state.removed.ranges)
     }
 
+    /// When the latest removed transaction of each origin in each open register was published. Does not block.
+    pub fn last_removed_open(&self) -> Vec<(PeerId, RegisterId, WallTime)> {
+        self.shared.contents.lock().state.removed.last_open()
+    }
+
     /// The last position whose transaction may be gone without being in [`Self::removed_ranges`], or 0. Does not block.
     pub fn last_unnumbered(&self) -> u64 {
         let state = &self.shared.contents.lock().state;

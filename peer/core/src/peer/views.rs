@@ -1,5 +1,6 @@
 //! Read-only views of a peer: for status output, and for tests that check each collection against its bound.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::failover::{Numbered, SILENCE_MAX};
 use crate::failure_domain::FailureDomain;
 use crate::links::budget::LOADS_MAX;
 use crate::register::RegisterId;
-use crate::types::{Now, PeerId, TxId};
+use crate::types::{Now, PeerId, TxId, WallTime};
 use crate::view::{OutboxView, PeerView, QuarantineView, RegisterView, Size, State, StatusView};
 
 /// Allowance for pending effects that no subsystem limits: dials, record verifications, store queries of a round, lookups and loads for
@@ -109,11 +110,14 @@ impl Views<'_> {
         ctx.registers.named(register).is_some_and(|(_, register)| register.members.iter().all(is_inside))
     }
 
-    /// The retention of each private register that has one, if this peer is a member.
-    pub fn retention_ages(&self) -> Vec<(RegisterId, Duration)> {
+    /// The retention of each private register that has one, if this peer is a member, and when it was made one.
+    pub fn retention_ages(&self) -> Vec<(RegisterId, Duration, WallTime)> {
         let held = self.peer.context.registers.iter().filter(|(_, register)| register.is_member);
-        held.filter_map(|(id, register)| Some((*id, Duration::from_millis(register.retention_age_ms?))))
-            .collect()
+        held.filter_map(|(id, register)| {
+            let since = WallTime::from_unix_ms(register.shared_since_unix_ms.unwrap_or(0));
+            Some((*id, Duration::from_millis(register.retention_age_ms?), since))
+        })
+        .collect()
     }
 
     /// The full names of the private registers that this peer owns.
@@ -184,6 +188,11 @@ impl Views<'_> {
     /// Transactions that are quarantined because their signer is not trusted, oldest first.
     pub fn quarantine(&self) -> Vec<QuarantineView> {
         self.peer.trust.quarantine.views()
+    }
+
+    /// The origins of the quarantined transactions.
+    pub fn quarantined_origins(&self) -> BTreeSet<PeerId> {
+        self.peer.trust.quarantine.origins()
     }
 
     /// The numbers of the transactions that wait for their dates; `None` if there are too many to list.

@@ -104,6 +104,11 @@ impl Quarantine {
         }
     }
 
+    /// The origins of all transactions.
+    pub(crate) fn origins(&self) -> BTreeSet<PeerId> {
+        self.kept.values().map(|kept| kept.push.envelope.header().origin).collect()
+    }
+
     /// The ids of one origin's transactions.
     pub(crate) fn published_by(&self, origin: PeerId) -> impl Iterator<Item = TxId> {
         self.kept

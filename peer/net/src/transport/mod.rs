@@ -154,6 +154,24 @@ impl Transport {
         }
     }
 
+    /// Asks a linked peer what its retention has removed. `None` if the link is closed or that peer does not tell.
+    pub async fn request_expired(&self, link: LinkId) -> Option<Vec<v1::ExpiredRange>> {
+        let link = self.context.links.get(link)?;
+        link.request_expired().await
+    }
+
+    /// The links on which such requests arrive. A slow subscriber misses the oldest.
+    pub fn subscribe_expired_requests(&self) -> broadcast::Receiver<LinkId> {
+        self.context.links.expired_requests.subscribe()
+    }
+
+    /// Answers such a request. The answer is dropped if the link is closed or too slow.
+    pub fn send_expired(&self, link: LinkId, ranges: Vec<v1::ExpiredRange>) {
+        if let Some(link) = self.context.links.get(link) {
+            link.send_expired(ranges);
+        }
+    }
+
     /// Keeps links to the peers that keep the same cursors, and passes their messages to `messages`.
     pub async fn set_cursor_keepers(&self, keepers: Vec<PeerId>, messages: mpsc::Sender<KeeperMessage>) {
         self.context.links.cursor_inbox.open(keepers.clone(), messages);

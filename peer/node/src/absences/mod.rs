@@ -1,17 +1,19 @@
 //! Finds transactions that retention removed before this peer got them, whatever kept them away. It follows the store's log: a sequence
 //! number is missed if it stays absent while the peer has nothing to fetch, and the numbers before it are older than the retention.
+//! `expired` finds the losses that leave no such gap.
 
 mod arrivals;
+mod expired;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::StatusView;
 use sorcha_peer_system::clock::wall_now;
 use tokio::task::spawn_blocking;
 
 use self::arrivals::{Ages, Arrivals};
+pub use self::expired::compare_expired;
 use crate::handle::{Command, NodeHandle, Stopped};
 
 /// The shortest time between two reads of the log.
@@ -44,7 +46,7 @@ async fn follow_log(node: &NodeHandle, mut start: u64, open_age: Option<Duration
     while let Some(ages) = read_ages(node, open_age).await? {
         arrivals.set_ages(ages);
         let held_back = node.ask(Command::HeldBackNumbers).await?;
-        let (status, quarantined) = (node.status().await?, read_quarantined_origins(node).await?);
+        let (status, quarantined) = (node.status().await?, node.ask(Command::QuarantinedOrigins).await?);
         let store = node.store().clone();
         let (read, followed) =
             spawn_blocking(move || (arrivals.follow(&store), arrivals)).await.map_err(|_| Stopped)?;
@@ -76,13 +78,9 @@ fn has_nothing_to_fetch(status: &StatusView) -> bool {
         && status.fetches_pending + status.registers.catching_up == 0
 }
 
-async fn read_quarantined_origins(node: &NodeHandle) -> Result<BTreeSet<PeerId>, Stopped> {
-    Ok(node.quarantine(false).await?.iter().map(|kept| kept.envelope.header().origin).collect())
-}
-
 /// `None` if no register has a retention.
 async fn read_ages(node: &NodeHandle, open_age: Option<Duration>) -> Result<Option<Ages>, Stopped> {
-    let private = node.retention_ages().await?.into_iter().map(|(id, age)| (Some(id), age));
+    let private = node.retention_ages().await?.into_iter().map(|(id, age, _)| (Some(id), age));
     let ages: Ages = private.chain(open_age.map(|age| (None, age))).collect();
     Ok((!ages.is_empty()).then_some(ages))
 }

@@ -296,6 +296,7 @@ impl Driver {
             }
             Command::HeldBackNumbers(sender) => reply(sender, self.core.view().held_back_numbers()),
             Command::Quarantine(sender) => reply(sender, self.core.view().quarantine()),
+            Command::QuarantinedOrigins(sender) => reply(sender, self.core.view().quarantined_origins()),
             Command::Status(sender) => reply(sender, self.core.view().status()),
             Command::TimeBounds(sender) => reply(sender, self.core.view().time_bounds(self.clock.now())),
             Command::HearsAnyPeer(sender) => reply(sender, self.core.view().hears_any_peer(self.clock.now())),

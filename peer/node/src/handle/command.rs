@@ -15,7 +15,7 @@ use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::participation::ParticipationChange;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::{PeerId, TxId};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_peer_core::view::{DrainView, OutboxView, PeerView, QuarantineView, RegisterView, StatusView};
 use sorcha_peer_net::transport::Traffic;
 use tokio::sync::oneshot;
@@ -129,13 +129,14 @@ pub enum Command {
     HeldBackNumbers(oneshot::Sender<Option<Vec<Numbered>>>),
     /// Lists the quarantined transactions.
     Quarantine(oneshot::Sender<Vec<QuarantineView>>),
+    QuarantinedOrigins(oneshot::Sender<BTreeSet<PeerId>>),
     /// Lists the full names of the private registers that this peer is or was a member of.
     RegisterNames(oneshot::Sender<Vec<Arc<str>>>),
     /// Looks up private registers by their full names.
     Registers(Vec<Arc<str>>, oneshot::Sender<Vec<RegisterView>>),
     /// Asks whether no member of a private register is outside this peer's failure domain.
     IsConfined(String, FailureDomain, oneshot::Sender<bool>),
-    RetentionAges(oneshot::Sender<Vec<(RegisterId, Duration)>>),
+    RetentionAges(oneshot::Sender<Vec<(RegisterId, Duration, WallTime)>>),
     /// Lists the full names of the private registers that this peer owns.
     OwnedRegisters(oneshot::Sender<Vec<String>>),
     /// Passes a change to the core. The reply comes once it is admitted and durable, or says why it is not.

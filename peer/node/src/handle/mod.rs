@@ -383,8 +383,8 @@ impl NodeHandle {
         self.ask(Command::OwnedRegisters).await
     }
 
-    /// The retention of each private register that has one, if this peer is a member.
-    pub(crate) async fn retention_ages(&self) -> Result<Vec<(RegisterId, Duration)>, Stopped> {
+    /// The retention of each private register that has one, if this peer is a member, and when it was made one.
+    pub(crate) async fn retention_ages(&self) -> Result<Vec<(RegisterId, Duration, WallTime)>, Stopped> {
         self.ask(Command::RetentionAges).await
     }
 

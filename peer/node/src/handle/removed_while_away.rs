@@ -5,36 +5,87 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sorcha_peer_core::delivery::Run;
+use sorcha_peer_core::delivery::{Run, Series};
+use sorcha_peer_core::failover::Stream;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::PeerId;
+use tokio::sync::Notify;
 
 /// One series of sequence numbers: private register (`None`: all open registers), origin and incarnation.
 pub(crate) type SeriesId = (Option<RegisterId>, PeerId, u64);
 
+#[derive(Debug, Default)]
+struct MissedNumbers {
+    /// Gaps between signed transactions.
+    gaps: BTreeMap<SeriesId, Vec<Run>>,
+    /// Rests on the word of other peers. These runs may overlap each other and the gaps.
+    reported: BTreeMap<Stream, Vec<Run>>,
+    count: u64,
+}
+
+impl MissedNumbers {
+    fn count_distinct(&self) -> u64 {
+        let mut all = self.reported.clone();
+        for (&(private, origin, incarnation), runs) in &self.gaps {
+            let series = private.map_or(Series::AllOpen, Series::Private);
+            all.entry(Stream { incarnation, origin, series }).or_default().extend(runs);
+        }
+        let mut count = 0_u64;
+        for mut runs in all.into_values() {
+            runs.sort_unstable();
+            let mut next = 0;
+            for (from, to) in runs {
+                let end = to.saturating_add(1).max(next);
+                count = count.saturating_add(end - from.max(next));
+                next = end;
+            }
+        }
+        count
+    }
+}
+
 /// The removed sequence numbers of each series, as inclusive ranges. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub struct RemovedWhileAway(Arc<Mutex<BTreeMap<SeriesId, Vec<Run>>>>);
+pub struct RemovedWhileAway {
+    numbers: Arc<Mutex<MissedNumbers>>,
+    warned: Arc<Notify>,
+}
 
 impl RemovedWhileAway {
     /// The number of removed transactions.
     pub fn count(&self) -> u64 {
-        self.0.lock().values().flatten().map(|(from, to)| to - from + 1).fold(0, u64::saturating_add)
+        self.numbers.lock().count
     }
 
     /// Whether all these sequence numbers of an origin's open transactions were removed.
     pub fn covers(&self, origin: &PeerId, incarnation: u64, (from, to): Run) -> bool {
-        let removed = self.0.lock();
-        let runs = removed.get(&(None, *origin, incarnation));
+        let removed = self.numbers.lock();
+        let runs = removed.gaps.get(&(None, *origin, incarnation));
         runs.is_some_and(|runs| runs.iter().any(|(first, last)| *first <= from && to <= *last))
     }
 
-    /// Replaces the numbers, and warns if there are more than before.
-    pub(crate) fn set(&self, numbers: BTreeMap<SeriesId, Vec<Run>>) {
-        let before = self.count();
-        *self.0.lock() = numbers;
-        let removed = self.count();
-        if removed > before {
+    /// Replaces the gaps that this peer has found in its log.
+    pub(crate) fn set(&self, gaps: BTreeMap<SeriesId, Vec<Run>>) {
+        self.update(|numbers| numbers.gaps = gaps);
+    }
+
+    /// Replaces the numbers that other peers have reported. They are only counted.
+    pub(crate) fn set_reported(&self, reported: BTreeMap<Stream, Vec<Run>>) {
+        self.update(|numbers| numbers.reported = reported);
+    }
+
+    /// Waits until the count has grown since the last call.
+    pub(crate) async fn wait_for_warning(&self) {
+        self.warned.notified().await;
+    }
+
+    /// Warns if there are more numbers than before.
+    fn update(&self, change: impl FnOnce(&mut MissedNumbers)) {
+        let mut numbers = self.numbers.lock();
+        change(&mut numbers);
+        let removed = numbers.count_distinct();
+        if removed > std::mem::replace(&mut numbers.count, removed) {
+            self.warned.notify_one();
             tracing::warn!(removed, "retention removed transactions from all peers before this one got them");
         }
     }

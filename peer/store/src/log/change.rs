@@ -142,6 +142,9 @@ pub(crate) struct RemovedLabel {
     pub(crate) is_private: bool,
     #[prost(uint64, tag = "4")]
     pub(crate) position: u64,
+    /// The latest time of publication. Version 0.2.0 writes none.
+    #[prost(uint64, tag = "5")]
+    pub(crate) published_unix_ms: u64,
 }
 
 /// The highest number among the removed transactions of an origin in a private register.

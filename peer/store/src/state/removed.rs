@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sorcha_peer_core::register::{RegisterId, TransactionNumber};
-use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_cursors::RemovedRanges;
 use sorcha_registers::wildcard::matches_any;
 
@@ -22,9 +22,15 @@ use crate::log::range_record::RangesRecord;
 const LABELS_MAX: usize = 8192;
 
 #[derive(Default)]
+struct LastRemoved {
+    position: u64,
+    published_unix_ms: u64,
+}
+
+#[derive(Default)]
 pub(crate) struct Removed {
     /// By origin, register, and whether that is private.
-    last_positions: BTreeMap<(PeerId, String, bool), u64>,
+    last_positions: BTreeMap<(PeerId, String, bool), LastRemoved>,
     /// The last removed position of the pairs that are not known.
     last_unknown: u64,
     numbers: BTreeMap<(RegisterId, PeerId), TransactionNumber>,
@@ -34,13 +40,21 @@ pub(crate) struct Removed {
 }
 
 impl Removed {
-    pub(crate) fn add_label(&mut self, origin: PeerId, register: &str, is_private: bool, position: u64) {
+    pub(crate) fn add_label(
+        &mut self,
+        origin: PeerId,
+        register: &str,
+        is_private: bool,
+        position: u64,
+        published_unix_ms: u64,
+    ) {
         let last = self.last_positions.entry((origin, register.to_owned(), is_private)).or_default();
-        *last = position.max(*last);
+        last.position = last.position.max(position);
+        last.published_unix_ms = last.published_unix_ms.max(published_unix_ms);
         if self.last_positions.len() > LABELS_MAX {
-            let mut positions: Vec<u64> = self.last_positions.values().copied().collect();
+            let mut positions: Vec<u64> = self.last_positions.values().map(|last| last.position).collect();
             let median = *positions.select_nth_unstable(LABELS_MAX / 2).1;
-            self.last_positions.retain(|_, position| *position > median);
+            self.last_positions.retain(|_, last| last.position > median);
             self.add_unknown(median);
         }
     }
@@ -70,9 +84,12 @@ impl Removed {
             self.last_unnumbered = labels.iter().map(|it| it.position).fold(self.last_unnumbered, u64::max);
         }
         for label in labels {
+            let RemovedLabel { is_private, position, published_unix_ms, .. } = *label;
             match PeerId::from_slice(&label.origin) {
-                Some(origin) => self.add_label(origin, &label.register, label.is_private, label.position),
-                None => self.add_unknown(label.position),
+                Some(origin) => {
+                    self.add_label(origin, &label.register, is_private, position, published_unix_ms);
+                }
+                None => self.add_unknown(position),
             }
         }
         for RemovedNumber { register, origin, incarnation, sequence } in numbers {
@@ -101,13 +118,13 @@ impl Removed {
     }
 
     pub(crate) fn labels(&self) -> Vec<RemovedLabel> {
-        let known =
-            self.last_positions.iter().map(|((origin, register, is_private), position)| RemovedLabel {
-                origin: origin.as_bytes().to_vec(),
-                register: register.clone(),
-                is_private: *is_private,
-                position: *position,
-            });
+        let known = self.last_positions.iter().map(|((origin, register, is_private), last)| RemovedLabel {
+            origin: origin.as_bytes().to_vec(),
+            register: register.clone(),
+            is_private: *is_private,
+            position: last.position,
+            published_unix_ms: last.published_unix_ms,
+        });
         known.chain([RemovedLabel { position: self.last_unknown, ..RemovedLabel::default() }]).collect()
     }
 
@@ -130,6 +147,15 @@ impl Removed {
             .collect()
     }
 
+    /// See `Store::last_removed_open`.
+    pub(crate) fn last_open(&self) -> Vec<(PeerId, RegisterId, WallTime)> {
+        let open = self.last_positions.iter().filter(|((_, _, is_private), _)| !is_private);
+        open.map(|((origin, register, _), last)| {
+            (*origin, RegisterId::of_open(register), WallTime::from_unix_ms(last.published_unix_ms))
+        })
+        .collect()
+    }
+
     /// The open registers in which a removed transaction of this origin was.
     pub(crate) fn open_registers_of(&self, origin: PeerId) -> Vec<String> {
         let own = self.last_positions.keys().filter(|(peer, _, is_private)| *peer == origin && !is_private);
@@ -150,7 +176,7 @@ impl Removed {
                 && (filter.matches_all_registers() || is_named() || matches_any(&filter.patterns, register))
         };
         self.last_unknown >= from.max(1)
-            || self.last_positions.iter().any(|(labels, last)| *last >= from && matches(labels))
+            || self.last_positions.iter().any(|(labels, last)| last.position >= from && matches(labels))
     }
 }
 
@@ -162,7 +188,7 @@ mod tests {
     fn registers_beyond_the_limit_are_merged_and_none_is_forgotten() {
         let (mut removed, last) = (Removed::default(), LABELS_MAX as u64 + 1);
         for position in 1..=last {
-            removed.add_label(PeerId::of_uri("a"), &position.to_string(), false, position);
+            removed.add_label(PeerId::of_uri("a"), &position.to_string(), false, position, 0);
         }
         assert!(removed.last_positions.len() <= LABELS_MAX / 2 + 1);
         let may_miss = |from: u64, register: String| {

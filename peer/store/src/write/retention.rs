@@ -71,7 +71,8 @@ pub(super) fn plan_step(
         if view.part_at(position).is_some_and(|part| part.held.contains(position)) {
             step.removed += 1;
             held.push(entry);
-            removed.add_label(label.origin, &label.name, label.register.is_private, position);
+            let published = entry.row.key.published.as_unix_ms();
+            removed.add_label(label.origin, &label.name, label.register.is_private, position, published);
             if label.register.is_private {
                 removed.add_number(label.register.id, label.origin, entry.number());
             }

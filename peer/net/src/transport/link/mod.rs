@@ -4,6 +4,7 @@
 //! as fast as [`message_cost`] allows. [`reports`] handles the frames that bypass the protocol's state machine.
 
 mod cursor_exchange;
+mod expired_numbers;
 mod message_cost;
 mod reports;
 mod send_queue;

@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
+use super::expired_numbers::LinkExpiredNumbers;
 use super::reports::LinkReports;
 use super::send_queue::{QueuedBytes, SendQueue};
 use crate::transport::connection::PeerInfo;
@@ -49,6 +50,7 @@ pub(crate) struct Link {
     /// For further calls on the connection of a link that this side has dialled.
     pub(crate) channel: OnceLock<Channel>,
     pub(super) reports: LinkReports,
+    pub(super) expired: LinkExpiredNumbers,
     /// The Hello of the remote peer has named the frame for cursors.
     pub(super) reads_cursors: AtomicBool,
     /// The relayed connections that this link carries.
@@ -72,6 +74,7 @@ impl Link {
             outdated: Notify::new(),
             channel: OnceLock::new(),
             reports: LinkReports::default(),
+            expired: LinkExpiredNumbers::default(),
             reads_cursors: AtomicBool::new(false),
             close_reason: OnceLock::new(),
             read_ended: CancellationToken::new(),
@@ -108,6 +111,7 @@ impl Link {
                 (Extension::Relay, self.relay.is_direct()),
                 (Extension::PushGroup, true),
                 (Extension::CursorExchange, true),
+                (Extension::ExpiredNumbers, true),
             ]));
         }
     }
@@ -119,6 +123,7 @@ impl Link {
         if Extension::PushGroup.is_in(&hello.extensions) {
             self.queue.start_grouping();
         }
+        self.expired.note_hello(hello);
         self.reads_cursors.store(Extension::CursorExchange.is_in(&hello.extensions), Ordering::Relaxed);
     }
 
@@ -139,6 +144,16 @@ impl Link {
     /// The reports are dropped if the queue is full.
     pub(crate) fn send_reports(&self, reports: v1::Reports) {
         self.reports.send(&self.queue, Body::Reports(reports));
+    }
+
+    /// `None` if the remote peer does not tell what its retention has removed.
+    pub(crate) async fn request_expired(&self) -> Option<Vec<v1::ExpiredRange>> {
+        self.expired.request(&self.queue).await
+    }
+
+    /// The ranges are dropped if the queue is full.
+    pub(crate) fn send_expired(&self, ranges: Vec<v1::ExpiredRange>) {
+        self.expired.send(&self.queue, v1::ExpiredNumbers { is_request: false, ranges });
     }
 
     pub(crate) fn traffic(&self) -> Traffic {

@@ -58,6 +58,7 @@ pub(crate) struct LinkTable {
     inputs: mpsc::Sender<Input>,
     queued: QueuedBytes,
     pub(crate) report_requests: broadcast::Sender<ReportRequest>,
+    pub(crate) expired_requests: broadcast::Sender<LinkId>,
     pub(crate) cursor_inbox: CursorInbox,
     pub(crate) forwarder: Forwarder,
     /// Notified whenever a link is removed.
@@ -73,6 +74,7 @@ impl LinkTable {
             inputs,
             queued: QueuedBytes::default(),
             report_requests: broadcast::Sender::new(REPORT_REQUESTS_MAX),
+            expired_requests: broadcast::Sender::new(REPORT_REQUESTS_MAX),
             cursor_inbox: CursorInbox::default(),
             forwarder,
             removed: Notify::new(),
@@ -245,6 +247,15 @@ impl LinkTable {
                 if !self.cursor_inbox.receive(link.info.peer.id, message) {
                     tokio::time::sleep(costs.take_report(Instant::now())).await;
                 }
+                continue;
+            }
+            if let Some(Body::ExpiredNumbers(message)) = frame.body {
+                if message.is_request {
+                    let _unanswered = self.expired_requests.send(id);
+                } else {
+                    link.expired.receive_answer(message.ranges);
+                }
+                tokio::time::sleep(costs.take_report(Instant::now())).await;
                 continue;
             }
             link.note_received(&frame);

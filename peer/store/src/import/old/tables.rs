@@ -162,6 +162,7 @@ impl OldState {
                     register: register.trim_start_matches(PRIVATE_MARK).to_owned(),
                     is_private: register.starts_with(PRIVATE_MARK),
                     position,
+                    published_unix_ms: 0,
                 });
             },
         );

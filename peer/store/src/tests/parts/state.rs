@@ -76,8 +76,8 @@ fn a_snapshot_restores_the_state_also_if_it_is_applied_twice() {
     (original.incarnation, original.key_age_ms, original.floor, original.is_outbox_lost) =
         (7, 8, at(9), true);
     original.reasons.note_sealed(6);
-    original.removed.add_label(origin, "news", false, 1);
-    original.removed.add_label(origin, "test/orders", true, 1);
+    original.removed.add_label(origin, "news", false, 1, 0);
+    original.removed.add_label(origin, "test/orders", true, 1, 0);
     original.removed.add_number(id_of("test/orders"), origin, number);
     original.removed.add_unknown(4);
     for _ in 0..2 {
