@@ -22,8 +22,9 @@ const ROUND: Duration = Duration::from_secs(1);
 const ROUNDS_MAX: usize = 150;
 /// An advice is followed again after so many rounds (guess).
 const ROUNDS_PER_ATTEMPT: usize = 10;
-/// So many rounds in a row must find nothing, because a peer that has just returned does not know its problems yet (guess).
-const QUIET_ROUNDS: usize = 3;
+/// So many rounds in a row must find nothing, because a peer that has just returned does not know its problems yet. It asks its links
+/// for missed transactions in two steps of five seconds.
+const QUIET_ROUNDS: usize = 12;
 /// How long damaged transactions get to return from other peers, before their loss is accepted (guess).
 const LOSS_PATIENCE: Duration = Duration::from_secs(30);
 
