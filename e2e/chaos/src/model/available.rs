@@ -105,15 +105,17 @@ fn could_serve(facts: &Facts, writer: &PeerFacts, order: &Order, period: Period)
         && holders.count() >= order.further_copies()
 }
 
-/// Whether the peer is a shop that the office has invited, and the office has been down since the shop started without its store. The shop
-/// then knows only the office's addresses (docs/internals/discovery.md), and no other peer can dial it.
+/// Whether the peer is a shop that the office has invited, and the office has been down since the shop started without its store. A shop
+/// of an earlier release has saved no fallback addresses (docs/internals/discovery.md), and no other peer can dial it.
 fn awaits_bootstrap(facts: &Facts, peer: &PeerFacts, at_ms: u64) -> bool {
     let Some(office) = facts.peers.get(Peer::Office.name()) else { return false };
     let is_down_since = |from_ms| {
         office.impairments.throughout(Period::new(from_ms, at_ms)).any(|had| had == Impairment::Down)
     };
     [Peer::Shop1, Peer::Shop2].iter().any(|shop| shop.name() == peer.name)
-        && peer.periods_without_store().any(|empty| empty.to_ms <= at_ms && is_down_since(empty.to_ms))
+        && peer.periods_without_store().any(|empty| {
+            peer.ran_release(Period::at(empty.from_ms)) && empty.to_ms <= at_ms && is_down_since(empty.to_ms)
+        })
 }
 
 /// Whether a peer with this impairment still stores transactions and exchanges them with the peers that it reaches.
@@ -257,15 +259,16 @@ mod tests {
     }
 
     #[test]
-    fn only_a_shop_without_its_store_depends_on_the_office() {
+    fn only_a_released_shop_without_its_store_depends_on_the_office() {
+        let start = |released| Event::PeerStarted { peer: "shop1".into(), firm: "acme".into(), released };
         let awaits = |script: Script| {
-            let start = Event::PeerStarted { peer: "shop1".into(), firm: "acme".into(), released: false };
-            let script = script.then(start);
+            let script = script.then(start(false));
             let facts = Facts::new(&script.entries);
             awaits_bootstrap(&facts, &facts.peers["shop1"], 200_000)
         };
         let impairment = Impairment::Down;
-        let down = || Script::new().impair("office", impairment);
+        let down = || Script::new().then(start(true)).impair("office", impairment);
+        assert!(!awaits(down().then(start(false)).wait(1).lose_disk("shop1")));
         assert!(awaits(down().lose_disk("shop1")));
         assert!(!awaits(down()));
         let back = Event::Recovered { peer: "office".into(), impairment };

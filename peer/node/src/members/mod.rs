@@ -7,6 +7,7 @@ mod backup;
 mod caller;
 mod certificate_fault;
 mod exchange;
+mod fallback;
 mod files;
 mod format;
 mod member_list;

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::caller::{self, UpdateError};
 use super::certificate_fault::{LocalKeys, certificate_fault, membership_fault};
 use super::exchange::RosterExchange;
+use super::fallback::{FallbackAddresses, KnownMember};
 use super::files::{MemberFiles, MembersError, WRITE_RETRY_DELAY};
 use super::member_list::{list_members, list_removed_issuers};
 use super::shared_roster::SharedRoster;
@@ -94,7 +95,7 @@ async fn watch_file(roster: &SharedRoster) {
     }
 }
 
-/// Adds the addresses of the command `connect` to those of `bootstrap.addresses`.
+/// Adds the addresses of the command `connect` to those of `bootstrap.addresses`, and the fallback addresses while they are needed.
 async fn watch_addresses(
     exchange: &RosterExchange,
     context: &MembershipContext,
@@ -103,16 +104,48 @@ async fn watch_addresses(
     let files = exchange.roster.files().clone();
     // `connect` reports a file that cannot be read.
     let mut watcher = FileWatcher::new(CHECK_INTERVAL, move || files.addresses().unwrap_or_default());
+    let mut added = watcher.next_change().await;
+    let mut fallback = exchange.roster.with_files(FallbackAddresses::load).await.unwrap_or_default();
     loop {
-        let mut all = watcher.next_change().await;
+        let mut all = added.clone();
         all.retain(|address| !context.bootstrap.contains(address));
         all.extend(context.bootstrap.iter().cloned());
+        // The other members dial a peer without bootstrap addresses, and that peer is online even when it is alone.
+        if !all.is_empty() {
+            let needed = refresh_fallback(&mut fallback, &exchange.roster, &context.node, &all).await;
+            all.extend(needed);
+        }
         if *bootstrap.borrow() != all {
             let addresses = all.iter().map(Address::new).collect();
             context.transport.set_bootstrap(addresses).await;
             bootstrap.send_replace(all);
         }
+        if let Ok(changed) = timeout(CHECK_INTERVAL, watcher.next_change()).await {
+            added = changed;
+        }
     }
+}
+
+/// Updates the fallback addresses and their file. Returns the addresses to dial now.
+async fn refresh_fallback(
+    saved: &mut FallbackAddresses,
+    roster: &SharedRoster,
+    node: &NodeHandle,
+    configured: &[String],
+) -> Vec<String> {
+    let peers = node.peers().await.unwrap_or_default();
+    let known: Vec<_> = peers.iter().map(|known| KnownMember::from(&known.peer)).collect();
+    let (members, mut fallback) = (roster.current(), saved.clone());
+    fallback.update(&known, configured, |name| members.member(name).is_some_and(|it| it.key.is_some()));
+    let needed = fallback.list_needed(&known);
+    if fallback != *saved {
+        match roster.with_files(move |files| fallback.save(files).map(|()| fallback)).await {
+            Ok(written) => *saved = written,
+            // The next call tries again.
+            Err(error) => tracing::debug!("cannot save the fallback addresses: {error}"),
+        }
+    }
+    needed
 }
 
 async fn share_with_dialled_peers(exchange: &RosterExchange, transport: &Transport) {
