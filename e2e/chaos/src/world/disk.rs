@@ -1,7 +1,7 @@
 //! A peer's disk: a small file system at its state directory, which can fill up, be emptied, and be restored from a copy.
 
 use std::fs::{self, File, Permissions};
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -33,9 +33,13 @@ impl Disk {
     /// Takes all free room until the returned file is dropped. The file has no name, so no search or copy meets it.
     pub(super) fn fill(&self) -> Result<File> {
         let mut filler = tempfile::tempfile_in(&self.directory)?;
-        match io::copy(&mut io::repeat(0), &mut filler) {
-            Err(error) if error.kind() != io::ErrorKind::StorageFull => Err(error.into()),
-            _ => Ok(filler),
+        // Large writes keep this quick without optimisation. The other steps of the history wait meanwhile.
+        let zeros = vec![0; 1 << 20];
+        loop {
+            match filler.write_all(&zeros) {
+                Err(error) if error.kind() == io::ErrorKind::StorageFull => return Ok(filler),
+                written => written?,
+            }
         }
     }
 
