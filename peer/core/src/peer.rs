@@ -349,7 +349,7 @@ impl Peer {
             Timer::HeldBack => dissemination.release_held_back(links, ctx),
             Timer::SyncPeriodic => Rounds::of(self).start_periodic(),
             Timer::SyncRound => Rounds::of(self).advance(),
-            Timer::Outbox => durability.ask_about_outbox(links, ctx),
+            Timer::Outbox => durability.ask_about_outbox(membership.directory.checksum(), links, ctx),
             Timer::Delivered => durability.notify_delivered(ctx),
             Timer::Drain => shutdown::continue_drain(self),
             Timer::Holders => durability.ask_for_holders(links, ctx),

@@ -378,7 +378,8 @@ impl Durability {
     }
 
     /// Asks peers about the transactions in the outbox. A peer without durable storage is not asked: its answer would not count.
-    pub(crate) fn ask_about_outbox(&mut self, links: &mut Links, ctx: &mut Context) {
+    /// `members`: see [`Message::Ping`].
+    pub(crate) fn ask_about_outbox(&mut self, members: u64, links: &mut Links, ctx: &mut Context) {
         let is_due = self.outbox.next().is_some_and(|next| next <= ctx.now.time);
         if is_due && ctx.registers.is_empty() && !links.active().any(|session| session.capabilities.keeps) {
             // No linked peer can be asked. Return early, because offline every submission gets here. The timer is set when the next link is
@@ -404,6 +405,7 @@ impl Durability {
                 links.send(link, SendPriority::Bulk, Message::HoldsRequest { ids: ids.clone() }, ctx);
             }
         }
+        self.hasten_republishing(&questions, members, links, ctx);
         if !questions.is_empty() || due.iter().any(|(private, _)| private.is_some()) {
             self.outbox.asked(questions, ctx.now.time);
         } else if !due.is_empty() {
@@ -411,6 +413,28 @@ impl Durability {
             return;
         }
         self.wake_for_outbox(ctx);
+    }
+
+    /// Republishing follows a round, and needs another peer's clock to confirm this one. If a transaction in `questions` has become too
+    /// old, its submitter should not wait for the next periodic round or ping.
+    fn hasten_republishing(
+        &mut self,
+        questions: &BTreeMap<PeerId, Vec<TxId>>,
+        members: u64,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        let (now, wall) = (ctx.now.time, ctx.now.wall);
+        let open_floor = retention::coming_floor(wall, ctx);
+        let floors = |private| floor_at(private, open_floor, wall, ctx).filter(|floor| *floor <= wall);
+        let is_too_old = |id: &TxId| self.outbox.is_below(id, floors);
+        let Some((peer, _)) = questions.iter().find(|(_, ids)| ids.iter().any(is_too_old)) else { return };
+        if links.clocks(now).is_too_far_ahead(wall) == Some(false) {
+            self.compare_soon(ctx);
+        } else if let Some(session) = links.active_link_to_mut(peer) {
+            let (link, ping) = (session.link, session.ping(members, now));
+            links.send(link, SendPriority::Control, ping, ctx);
+        }
     }
 
     /// Schedules the store update for transactions that have left the outbox, or runs it at once if there are many.

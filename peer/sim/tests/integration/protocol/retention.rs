@@ -335,6 +335,37 @@ fn a_transaction_that_a_slow_clock_made_too_old_reaches_all_peers_once_the_clock
 }
 
 #[test]
+fn republishing_after_the_clock_is_set_does_not_wait_for_a_periodic_round() {
+    let mut network = Network::with(3, |_, config| {
+        config.retention_age = Some(10 * MINUTE);
+        config.sync_interval = 600 * MINUTE;
+    });
+    network.run_for(11 * MINUTE);
+    network.machines[0].wall_ahead_ms = -DAY_MS;
+    network.submit(0, 1, b"dated too early".to_vec());
+    network.run_for(20 * SECOND);
+    assert_eq!(held(&network), [1, 0, 0]);
+    network.machines[0].wall_ahead_ms = 0;
+    network.run_until(5 * SECOND, "all peers hold it", |network| held(network) == [1, 1, 1]);
+}
+
+#[test]
+fn a_submission_during_a_jump_of_all_clocks_gets_its_holder_soon() {
+    let mut network = keeping(2, &[(0, 10 * MINUTE), (1, 10 * MINUTE)]);
+    network.run_for(11 * MINUTE);
+    network.machines[0].wall_ahead_ms = -DAY_MS;
+    network.submit(0, 1, b"dated before the jump".to_vec());
+    network.run_for(SECOND / 2);
+    let id = network.accepted(0, 1);
+    network.input(0, Input::AwaitHolders { token: 7, id, wanted: 1, wait: MINUTE });
+    for machine in &mut network.machines {
+        machine.wall_ahead_ms = DAY_MS;
+    }
+    network.run_for(6 * SECOND);
+    assert_eq!(network.machines[0].journal.holders_replies, [(7, 1)]);
+}
+
+#[test]
 fn a_single_peer_whose_clock_is_ahead_does_not_keep_the_outbox_full() {
     let mut network = keeping(2, &[(0, 10 * MINUTE)]);
     network.machines[1].wall_ahead_ms = DAY_MS;
