@@ -20,5 +20,6 @@ mod packages;
 mod released;
 mod released_operator;
 mod restarts;
+mod retention;
 mod shops;
 mod vectors;

@@ -129,6 +129,32 @@ fn the_only_reachable_machine_is_reinstalled_and_then_moves() -> anyhow::Result<
 }
 
 #[test]
+fn a_shop_behind_a_nat_that_loses_its_store_finds_the_depot_while_the_office_is_down() -> anyhow::Result<()> {
+    let lab = lab!("office_recovery::fallback");
+    let gateway = lab.public.gateway(Ports::Random)?;
+    let mut office = Office::start("office", lab.public.host()?, &INIT)?;
+    let depot = office.admit("depot", lab.public.host()?)?;
+    let before = office.submit(&[])?;
+    depot.await_held(&before)?;
+    let mut shop = office.admit("shop", gateway.lan.host()?)?;
+    await_mesh(&[&office, &depot, &shop])?;
+    // The shop saves the address some time after it has dialled the depot. This result only explains a failure below.
+    let saved = wait::until("the shop saves the depot's address", SOON, || {
+        let addresses = std::fs::read_to_string(shop.path("state/members/fallback-addresses")).ok()?;
+        addresses.contains("depot ").then_some(addresses)
+    });
+
+    office.stop()?;
+    shop.stop()?;
+    std::fs::remove_dir_all(shop.path("state/store"))?;
+    std::fs::remove_file(shop.path("state/store.redb"))?;
+    shop.restart()?;
+    await_mesh(&[&depot, &shop]).with_context(|| format!("fallback addresses: {saved:?}"))?;
+    shop.await_held(&before)?;
+    await_everywhere(&[&depot, &shop], "without the office")
+}
+
+#[test]
 fn only_transactions_signed_after_a_members_removal_are_quarantined() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::late");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
