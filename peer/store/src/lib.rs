@@ -592,6 +592,21 @@ impl Store {
         self.shared.read(|| numbers::read_highest(&self.shared, position, self.last_unnumbered(), limit))
     }
 
+    /// The numbers that the store keeps of each of these streams, up to the given one. Reads only the index, and leaves a stream at the
+    /// first segment that has only higher numbers.
+    pub fn held_numbers_up_to(
+        &self,
+        last_numbers: &BTreeMap<Stream, u64>,
+    ) -> Result<BTreeMap<Stream, CursorState>, StoreFault> {
+        self.shared.read(|| numbers::read_held(&self.shared, last_numbers.clone()))
+    }
+
+    /// The last valid number of an origin in a private register; `None` if it has none. Does not block.
+    pub fn last_valid(&self, register: RegisterId, origin: PeerId) -> Option<TransactionNumber> {
+        let update = self.shared.contents.lock().state.registers.last_update(register)?;
+        update.last_valid.iter().find(|(peer, _)| *peer == origin).map(|(_, number)| *number)
+    }
+
     /// The position before the earliest transaction. 0 if retention has removed none, so that each origin is expected to start with its
     /// first sequence number.
     pub fn position_before_first(&self) -> Result<u64, StoreFault> {

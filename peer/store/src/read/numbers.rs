@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::{Run, Series};
+use sorcha_peer_core::delivery::{CursorState, Run, Series};
 use sorcha_peer_core::failover::{Numbered, Stream};
 use sorcha_peer_core::types::WallTime;
 
 use crate::error::StoreError;
 use crate::index::entry::Entry;
+use crate::index::table_format::LabelRow;
 use crate::index::view::View;
 use crate::shared::Shared;
 use crate::state::positions::after;
@@ -73,13 +74,7 @@ pub(crate) fn read_highest(
     for part in view.parts().iter().filter(|part| part.first <= position) {
         if part.last < position {
             for label in part.table().label_rows(0..part.table().label_count())? {
-                let series = if label.register.is_private {
-                    Series::Private(label.register.id)
-                } else {
-                    Series::AllOpen
-                };
-                let stream = Stream { incarnation: label.incarnation, origin: label.origin, series };
-                raise(stream, label.highest_sequence, label.oldest);
+                raise(stream_of(&label), label.highest_sequence, label.oldest);
             }
         } else {
             let earlier: RoaringTreemap = part.held.iter().take_while(|held| *held <= position).collect();
@@ -89,6 +84,39 @@ pub(crate) fn read_highest(
         }
     }
     Ok(highest)
+}
+
+/// See `Store::held_numbers_up_to`.
+pub(crate) fn read_held(
+    shared: &Shared,
+    mut last_numbers: BTreeMap<Stream, u64>,
+) -> Result<BTreeMap<Stream, CursorState>, StoreError> {
+    let (view, mut held) = (shared.view(), BTreeMap::<Stream, CursorState>::new());
+    for part in view.parts() {
+        if last_numbers.is_empty() {
+            break;
+        }
+        let labels = part.table().label_rows(0..part.table().label_count())?;
+        if !labels.iter().any(|label| last_numbers.contains_key(&stream_of(label))) {
+            continue;
+        }
+        let mut has_match: BTreeMap<Stream, bool> = BTreeMap::new();
+        part.scan_kept(|row, label| {
+            let Some(stream) = labels.get(label as usize).map(stream_of) else { return };
+            let is_match = last_numbers.get(&stream).is_some_and(|last| row.sequence <= *last);
+            *has_match.entry(stream).or_default() |= is_match;
+            if is_match {
+                held.entry(stream).or_default().add((row.sequence, row.sequence));
+            }
+        })?;
+        last_numbers.retain(|stream, _| has_match.get(stream) != Some(&false));
+    }
+    Ok(held)
+}
+
+fn stream_of(label: &LabelRow) -> Stream {
+    let series = if label.register.is_private { Series::Private(label.register.id) } else { Series::AllOpen };
+    Stream { incarnation: label.incarnation, origin: label.origin, series }
 }
 
 /// The positions of the first `limit` transactions in these ascending runs, and a view that has them.

@@ -64,14 +64,32 @@ impl UnmatchedRanges {
         for ranges in due.chunk_by(|one, next| one.stream == next.stream) {
             let stream = ranges[0].stream;
             let expected = own.first_expected(ranges, periods[&stream.series].since.max(evicted));
+            let last_valid =
+                stream.private().map(|id| store.last_valid(id, stream.origin).unwrap_or_default());
             for range in ranges {
-                let Some(first) = first_unheld(range).map(|unheld| unheld.max(expected)) else { continue };
-                for (from, to) in own.lacks(range).into_iter().filter(|(_, to)| *to >= first) {
+                // A member may have removed transactions before it learned that they are void.
+                let Some(range) = last_valid.map_or(Some(*range), |last| range.up_to(last)) else { continue };
+                let Some(first) = first_unheld(&range).map(|unheld| unheld.max(expected)) else { continue };
+                for (from, to) in own.lacks(&range).into_iter().filter(|(_, to)| *to >= first) {
                     missed.entry(stream).or_default().push((from.max(first), to));
                 }
             }
         }
+        remove_held(&mut missed, store);
         missed
+    }
+}
+
+/// A republished transaction has a later date here than the copy that another peer has removed.
+fn remove_held(missed: &mut BTreeMap<Stream, Vec<Run>>, store: &Store) {
+    let last_numbers = missed
+        .iter()
+        .filter_map(|(stream, runs)| Some((*stream, runs.iter().map(|run| run.1).max()?)))
+        .collect();
+    for (stream, held) in store.held_numbers_up_to(&last_numbers).unwrap_or_default() {
+        missed
+            .entry(stream)
+            .and_modify(|runs| *runs = runs.iter().flat_map(|run| held.lacks(*run)).collect());
     }
 }
 

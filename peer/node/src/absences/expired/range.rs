@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use sorcha_peer_core::delivery::{Run, Series};
 use sorcha_peer_core::failover::Stream;
-use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::register::{RegisterId, TransactionNumber};
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_store::Store;
 use sorcha_proto::v1;
@@ -39,6 +39,13 @@ impl ExpiredRange {
 
     pub(super) fn is_of_open_register(&self) -> bool {
         matches!(self.stream.series, Series::Open(_))
+    }
+
+    /// The part of this range that is not after `last`.
+    pub(super) fn up_to(self, last: TransactionNumber) -> Option<Self> {
+        let number = |sequence| TransactionNumber { incarnation: self.stream.incarnation, sequence };
+        let (from, to) = self.numbers;
+        (number(from) <= last).then(|| Self { numbers: (from, number(to).min(last).sequence), ..self })
     }
 
     pub(super) fn to_proto(self) -> v1::ExpiredRange {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sorcha_peer_core::delivery::{Run, Series};
 use sorcha_peer_core::event::{RetentionLimits, RetentionStep, StoreFault};
 use sorcha_peer_core::failover::Stream;
-use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::register::{RegisterId, TransactionNumber};
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_store::Store;
 
@@ -100,6 +100,25 @@ async fn only_expected_numbers_that_never_arrived_are_missed() {
         assert_eq!(missed(0, 7), [(1, 2)], "the later ones may still arrive");
         assert_eq!(missed(6, 9), [(8, 8)], "only the last one is known to follow the joining");
         assert!(missed(8, 9).is_empty(), "the peer has joined later");
+    }
+}
+
+#[tokio::test]
+async fn a_republished_transaction_is_not_missed_although_its_first_copy_has_expired() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, _) = Store::open_counting(&store_options(directory.path())).expect("the store opens");
+    testing::arrive(&store, "r", ("a", 100, 2), at(20), "body".into()).await;
+    let missed = find_missed(&store, vec![range(Series::AllOpen, (1, 3))], &periods(Series::AllOpen, 0, 9));
+    assert_eq!(missed, [(1, 1), (3, 3)]);
+}
+
+#[test]
+fn a_range_ends_at_the_last_valid_number() {
+    for (incarnation, sequence, valid) in
+        [(99, 9, None), (100, 2, None), (100, 4, Some((3, 4))), (101, 1, Some((3, 5)))]
+    {
+        let part = range(PRIVATE, (3, 5)).up_to(TransactionNumber { incarnation, sequence });
+        assert_eq!(part.map(|it| it.numbers), valid);
     }
 }
 
