@@ -48,8 +48,7 @@ fn a_peer_that_missed_the_last_transactions_warns_until_it_restarts_and_a_newcom
 
     let away_runs = away.start()?;
     await_answer(away, "/v1/problems", |list| find_warning(list).is_some())?;
-    // The count is a minimum until the peer's own retention has removed the two transactions that it received.
-    await_answer_within(away, "/v1/status", 4 * SOON, |status| status["removedWhileAway"] == 5)?;
+    await_answer(away, "/v1/status", |status| status["removedWhileAway"] == 5)?;
     await_answer(away, "/v1/problems", |list| {
         find_warning(list) == Some("Retention removed 5 transactions that away had not received.")
     })?;

@@ -1,5 +1,6 @@
 //! Compares what retention has removed at other peers with what it has removed here.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use sorcha_peer_core::delivery::{CursorState, Run, Series};
@@ -42,17 +43,18 @@ impl UnmatchedRanges {
             self.0.pop_first();
         }
 
-        let (head, mut highest) = (*store.head().borrow(), None);
-        let mut first_unheld = |range: &ExpiredRange| {
+        let head = *store.head().borrow();
+        let highest = LazyCell::new(|| {
+            store.highest_numbers_until(head, STREAMS_MAX).ok().filter(|all| all.len() < STREAMS_MAX)
+        });
+        let first_unheld = |range: &ExpiredRange| {
             if range.published < *oldest_held.get(&range.stream.private())? {
                 return Some(0);
             }
             if range.is_of_open_register() {
                 return None;
             }
-            let highest = highest.get_or_insert_with(|| store.highest_numbers_until(head, STREAMS_MAX));
-            let all = highest.as_ref().ok().filter(|all| all.len() < STREAMS_MAX)?;
-            all.get(&range.stream).map_or(0, |number| number.sequence).checked_add(1)
+            highest.as_ref()?.get(&range.stream).map_or(0, |number| number.sequence).checked_add(1)
         };
         let due: Vec<ExpiredRange> = self
             .0
@@ -63,7 +65,11 @@ impl UnmatchedRanges {
         let mut missed: BTreeMap<Stream, Vec<Run>> = BTreeMap::new();
         for ranges in due.chunk_by(|one, next| one.stream == next.stream) {
             let stream = ranges[0].stream;
-            let expected = own.first_expected(ranges, periods[&stream.series].since.max(evicted));
+            let since = periods[&stream.series].since.max(evicted);
+            // If the last transaction that arrived was expected, so are all that follow it.
+            let last =
+                highest.as_ref().and_then(|all| all.get(&stream)).filter(|last| last.published > since);
+            let expected = own.first_expected(ranges, since).min(last.map_or(u64::MAX, |last| last.sequence));
             let last_valid =
                 stream.private().map(|id| store.last_valid(id, stream.origin).unwrap_or_default());
             for range in ranges {

@@ -98,6 +98,7 @@ async fn only_expected_numbers_that_never_arrived_are_missed() {
         fill(&store, numbers, expired_before).await;
         assert_eq!(missed(0, 9), [(1, 2), (5, 8)]);
         assert_eq!(missed(0, 7), [(1, 2)], "the later ones may still arrive");
+        assert_eq!(missed(2, 9), [(5, 8)], "they follow one that was published after the joining");
         assert_eq!(missed(6, 9), [(8, 8)], "only the last one is known to follow the joining");
         assert!(missed(8, 9).is_empty(), "the peer has joined later");
     }
