@@ -112,6 +112,7 @@ fn check_calm(world: &World, journal: &Journal, admin: &mut Admin<'_>) -> Result
     journal.record(Event::CalmBegan { orders_before_ms });
     survey::full(world, journal)?;
     journal.record(Event::CalmEnded);
+    admin.repair_late_problems()?;
     admin.back_up()?;
     perform(Action::Drill, journal, admin)
 }

@@ -110,6 +110,12 @@ impl<'a> Admin<'a> {
         backup::search_markers(terminal)
     }
 
+    /// Follows the advice again if a problem has appeared since [`Self::repair`].
+    pub(crate) fn repair_late_problems(&mut self) -> Result<()> {
+        let mut repair = Repair::new(self.terminal, &mut self.members);
+        if repair.finds_problem() { repair.follow_all_advice() } else { Ok(()) }
+    }
+
     /// Backs up now, so that the next drill owes all that a survey has just found.
     pub(crate) fn back_up(&self) -> Result<()> {
         backup::write_once(self.terminal).map(drop)

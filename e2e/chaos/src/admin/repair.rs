@@ -100,6 +100,11 @@ impl<'a, 'w> Repair<'a, 'w> {
         self.apply_all(remedies).map(drop)
     }
 
+    /// Whether any peer shows a problem that the administrator wants to end.
+    pub(super) fn finds_problem(&self) -> bool {
+        self.members.list_present().into_iter().any(|peer| !self.list_problems(peer).is_empty())
+    }
+
     fn is_settled(&self, peer: Peer) -> bool {
         !self.members.is_returning(peer)
             && (self.find_other_peer(peer).is_none()

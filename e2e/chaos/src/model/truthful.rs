@@ -11,6 +11,8 @@ const AWAY_MS: u64 = 180_000;
 const NO_LINKS_MS: u64 = 90_000;
 /// A smaller error of a clock is no problem.
 const CLOCK_ERROR_MS: u64 = 30_000;
+/// A restarted peer has asked its links for missed transactions by then.
+const MISSED_REQUEST_MS: u64 = 6_000;
 
 pub(super) fn check(facts: &Facts) -> Verdict {
     let mut verdict = Verdict::new("truthful", "reports");
@@ -144,6 +146,10 @@ fn check_remaining(facts: &Facts, peer: &PeerFacts, at_ms: u64, problems: &[Prob
     let broken_before = verdict.broken;
     for problem in problems {
         let Problem { code, subject, text } = problem;
+        // Retention at another peer reveals a loss at any time, so also between the repair and the survey.
+        if code == "TransactionsMissed" && has_ended_by_later_advice(facts, peer.name, code, at_ms) {
+            continue;
+        }
         match excuse_remaining(facts, peer, at_ms, problem) {
             Some(excuse) => verdict.excuse(excuse),
             None => verdict.fail(
@@ -155,6 +161,26 @@ fn check_remaining(facts: &Facts, peer: &PeerFacts, at_ms: u64, problems: &[Prob
     if verdict.broken == broken_before {
         verdict.pass();
     }
+}
+
+/// Whether the advice was followed between `shown_ms` and the next step, and the problem then stayed away.
+fn has_ended_by_later_advice(facts: &Facts, name: &str, code: &str, shown_ms: u64) -> bool {
+    let (mut followed_ms, mut has_ended) = (None, false);
+    for Entry { at_ms, event } in facts.entries.iter().skip_while(|entry| entry.at_ms <= shown_ms) {
+        match event {
+            Event::Step { .. } => break,
+            Event::AdviceFollowed { peer, problem, .. } if peer == name && problem.code == code => {
+                (followed_ms, has_ended) = (Some(*at_ms), false);
+            }
+            Event::Problems { peer, began_ms, problems } if peer == name => {
+                has_ended = followed_ms
+                    .is_some_and(|followed_ms| followed_ms + MISSED_REQUEST_MS <= *began_ms)
+                    && problems.iter().all(|problem| problem.code != code);
+            }
+            _ => {}
+        }
+    }
+    has_ended
 }
 
 /// Names the cause of a problem, if the run leaves that cause in place.
@@ -234,6 +260,23 @@ mod tests {
             began_ms,
             problems: codes.iter().copied().map(problem).collect(),
         })
+    }
+
+    #[test]
+    fn a_loss_that_the_survey_shows_first_must_end_with_its_advice() {
+        let code = "TransactionsMissed";
+        let shown = || {
+            let survey = Script::new().then(Event::CalmBegan { orders_before_ms: 0 }).wait(1);
+            show(survey, &[code]).wait(1).then(Event::CalmEnded).wait(1)
+        };
+        let followed = || {
+            let problem = Problem { code: code.into(), subject: "a".into(), text: String::new() };
+            shown().then(Event::AdviceFollowed { peer: "a".into(), problem, failure: None })
+        };
+        assert_eq!(show(followed().wait(10), &[]).broken(check), 0);
+        assert_eq!(show(followed().wait(10), &[code]).broken(check), 1);
+        assert_eq!(show(followed().wait(1), &[]).broken(check), 1, "it may still return");
+        assert_eq!(show(shown().wait(10), &[]).broken(check), 1, "no advice was followed");
     }
 
     #[test]
