@@ -682,13 +682,13 @@ spec:
                       rule: "self.matches('^[0-9]{1,9}d?$') ? int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) >= 1 && int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) <= 3600 : self != '' && self.matches('^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?$') ? duration(self) >= duration('1s') && duration(self) <= duration('1h') : self.matches('^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$') && !self.matches('^[0-9]+[a-z]{1,2}$')"
                   compression:
                     default: lz4
-                    description: "Compression of transaction bodies in transit. If both peers use `lz4`, bodies of 1000 bytes or more are compressed when that saves at least 10%. Use `none` if message sizes must not reveal how compressible your data is. This setting does not affect stored data. Default: lz4."
+                    description: "Compression of transaction bodies in transit. If both peers use `lz4`, bodies of 1000 bytes or more are compressed when that saves at least 10%. On slow or distant links, bodies of any size are compressed with deflate instead, several at a time. Use `none` if message sizes must not reveal how compressible your data is. This setting does not affect stored data. Default: lz4."
                     enum:
                     - lz4
                     - none
                     type: string
                   downloadMax:
-                    description: "Maximum total download rate from other peers, in bytes per second. Limits: 16Ki to 10Gi (in bytes). Default: none."
+                    description: "Maximum total download rate from other peers, in bytes per second. Links that `discovery.lan` opens within a LAN are exempt. Limits: 16Ki to 10Gi (in bytes). Default: none."
                     maxLength: 24
                     minimum: 0.0
                     nullable: true
@@ -711,7 +711,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   uploadMax:
-                    description: "Maximum total upload rate to other peers, in bytes per second. At the limit, transactions spread more slowly, but none are lost. Limits: 16Ki to 10Gi (in bytes). Default: none."
+                    description: "Maximum total upload rate to other peers, in bytes per second. At the limit, transactions spread more slowly, but none are lost. Links that `discovery.lan` opens within a LAN are exempt. Limits: 16Ki to 10Gi (in bytes). Default: none."
                     maxLength: 24
                     minimum: 0.0
                     nullable: true

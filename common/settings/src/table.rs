@@ -314,7 +314,8 @@ pub const SETTINGS: &[SettingDefinition] = &[
         ValueKind::Choice(&["lz4", "none"]),
         "lz4",
         "Compression of transaction bodies in transit. If both peers use `lz4`, bodies of 1000 bytes or more are compressed \
-         when that saves at least 10%. Use `none` if message sizes must not reveal how compressible your data is. This setting \
+         when that saves at least 10%. On slow or distant links, bodies of any size are compressed with deflate instead, several \
+         at a time. Use `none` if message sizes must not reveal how compressible your data is. This setting \
          does not affect stored data.",
     ),
     shared(
@@ -337,13 +338,14 @@ pub const SETTINGS: &[SettingDefinition] = &[
         "links.uploadMax",
         bytes("16Ki", "10Gi"),
         NONE,
-        "Maximum total upload rate to other peers, in bytes per second. At the limit, transactions spread more slowly, but none are lost.",
+        "Maximum total upload rate to other peers, in bytes per second. At the limit, transactions spread more slowly, but none are lost. \
+         Links that `discovery.lan` opens within a LAN are exempt.",
     ),
     shared(
         "links.downloadMax",
         bytes("16Ki", "10Gi"),
         NONE,
-        "Maximum total download rate from other peers, in bytes per second.",
+        "Maximum total download rate from other peers, in bytes per second. Links that `discovery.lan` opens within a LAN are exempt.",
     ),
     of_file(
         "proxy.url",

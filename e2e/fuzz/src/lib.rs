@@ -47,6 +47,8 @@ pub const TARGETS: &[Target] = &[
     of("declarations", declarations::declarations, 400),
     of("batches", wire::batches, 400),
     of("packed", wire::packed, 16),
+    // An entry of two bytes repeats the previous push with a header of up to 2 KiB, which the round trip holds several times.
+    of("pushes", wire::pushes, 8000),
     of("trees", wire::trees, 16),
     of("certificates", trust::certificates, 100),
     of("pem", trust::pem, 100),

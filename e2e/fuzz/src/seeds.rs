@@ -19,6 +19,7 @@ use sorcha_proto::v1;
 use crate::attackers::step;
 use crate::script::Writer;
 use crate::vectors::{FRAMES, GROUP, ODD, PACKED, RECORD, REGISTERS, SIGNATURES, TRANSACTION, bytes, list};
+use crate::wire::pack_pushes;
 
 /// The seeds of a target; none if short inputs are enough for it.
 pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
@@ -28,6 +29,7 @@ pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
         "declarations" => declarations(),
         "batches" => batches(),
         "packed" => packed(),
+        "pushes" => packed_pushes(),
         "trees" => trees(),
         "certificates" => certificates(),
         "pem" => pem(),
@@ -169,6 +171,22 @@ fn packed() -> Vec<Vec<u8>> {
         Writer::default().raw(&length.to_be_bytes()).raw(&bytes(&block["packed"])).done()
     };
     list(&PACKED["blocks"]).map(of).collect()
+}
+
+/// The group of the test vectors and each of their pushes, with and without deflate.
+fn packed_pushes() -> Vec<Vec<u8>> {
+    let pushes_of = |encoded: &Vec<u8>| {
+        let frame = v1::Frame::decode(&encoded[..]).ok()?;
+        let pushes = match frame.body {
+            Some(v1::frame::Body::PushGroup(group)) => sorcha_peer_wire::split_group(group, 0, 0).ok()?,
+            Some(v1::frame::Body::Push(_)) => vec![frame],
+            _ => return None,
+        };
+        pushes.into_iter().map(|push| sorcha_peer_wire::frame_from_proto(push).ok()).collect()
+    };
+    let pack =
+        |pushes: Vec<Frame>| [false, true].map(|may_deflate| pack_pushes(&pushes, may_deflate).1.to_vec());
+    frames().iter().filter_map(pushes_of).flat_map(pack).collect()
 }
 
 fn trees() -> Vec<Vec<u8>> {

@@ -119,6 +119,25 @@ pub(crate) fn packed(input: &[u8]) {
     }
 }
 
+/// The body of a packed frame. The pushes that it stands for must round-trip.
+pub(crate) fn pushes(input: &[u8]) {
+    let base = wire::PackingBase::default();
+    let Ok((frames, _)) = wire::unpack_pushes(&Bytes::copy_from_slice(input), &base) else { return };
+    let (count, packed) = pack_pushes(&frames, input.len().is_multiple_of(2));
+    let (restored, _) = wire::unpack_pushes(&packed, &base).expect("what was packed here unpacks");
+    assert_eq!(restored, frames[..count]);
+}
+
+/// Packs as many of the first frames as fit. Returns their number and the body of the packed frame.
+pub(crate) fn pack_pushes(frames: &[Frame], may_deflate: bool) -> (usize, Bytes) {
+    let mut packer = wire::PushPacker::new(&wire::PackingBase::default(), wire::PACKED_BYTES_MAX);
+    let count = frames.iter().take_while(|frame| packer.add(frame)).count();
+    let Some(v1::frame::Body::PackedPushes(packed)) = packer.finish(may_deflate).0.body else {
+        panic!("no packed frame")
+    };
+    (count, packed)
+}
+
 /// An inclusion proof. Only the genuine proof may verify against the root.
 pub(crate) fn trees(input: &[u8]) {
     let mut script = Script::new(input);

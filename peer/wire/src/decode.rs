@@ -31,6 +31,7 @@ use sorcha_proto::v1;
 
 use crate::address;
 use crate::coding::{read_coding, unpack};
+use crate::deflate::inflate;
 use crate::erasures;
 use crate::error::FrameError;
 use crate::extension::Extension;
@@ -289,11 +290,17 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
             let proof: Vec<[u8; 32]> = list("chunk.proof", &chunk.proof, PROOF_HASHES_MAX)?;
             let id = TxId::from_bytes(exactly("chunk.id", &chunk.id)?);
             let data = match read_coding("chunk.coding", chunk.coding)? {
-                None => Payload::from(chunk.data),
-                Some(coding) => {
+                None if !chunk.is_deflated => Payload::from(chunk.data),
+                coding => {
                     let plain = chunk.plain_bytes as usize;
                     at_most("chunk.plain_bytes", plain, CHUNK_BYTES)?;
-                    match unpack("chunk.data", coding, chunk.data, plain) {
+                    let data = match coding {
+                        Some(coding) => unpack("chunk.data", coding, chunk.data, plain),
+                        None => {
+                            inflate("chunk.data", &chunk.data, plain).map(|data| Bytes::from(data).into())
+                        }
+                    };
+                    match data {
                         Ok(data) => data,
                         Err(error) => return Ok(garbled(id, Some(chunk.index), &error)),
                     }
@@ -346,6 +353,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
         | Body::Reports(_)
         | Body::Relay(_)
         | Body::PushGroup(_)
+        | Body::PackedPushes(_)
         | Body::ExpiredNumbers(_)
         | Body::CursorExchange(_) => Message::Unknown,
     })

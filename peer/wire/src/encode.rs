@@ -218,6 +218,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 proof: proof.iter().flat_map(Hash::as_bytes).copied().collect(),
                 coding: coding.into(),
                 plain_bytes: if is_plain { 0 } else { data.len() as u32 },
+                is_deflated: false,
             })
         }
         Message::ChunkOffer { id, chunks } => {

@@ -26,6 +26,8 @@ pub enum Extension {
     Traversal,
     /// The sequence numbers that retention has removed.
     ExpiredNumbers,
+    /// Pushes in as few bytes as possible, and deflated chunks.
+    PackedPushes,
 }
 
 impl Extension {
@@ -43,6 +45,7 @@ impl Extension {
             Self::RemovalReports => &[44],
             Self::Traversal => &[45],
             Self::ExpiredNumbers => &[46],
+            Self::PackedPushes => &[47],
         }
     }
 

@@ -9,12 +9,14 @@ mod address;
 mod batch;
 mod coding;
 mod decode;
+mod deflate;
 mod encode;
 mod erasures;
 mod error;
 mod extension;
 mod failover;
 mod fields;
+mod packed_pushes;
 mod push_group;
 mod registers;
 mod traversal;
@@ -22,6 +24,7 @@ mod traversal;
 pub use batch::{BATCH_TRANSACTIONS_MAX, add_to_batch, batch_envelopes};
 pub use coding::{PACK_BYTES_MIN, pack};
 pub use decode::{decode_frame, decode_header, decode_record, decode_record_bytes, frame_from_proto};
+pub use deflate::deflate_chunk;
 pub use encode::{
     encode_frame, encode_header, encode_record, encode_record_bytes, frame_len, frame_to_proto,
 };
@@ -29,4 +32,5 @@ pub use erasures::{confirmations_from_proto, confirmations_to_proto};
 pub use error::FrameError;
 pub use extension::Extension;
 pub use failover::{decode_replica, encode_replica, exchange_from_proto, exchange_to_proto};
+pub use packed_pushes::{BodyBytes, PACKED_BYTES_MAX, PackingBase, PushPacker, unpack_pushes};
 pub use push_group::{GROUP_BYTES_MAX, OpenGroup, split_group};

@@ -63,7 +63,7 @@ pub use crate::error_text::{call_error_text, printable};
 pub use config::{Timeouts, TransportConfig};
 pub use connection::{ConnectionError, PeerInfo};
 pub use dial::{ProbedPeer, probe, server_name};
-pub use link::{KeeperMessage, ReportRequest, Traffic};
+pub use link::{ByteCounts, KeeperMessage, ReportRequest, Traffic};
 pub use relay::RelayStats;
 pub use tcp::{connect, connect_directly};
 
@@ -131,9 +131,31 @@ impl Transport {
     }
 
     /// Queues a frame and returns the encoded bytes that it adds. A link whose queue is full is closed as too slow. A frame for a closed link is
-    /// dropped.
+    /// dropped. A frame that will be packed waits for [`Transport::flush`], and adds 0 bytes here: [`Transport::take_byte_counts`] has its size.
     pub fn send(&self, link: LinkId, class: SendPriority, frame: &Frame) -> Option<usize> {
         self.context.links.get(link)?.send(class, frame)
+    }
+
+    /// Whether a link spends processor time to send pushes and chunks in fewer bytes, if the remote peer reads such frames. Off at first.
+    pub fn set_packing(&self, link: LinkId, is_on: bool) {
+        if let Some(link) = self.context.links.get(link) {
+            link.packing.set(is_on);
+        }
+    }
+
+    /// Releases the frames that are to be packed. The driver calls this at the end of each turn, so that a burst is packed as a whole.
+    pub fn flush(&self) {
+        self.context.links.shared.end_turn();
+    }
+
+    /// The encoded bytes a second that a link has passed to its connection in the last 8 s. `None` if it is closed or younger than a second.
+    pub fn send_rate(&self, link: LinkId) -> Option<u64> {
+        self.context.links.get(link)?.send_rate()
+    }
+
+    /// The bytes that only the transport can count, since the last call.
+    pub fn take_byte_counts(&self) -> ByteCounts {
+        self.context.links.shared.counters.take()
     }
 
     /// Asks a linked peer for status reports, and waits for its answer. `None` if the link is closed or that peer gives none.

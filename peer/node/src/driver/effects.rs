@@ -79,7 +79,6 @@ impl Effects {
             Output::Send { link, class, frame } => {
                 if let Some(bytes) = self.transport.send(link, class, &frame) {
                     self.metrics.count_sent_frame(class, 1, bytes as u64);
-                    self.metrics.count_sent_body(frame.message.payload());
                 }
             }
             Output::Dial { op, address, expect } => self.transport.dial(op, address, expect),
@@ -182,8 +181,9 @@ impl Effects {
         self.store.after_replies(move || completions.wake_after_group());
     }
 
-    /// Starts the operations of the batch, and signs the headers whose time has come.
+    /// Releases the frames that are packed together, starts the operations of the batch, and signs the headers whose time has come.
     pub(super) fn flush(&mut self, now: Instant) {
+        self.transport.flush();
         if self.signer.is_due(now) {
             let signed = self.signer.sign_waiting(now).into_iter();
             self.completions.send_all(signed.map(|(op, result)| Input::Signed { op, result }));

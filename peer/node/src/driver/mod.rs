@@ -367,9 +367,8 @@ impl Driver {
     }
 
     fn handle_at(&mut self, now: Now, input: Input) {
-        if let Input::Frame { bytes, frame, .. } = &input {
+        if let Input::Frame { bytes, .. } = &input {
             self.effects.metrics.count_received_frame(u64::from(*bytes));
-            self.effects.metrics.count_received_body(frame.message.payload());
         }
         self.inputs_since_yield += 1;
         self.core.handle(now, input);

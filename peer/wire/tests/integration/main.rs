@@ -4,6 +4,7 @@ mod erasures;
 mod failover;
 mod headers;
 mod packed;
+mod packed_pushes;
 mod push_groups;
 mod references;
 mod registers;

@@ -546,9 +546,9 @@ fn a_round_of_reconciliation_fits_into_a_frame_at_its_bounds() {
 
 #[test]
 fn a_body_of_a_later_version_is_unknown_and_keeps_its_number() {
-    // Field 47 of Frame, empty message: not known to this version.
+    // Field 63 of Frame, empty message: not known to this version.
     let mut bytes = sorcha_proto::v1::Frame { sequence: 7, ..Default::default() }.encode_to_vec();
-    bytes.extend([0xfa, 0x02, 0x00]);
+    bytes.extend([0xfa, 0x03, 0x00]);
     let frame = decode_frame(bytes.into()).expect("tolerated");
     assert_eq!((frame.sequence, frame.message), (7, Message::Unknown));
 }

@@ -454,6 +454,7 @@ fn chunk_with(packed: &[u8], plain_bytes: usize, coding: i32) -> Vec<u8> {
         proof: Bytes::new(),
         coding,
         plain_bytes: plain_bytes as u32,
+        is_deflated: false,
     };
     let body = Some(v1::frame::Body::Chunk(chunk));
     v1::Frame { sequence: 1, ack: 0, ack_bits: 0, body }.encode_to_vec()
@@ -496,7 +497,7 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
         frame.encode_to_vec()
     };
     let mut later = v1::Frame { sequence: 7, ..v1::Frame::default() }.encode_to_vec();
-    later.extend([0xfa, 0x02, 0x00]);
+    later.extend([0xfa, 0x03, 0x00]);
     let mut more = encode_header(&header()).to_vec();
     more.extend([0xc0, 0x02, 0x05]);
     let certificate = signed("/origin/certificate");
@@ -532,7 +533,7 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
             "a header with a field of a later version; it stays part of the id",
             frame(newer).encode_to_vec(),
         ),
-        ("ignored", "a body of a later version, field 47", later),
+        ("ignored", "a body of a later version, field 63", later),
         ("protocol", "no protobuf", vec![0xff; 9]),
         (
             "protocol",

@@ -3,14 +3,18 @@
 //! [`Link`] is the state of one link, and sends frames through its [`send_queue`]. [`LinkTable`] holds all links and reads their frames,
 //! as fast as [`message_cost`] allows. [`reports`] handles the frames that bypass the protocol's state machine.
 
+mod byte_counters;
 mod cursor_exchange;
 mod expired_numbers;
 mod message_cost;
+mod packing;
 mod reports;
 mod send_queue;
+mod send_rate;
 mod state;
 mod table;
 
+pub use byte_counters::ByteCounts;
 pub use cursor_exchange::KeeperMessage;
 pub use reports::ReportRequest;
 pub use state::Traffic;

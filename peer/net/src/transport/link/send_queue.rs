@@ -1,6 +1,9 @@
 //! The frames that a link has still to send: a queue for each priority class (`SendPriority`), the most urgent first, bounded in bytes.
 //!
 //! A push that is queued while the previous one still waits joins that one's frame, so that nothing waits for a group to fill.
+//!
+//! Frames that are to be packed wait in the core's form. The reader gets them only after the driver's turn has ended, so that it never
+//! packs half a burst.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::Frame;
-use sorcha_peer_wire::{GROUP_BYTES_MAX, OpenGroup, frame_to_proto};
+use sorcha_peer_wire::{BodyBytes, GROUP_BYTES_MAX, OpenGroup, frame_len, frame_to_proto};
 use sorcha_proto::v1;
 use tokio::sync::Notify;
 
@@ -26,7 +29,7 @@ pub(super) const fn bytes_max(class: SendPriority) -> usize {
 }
 
 /// Memory of a queued frame beside its encoded bytes, so that many small frames count with what they take.
-const FRAME_OVERHEAD_BYTES: usize = size_of::<(v1::Frame, usize)>();
+const FRAME_OVERHEAD_BYTES: usize = size_of::<(QueuedFrame, usize)>();
 /// An empty queue keeps room for this many frames of each class, and frees what a burst has added. Guess: two usual groups of pushes.
 const IDLE_CAPACITY_FRAMES: usize = 128;
 
@@ -39,6 +42,25 @@ pub(super) const LINK_BYTES_MIN: usize = 128 * 1024;
 /// The count of queued bytes, shared by the queues of all links.
 #[derive(Debug, Clone, Default)]
 pub(super) struct QueuedBytes(Arc<AtomicUsize>);
+
+#[derive(Debug)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "nearly all frames are encoded, and a box would cost each an allocation"
+)]
+pub(super) enum QueuedFrame {
+    Encoded(v1::Frame),
+    Unpacked(Arc<UnpackedFrame>),
+}
+
+/// A frame that the reader of the queue packs.
+#[derive(Debug)]
+pub(super) struct UnpackedFrame {
+    pub(super) frame: Frame,
+    pub(super) class: SendPriority,
+    /// Equal for frames that were queued in one turn of the driver.
+    pub(super) turn: u64,
+}
 
 /// The send queue of one link. Pushing never waits.
 #[derive(Debug, Default)]
@@ -57,11 +79,13 @@ struct State {
     finished: bool,
     /// The remote peer reads groups of pushes.
     is_grouping: bool,
+    /// Unpacked frames of this turn are held back, and so is everything that would be sent after them.
+    turn: u64,
 }
 
 #[derive(Debug, Default)]
 struct ClassQueue {
-    frames: VecDeque<(v1::Frame, usize)>,
+    frames: VecDeque<(QueuedFrame, usize)>,
     bytes: usize,
     /// Set if the last of `frames` is a push or a group, and the remote peer reads groups.
     open_group: Option<OpenGroup>,
@@ -70,7 +94,7 @@ struct ClassQueue {
 impl ClassQueue {
     /// Adds a push to the last frame, if that takes it. Returns by how many encoded bytes the frame has grown.
     fn join_last(&mut self, push: &Frame) -> Option<usize> {
-        let (last, counted) = self.frames.back_mut()?;
+        let (QueuedFrame::Encoded(last), counted) = self.frames.back_mut()? else { return None };
         let bytes = self.open_group.as_mut()?.append(last, push)?;
         *counted += bytes + FRAME_OVERHEAD_BYTES;
         Some(bytes)
@@ -96,7 +120,7 @@ impl SendQueue {
 
     /// Queues a frame of `bytes` encoded bytes; drops it if the queue is finished. The error says which bound is exceeded.
     pub(super) fn push(&self, class: SendPriority, frame: v1::Frame, bytes: usize) -> Result<(), String> {
-        self.add_frame(self.state.lock(), class, (frame, bytes), None)
+        self.add_frame(self.state.lock(), class, (QueuedFrame::Encoded(frame), bytes), None)
     }
 
     /// As [`Self::push`], for a frame with a transaction. Returns the encoded bytes that it adds.
@@ -112,14 +136,29 @@ impl SendQueue {
         let (encoded, open_group) =
             (frame_to_proto(frame), OpenGroup::after(frame).filter(|_| state.is_grouping));
         let bytes = encoded.encoded_len();
-        self.add_frame(state, class, (encoded, bytes), open_group).map(|()| bytes)
+        self.add_frame(state, class, (QueuedFrame::Encoded(encoded), bytes), open_group).map(|()| bytes)
+    }
+
+    /// As [`Self::push`], for a frame that the reader is to pack. The frame is held back until [`Self::end_turn`].
+    pub(super) fn push_unpacked(&self, class: SendPriority, frame: &Frame) -> Result<(), String> {
+        let body = BodyBytes::of_message(&frame.message);
+        let bytes = frame_len(frame) - body.carried + body.plain;
+        let state = self.state.lock();
+        let unpacked = Arc::new(UnpackedFrame { frame: frame.clone(), class, turn: state.turn });
+        self.add_frame(state, class, (QueuedFrame::Unpacked(unpacked), bytes), None)
+    }
+
+    /// Releases the frames that are held back.
+    pub(super) fn end_turn(&self) {
+        self.state.lock().turn += 1;
+        self.reader.wake();
     }
 
     fn add_frame(
         &self,
         mut state: MutexGuard<'_, State>,
         class: SendPriority,
-        (frame, bytes): (v1::Frame, usize),
+        (frame, bytes): (QueuedFrame, usize),
         open_group: Option<OpenGroup>,
     ) -> Result<(), String> {
         if state.finished {
@@ -129,10 +168,13 @@ impl SendQueue {
         self.check_room(&state, class, bytes)?;
         let queue = &mut state.classes[class as usize];
         self.count(queue, bytes);
+        let is_held = matches!(frame, QueuedFrame::Unpacked(_));
         queue.frames.push_back((frame, bytes));
         queue.open_group = open_group;
         drop(state);
-        self.reader.wake();
+        if !is_held {
+            self.reader.wake();
+        }
         Ok(())
     }
 
@@ -161,7 +203,7 @@ impl SendQueue {
     /// Drops frames that are pushed from now on. The reader ends after the queued ones.
     pub(super) fn finish(&self) {
         self.state.lock().finished = true;
-        self.reader.wake();
+        self.end_turn();
     }
 
     /// Drops all queued frames and ends the reader.
@@ -176,15 +218,15 @@ impl SendQueue {
     }
 
     /// The most urgent frame, or `None` once the queue is finished and empty. Has one reader.
-    pub(super) fn poll_pop(&self, context: &mut Context<'_>) -> Poll<Option<v1::Frame>> {
+    pub(super) fn poll_pop(&self, context: &mut Context<'_>) -> Poll<Option<QueuedFrame>> {
         self.reader.register(context.waker());
         let mut state = self.state.lock();
+        let turn = state.turn;
         for queue in &mut state.classes {
-            if let Some((frame, bytes)) = queue.frames.pop_front() {
-                queue.bytes -= bytes;
-                // Frees the envelope that it holds.
-                queue.open_group.take_if(|_| queue.frames.is_empty());
-                self.total.0.fetch_sub(bytes, Ordering::Relaxed);
+            if matches!(queue.frames.front(), Some((QueuedFrame::Unpacked(first), _)) if first.turn == turn) {
+                return Poll::Pending;
+            }
+            if let Some(frame) = self.pop_front(queue) {
                 return Poll::Ready(Some(frame));
             }
         }
@@ -196,6 +238,29 @@ impl SendQueue {
         }
         self.drained.notify_one();
         Poll::Ready(None)
+    }
+
+    /// Removes the first frame of a class if it is unpacked and `take` accepts it. Only the reader calls this.
+    pub(super) fn pop_unpacked_if(
+        &self,
+        class: SendPriority,
+        take: impl FnOnce(&UnpackedFrame) -> bool,
+    ) -> bool {
+        let first = match self.state.lock().classes[class as usize].frames.front() {
+            Some((QueuedFrame::Unpacked(first), _)) => Arc::clone(first),
+            _ => return false,
+        };
+        // `take` runs without the lock, for which the driver would wait.
+        take(&first) && self.pop_front(&mut self.state.lock().classes[class as usize]).is_some()
+    }
+
+    fn pop_front(&self, queue: &mut ClassQueue) -> Option<QueuedFrame> {
+        let (frame, bytes) = queue.frames.pop_front()?;
+        queue.bytes -= bytes;
+        // Frees the envelope that it holds.
+        queue.open_group.take_if(|_| queue.frames.is_empty());
+        self.total.0.fetch_sub(bytes, Ordering::Relaxed);
+        Some(frame)
     }
 
     /// Waits until the queue is finished and the reader has taken all frames. Has one caller.
@@ -214,7 +279,12 @@ mod tests {
 
     fn pop(queue: &SendQueue) -> Poll<Option<u64>> {
         let mut context = Context::from_waker(std::task::Waker::noop());
-        queue.poll_pop(&mut context).map(|frame| frame.map(|frame| frame.sequence))
+        queue.poll_pop(&mut context).map(|frame| {
+            frame.map(|frame| match frame {
+                QueuedFrame::Encoded(frame) => frame.sequence,
+                QueuedFrame::Unpacked(unpacked) => unpacked.frame.sequence,
+            })
+        })
     }
 
     #[test]

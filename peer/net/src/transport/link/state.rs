@@ -1,24 +1,28 @@
 //! The state of one link: the frames that it has to send, its traffic, and how it is closed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::Stream;
+use parking_lot::Mutex;
 use prost::Message as _;
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::{Frame, Message};
-use sorcha_peer_wire::Extension;
+use sorcha_peer_wire::{BodyBytes, Extension};
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
+use super::byte_counters::ByteCounters;
 use super::expired_numbers::LinkExpiredNumbers;
+use super::packing::{LinkPacking, PackingBudget};
 use super::reports::LinkReports;
-use super::send_queue::{QueuedBytes, SendQueue};
+use super::send_queue::{QueuedBytes, QueuedFrame, SendQueue};
+use super::send_rate::SendRate;
 use crate::transport::connection::PeerInfo;
 use crate::transport::relay::LinkRelay;
 
@@ -32,13 +36,38 @@ const FLUSH_TIME: Duration = Duration::from_millis(100);
 /// Bytes of the frames of one link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// Queued for sending.
+    /// Queued for sending. A packed frame counts when it leaves the queue.
     pub sent: u64,
     pub received: u64,
 }
 
+/// What all links of a peer share.
+#[derive(Debug, Default)]
+pub(crate) struct SharedLinkState {
+    queued: QueuedBytes,
+    pub(crate) budget: PackingBudget,
+    pub(crate) counters: ByteCounters,
+    /// The links whose queues hold frames back until the driver's turn ends.
+    holding: Mutex<Vec<Weak<Link>>>,
+}
+
+impl SharedLinkState {
+    /// Releases the frames that the queues hold back.
+    pub(crate) fn end_turn(&self) {
+        for link in self.holding.lock().drain(..).filter_map(|link| link.upgrade()) {
+            link.is_holding.store(false, Ordering::Relaxed);
+            link.queue.end_turn();
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Link {
+    shared: Arc<SharedLinkState>,
+    pub(crate) packing: LinkPacking,
+    /// The link is listed in `SharedLinkState::holding`.
+    is_holding: AtomicBool,
+    send_rate: Mutex<SendRate>,
     pub(super) queue: SendQueue,
     sent: AtomicU64,
     pub(super) received: AtomicU64,
@@ -62,10 +91,17 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// `queued` counts the bytes in the send queues of all links.
-    pub(super) fn new(info: PeerInfo, own_certificate_sha256: [u8; 32], queued: QueuedBytes) -> Self {
+    pub(super) fn new(
+        info: PeerInfo,
+        own_certificate_sha256: [u8; 32],
+        shared: Arc<SharedLinkState>,
+    ) -> Self {
         Self {
-            queue: SendQueue::new(queued),
+            queue: SendQueue::new(shared.queued.clone()),
+            shared,
+            packing: LinkPacking::default(),
+            is_holding: AtomicBool::new(false),
+            send_rate: Mutex::new(SendRate::new(Instant::now())),
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
             relay: Arc::new(LinkRelay::new(&info)),
@@ -81,8 +117,19 @@ impl Link {
         }
     }
 
-    /// Queues a frame and returns the encoded bytes that it adds. If the queue is full, closes the link as too slow.
-    pub(crate) fn send(&self, class: SendPriority, frame: &Frame) -> Option<usize> {
+    /// Queues a frame and returns the encoded bytes that it adds, or 0 if it will be packed. If the queue is full, closes the link as too
+    /// slow.
+    pub(crate) fn send(self: &Arc<Self>, class: SendPriority, frame: &Frame) -> Option<usize> {
+        if let Message::Hello(hello) = &frame.message {
+            self.packing.note_own_hello(hello);
+        }
+        if self.packing.accepts(class, &frame.message, &self.shared.budget) {
+            self.queue.push_unpacked(class, frame).map_err(|reason| self.abort(reason)).ok()?;
+            if !self.is_holding.swap(true, Ordering::Relaxed) {
+                self.shared.holding.lock().push(Arc::downgrade(self));
+            }
+            return Some(0);
+        }
         let queued = if let Message::Push(_) = frame.message {
             self.queue.push_transaction(class, frame)
         } else {
@@ -94,6 +141,7 @@ impl Link {
         match queued {
             Ok(bytes) => {
                 self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+                self.shared.counters.bodies_sent.add(BodyBytes::of_message(&frame.message));
                 Some(bytes)
             }
             Err(reason) => {
@@ -101,6 +149,25 @@ impl Link {
                 None
             }
         }
+    }
+
+    /// The wire form of a frame that has left the queue.
+    fn encode(&self, queued: QueuedFrame) -> v1::Frame {
+        let first = match queued {
+            QueuedFrame::Encoded(frame) => return frame,
+            QueuedFrame::Unpacked(first) => first,
+        };
+        let (frame, body_bytes) = self.packing.pack(&first, &self.queue, &self.shared.budget);
+        let bytes = frame.encoded_len();
+        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.shared.counters.add_packed(first.class, bytes);
+        self.shared.counters.bodies_sent.add(body_bytes);
+        frame
+    }
+
+    /// The bytes a second of this link's own frames, without those of relayed connections.
+    pub(crate) fn send_rate(&self) -> Option<u64> {
+        self.send_rate.lock().bytes_per_second(Instant::now())
     }
 
     /// Adds the frames that the transport itself reads to the extensions of a Hello; leaves other frames as they are.
@@ -112,6 +179,7 @@ impl Link {
                 (Extension::PushGroup, true),
                 (Extension::CursorExchange, true),
                 (Extension::ExpiredNumbers, true),
+                (Extension::PackedPushes, true),
             ]));
         }
     }
@@ -123,6 +191,7 @@ impl Link {
         if Extension::PushGroup.is_in(&hello.extensions) {
             self.queue.start_grouping();
         }
+        self.packing.note_remote_hello(hello);
         self.expired.note_hello(hello);
         self.reads_cursors.store(Extension::CursorExchange.is_in(&hello.extensions), Ordering::Relaxed);
     }
@@ -200,11 +269,12 @@ pub(crate) fn outgoing_frames(link: Arc<Link>) -> impl Stream<Item = v1::Frame> 
         let mut relayed = if own_bytes_due == 0 { link.relay.pop(context.waker()) } else { None };
         if relayed.is_none() {
             if let Poll::Ready(own) = link.queue.poll_pop(context) {
+                let own = own.map(|queued| link.encode(queued));
                 if let Some(frame) = &own {
                     link.relay.note_sent(frame);
-                    if own_bytes_due > 0 {
-                        own_bytes_due = own_bytes_due.saturating_sub(frame.encoded_len());
-                    }
+                    let bytes = frame.encoded_len();
+                    link.send_rate.lock().add(bytes, Instant::now());
+                    own_bytes_due = own_bytes_due.saturating_sub(bytes);
                 }
                 return Poll::Ready(own);
             }

@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use prost::Message;
+use prost::Message as _;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{LinkOrigin, LinkUp};
-use sorcha_peer_core::message::Frame;
+use sorcha_peer_core::message::{Frame, Message};
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::types::{Address, LinkId, PeerId};
-use sorcha_peer_wire::{FrameError, frame_from_proto, split_group};
+use sorcha_peer_wire::{BodyBytes, FrameError, PackingBase, frame_from_proto, split_group, unpack_pushes};
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 use sorcha_proto::v1::relay::Step;
@@ -29,8 +29,7 @@ use tonic::{Status, Streaming};
 use super::cursor_exchange::CursorInbox;
 use super::message_cost::MessageCostLimit;
 use super::reports::ReportRequest;
-use super::send_queue::QueuedBytes;
-use super::state::{CLOSE_TIMEOUT, Link};
+use super::state::{CLOSE_TIMEOUT, Link, SharedLinkState};
 use crate::error_text::{call_error_text, printable};
 use crate::transport::connection::PeerInfo;
 use crate::transport::relay::{Forwarder, LinkRelay};
@@ -56,7 +55,7 @@ pub(crate) struct LinkTable {
     next_id: AtomicU64,
     max_count: usize,
     inputs: mpsc::Sender<Input>,
-    queued: QueuedBytes,
+    pub(crate) shared: Arc<SharedLinkState>,
     pub(crate) report_requests: broadcast::Sender<ReportRequest>,
     pub(crate) expired_requests: broadcast::Sender<LinkId>,
     pub(crate) cursor_inbox: CursorInbox,
@@ -72,7 +71,7 @@ impl LinkTable {
             next_id: AtomicU64::new(1),
             max_count,
             inputs,
-            queued: QueuedBytes::default(),
+            shared: Arc::default(),
             report_requests: broadcast::Sender::new(REPORT_REQUESTS_MAX),
             expired_requests: broadcast::Sender::new(REPORT_REQUESTS_MAX),
             cursor_inbox: CursorInbox::default(),
@@ -157,7 +156,7 @@ impl LinkTable {
             return None;
         }
         let id = LinkId(self.next_id.fetch_add(1, Ordering::Relaxed));
-        let link = Arc::new(Link::new(info, own_certificate_sha256, self.queued.clone()));
+        let link = Arc::new(Link::new(info, own_certificate_sha256, Arc::clone(&self.shared)));
         by_id.insert(id, Arc::clone(&link));
         Some((id, link))
     }
@@ -220,6 +219,7 @@ impl LinkTable {
     async fn read(&self, id: LinkId, link: &Link, mut incoming: Streaming<v1::Frame>) -> (LinkEnd, String) {
         let closed = |reason: &str| (LinkEnd::Closed, reason.to_owned());
         let mut costs = MessageCostLimit::new(Instant::now());
+        let mut base = PackingBase::default();
         let error = loop {
             let frame = match incoming.message().await {
                 Ok(Some(frame)) => frame,
@@ -263,7 +263,7 @@ impl LinkTable {
                 tokio::time::sleep(costs.take_report(Instant::now())).await;
                 continue;
             };
-            if self.pass_on(id, frame, bytes, &mut costs).await.is_err() {
+            if self.pass_on(id, frame, bytes, &mut base, &mut costs).await.is_err() {
                 return closed("the peer is shutting down");
             }
         };
@@ -274,26 +274,58 @@ impl LinkTable {
         (LinkEnd::Closed, format!("received an invalid frame: {error}"))
     }
 
-    /// Sends a frame of `bytes` encoded bytes to the driver, and a group as the pushes that it stands for.
+    /// Sends a frame of `bytes` encoded bytes to the driver, and a group or a packed frame as the pushes that it stands for. The first of
+    /// those counts with all bytes. The remote peer's Hello sets `base`.
     async fn pass_on(
         &self,
         id: LinkId,
         frame: v1::Frame,
-        bytes: usize,
+        mut bytes: usize,
+        base: &mut PackingBase,
         costs: &mut MessageCostLimit,
     ) -> Result<(), DriverEnded> {
-        let Some(Body::PushGroup(group)) = frame.body else {
-            return self.send_to_driver(id, frame_from_proto(frame), bytes, costs).await;
-        };
-        let pushes = match split_group(group, frame.ack, frame.ack_bits) {
-            Ok(pushes) => pushes,
-            Err(error) => return self.send_to_driver(id, Err(error), bytes, costs).await,
-        };
-        // The first push counts with all bytes of the group.
-        for (push, bytes) in pushes.into_iter().zip(std::iter::once(bytes).chain(std::iter::repeat(0))) {
-            self.send_to_driver(id, frame_from_proto(push), bytes, costs).await?;
+        match frame.body {
+            Some(Body::PushGroup(group)) => match split_group(group, frame.ack, frame.ack_bits) {
+                Ok(pushes) => {
+                    for push in pushes {
+                        self.send_to_driver(id, self.decode(push), std::mem::take(&mut bytes), costs).await?;
+                    }
+                    Ok(())
+                }
+                Err(error) => self.send_to_driver(id, Err(error), bytes, costs).await,
+            },
+            Some(Body::PackedPushes(packed)) => match unpack_pushes(&packed, base) {
+                Ok((pushes, body_bytes)) => {
+                    self.shared.counters.bodies_received.add(body_bytes);
+                    for push in pushes {
+                        self.send_to_driver(id, Ok(push), std::mem::take(&mut bytes), costs).await?;
+                    }
+                    Ok(())
+                }
+                Err(error) => self.send_to_driver(id, Err(error), bytes, costs).await,
+            },
+            _ => {
+                let frame = self.decode(frame);
+                if let Ok(Frame { message: Message::Hello(hello), .. }) = &frame {
+                    *base = PackingBase::new(hello);
+                }
+                self.send_to_driver(id, frame, bytes, costs).await
+            }
         }
-        Ok(())
+    }
+
+    /// Converts a frame, and counts its body.
+    fn decode(&self, frame: v1::Frame) -> Result<Frame, FrameError> {
+        // The core's form of a deflated chunk has only the plain bytes.
+        let chunk_bytes =
+            if let Some(Body::Chunk(chunk)) = &frame.body { Some(chunk.data.len()) } else { None };
+        let frame = frame_from_proto(frame)?;
+        let body = BodyBytes::of_message(&frame.message);
+        self.shared
+            .counters
+            .bodies_received
+            .add(BodyBytes { carried: chunk_bytes.unwrap_or(body.carried), ..body });
+        Ok(frame)
     }
 
     async fn send_to_driver(

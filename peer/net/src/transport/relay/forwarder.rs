@@ -128,7 +128,7 @@ impl Forwarder {
                 leg.remove();
                 destination.close(&printable(&reason));
             }
-            (Step::Connect(_) | Step::Incoming(_), _) => {}
+            (Step::Connect(_) | Step::Incoming(_) | Step::Window(_), _) => {}
         }
     }
 

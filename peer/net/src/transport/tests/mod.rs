@@ -5,6 +5,8 @@ mod dial_back;
 mod fallback;
 mod links;
 mod malformed_input;
+mod orders;
+mod packing;
 mod paths;
 mod push_groups;
 mod relay;

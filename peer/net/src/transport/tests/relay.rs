@@ -32,7 +32,7 @@ fn id(name: &str) -> PeerId {
     PeerId::of_uri(&format!("spiffe://example.org/net/{name}"))
 }
 
-fn hello() -> Frame {
+pub(super) fn hello() -> Frame {
     let hello = Hello {
         version: 1,
         version_min: 1,

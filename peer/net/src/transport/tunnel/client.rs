@@ -142,7 +142,7 @@ impl<C: Calls> TunnelClient<C> {
             ends,
             received: self.buffer.received(),
             wait_ms: poll_time.as_millis() as u32,
-            opens: false,
+            ..ExchangeRequest::default()
         };
         let answer = self.calls.call(request).await?;
         if answer.unknown_session {

@@ -96,7 +96,7 @@ impl TunnelServer {
             data: answer.data,
             ends: answer.ends || buffer.has_failed(),
             received: buffer.received(),
-            unknown_session: false,
+            ..ExchangeResponse::default()
         })
     }
 

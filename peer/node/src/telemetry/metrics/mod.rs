@@ -14,9 +14,9 @@ use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge};
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
 use sorcha_peer_core::ban::BannedBy;
 use sorcha_peer_core::event::{Event, EvidenceKind, SendPriority, SubmitRefused};
-use sorcha_peer_core::payload::Payload;
-use sorcha_peer_net::transport::Transport;
+use sorcha_peer_net::transport::{ByteCounts, Transport};
 use sorcha_peer_system::clock::wall_now;
+use sorcha_peer_wire::BodyBytes;
 
 use self::applications::ApplicationMetrics;
 pub use self::applications::{OpenConnection, RefusalReason, RequestResult};
@@ -325,14 +325,19 @@ impl Metrics {
         self.inner.frames_received_bytes.inc_by(bytes);
     }
 
-    /// Counts the body in a sent frame.
-    pub(crate) fn count_sent_body(&self, body: Option<&Payload>) {
-        count_body(&self.inner.bodies_sent, body);
+    /// Adds the bytes that the transport has counted since the last call.
+    fn collect_transport_bytes(&self) {
+        if let Some(transport) = &self.transport {
+            self.count_bytes(transport.take_byte_counts());
+        }
     }
 
-    /// Counts the body in a received frame.
-    pub(crate) fn count_received_body(&self, body: Option<&Payload>) {
-        count_body(&self.inner.bodies_received, body);
+    fn count_bytes(&self, counts: ByteCounts) {
+        for (counter, bytes) in self.inner.frames_sent_bytes.iter().zip(counts.packed_sent) {
+            counter.inc_by(bytes as u64);
+        }
+        count_bodies(&self.inner.bodies_sent, counts.bodies_sent);
+        count_bodies(&self.inner.bodies_received, counts.bodies_received);
     }
 
     /// Sets the applications of the port for applications. Each has its series from now on, and removed ones lose theirs.
@@ -382,6 +387,7 @@ impl Metrics {
 
     /// Reads the counters behind the dashboard's charts.
     pub fn activity(&self) -> ActivityTotals {
+        self.collect_transport_bytes();
         let age = self.inner.age.metric();
         let age = age.get_histogram();
         let buckets = age.get_bucket().iter().map(|bucket| (bucket.upper_bound(), bucket.cumulative_count()));
@@ -396,6 +402,7 @@ impl Metrics {
 
     /// All metrics in Prometheus' text format 0.0.4.
     pub fn render(&self, snapshot: &Snapshot<'_>) -> String {
+        self.collect_transport_bytes();
         self.inner.gauges.update(snapshot);
         self.inner.applications.update_lags(snapshot.cursors);
         if let Some(relayed) = self.transport.as_ref().map(Transport::relay_stats) {
@@ -412,11 +419,9 @@ fn series<const N: usize>(counters: &IntCounterVec, values: [&str; N]) -> [IntCo
     values.map(|value| counters.with_label_values(&[value]))
 }
 
-fn count_body([plain, carried]: &[IntCounter; 2], body: Option<&Payload>) {
-    if let Some(body) = body {
-        plain.inc_by(body.len() as u64);
-        carried.inc_by(body.carried_len() as u64);
-    }
+fn count_bodies([plain, carried]: &[IntCounter; 2], bytes: BodyBytes) {
+    plain.inc_by(bytes.plain as u64);
+    carried.inc_by(bytes.carried as u64);
 }
 
 #[cfg(test)]

@@ -29,11 +29,12 @@ fn rendered() -> String {
     metrics.count_event(&Event::DeclarationRefused { register, from: peer, reason: String::new() });
     metrics.count_sent_frame(SendPriority::Push, 3, 3_000);
     metrics.count_received_frame(64);
-    let packed =
-        Payload::packed(vec![0; 50].into(), sorcha_peer_core::payload::Coding::Lz4Block, vec![0; 9].into());
-    metrics.count_sent_body(Some(&packed));
-    metrics.count_sent_body(Some(&packed.for_reader_of(sorcha_peer_core::payload::Codings::NONE)));
-    metrics.count_sent_body(None);
+    for carried in [9, 50] {
+        metrics.count_bytes(ByteCounts {
+            bodies_sent: BodyBytes { plain: 50, carried },
+            ..ByteCounts::default()
+        });
+    }
     metrics.set_applications(["shop".to_owned(), "gone".to_owned()].into());
     metrics.count_deliveries("gone", 1);
     metrics.count_deliveries("shop", 6);
