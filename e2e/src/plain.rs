@@ -1,6 +1,6 @@
 //! A small plain HTTP client for the peers' REST API and for health and metrics ports.
 
-use std::io::{Read as _, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -68,9 +68,11 @@ impl Connection {
         let (mut answer, mut part) = (Vec::new(), [0; 16 * 1024]);
         // Not every server honours `connection: close`.
         while !is_whole(&answer) {
-            match self.stream.read(&mut part)? {
-                0 => break,
-                read => answer.extend_from_slice(&part[..read]),
+            match self.stream.read(&mut part) {
+                Ok(0) => break,
+                // The exit of another thread's child process can interrupt a read that has a timeout.
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                read => answer.extend_from_slice(&part[..read?]),
             }
         }
         let answer = String::from_utf8_lossy(&answer).into_owned();

@@ -1,7 +1,7 @@
-//! Long lines between sites. Many kernels lack netem, so a thread delays the packets.
+//! Long lines between sites. Many kernels lack netem, so two threads delay the packets.
 //!
-//! Each site has an interface [`LINE`] to a namespace that forwards nothing. The thread reads every packet that arrives there, and sends it
-//! on when it is due. Only TCP and UDP over IPv4 pass.
+//! Each site has an interface [`LINE`] to a namespace that forwards nothing. One thread reads every packet that arrives there, and the other
+//! sends it on when it is due. Only TCP and UDP over IPv4 pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -9,6 +9,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -25,6 +26,8 @@ pub const LINE: &str = "line";
 /// The longest wait for a packet, after which the thread looks whether it is to stop.
 const IDLE: Duration = Duration::from_millis(100);
 const RECEIVE_BUFFER_BYTES: usize = 8 << 20;
+/// Between the two threads (a guess). Further packets wait in the receive buffer.
+const QUEUED_PACKETS_MAX: usize = 1024;
 const PROTOCOL_TCP: u8 = 6;
 const PROTOCOL_UDP: u8 = 17;
 
@@ -129,9 +132,32 @@ pub fn command_in(namespace: &Path, program: impl AsRef<std::ffi::OsStr>) -> Com
     command
 }
 
+/// Sending has a thread of its own, because a socket's timeout counts the kernel's ticks, and would add several milliseconds.
 fn carry(arriving: &OwnedFd, leaving: &OwnedFd, delays: impl Fn(usize, usize) -> Duration, state: &State) {
-    let (mut in_flight, mut buffer) = (BTreeMap::<(Instant, u64), Vec<u8>>::new(), vec![0; 1 << 16]);
-    for number in (0..).take_while(|_| !state.is_stopped.load(Ordering::Relaxed)) {
+    sockopt::set_socket_timeout(arriving, Timeout::Recv, Some(IDLE)).expect("the timeout is not zero");
+    std::thread::scope(|scope| {
+        let (queue, queued) = sync_channel(QUEUED_PACKETS_MAX);
+        scope.spawn(move || send_when_due(&queued, leaving));
+        let mut buffer = vec![0; 1 << 16];
+        while !state.is_stopped.load(Ordering::Relaxed) {
+            let Ok((length, _)) = rustix::net::recv(arriving, &mut buffer[..], RecvFlags::empty()) else {
+                continue;
+            };
+            let mut packet = buffer[..length].to_vec();
+            let (from, to) = (usize::from(buffer[15] / 4), usize::from(buffer[19] / 4));
+            let cut = state.cut.lock().unwrap_or_else(PoisonError::into_inner);
+            if matches!(buffer[9], PROTOCOL_TCP | PROTOCOL_UDP) && !cut.contains(&from) && !cut.contains(&to)
+            {
+                complete_checksum(&mut packet);
+                let _lost = queue.send((Instant::now() + delays(from, to), packet));
+            }
+        }
+    });
+}
+
+fn send_when_due(queued: &Receiver<(Instant, Vec<u8>)>, leaving: &OwnedFd) {
+    let mut in_flight = BTreeMap::<(Instant, u64), Vec<u8>>::new();
+    for number in 0.. {
         while let Some(due) = in_flight.first_entry().filter(|next| next.key().0 <= Instant::now()) {
             let packet = due.remove();
             let to = SocketAddrV4::new(Ipv4Addr::new(packet[16], packet[17], packet[18], packet[19]), 0);
@@ -139,17 +165,10 @@ fn carry(arriving: &OwnedFd, leaving: &OwnedFd, delays: impl Fn(usize, usize) ->
         }
         let wait =
             in_flight.keys().next().map_or(IDLE, |(due, _)| due.saturating_duration_since(Instant::now()));
-        let wait = Some(wait.max(Duration::from_micros(1)));
-        sockopt::set_socket_timeout(arriving, Timeout::Recv, wait).expect("the timeout is not zero");
-        let Ok((length, _)) = rustix::net::recv(arriving, &mut buffer[..], RecvFlags::empty()) else {
-            continue;
-        };
-        let mut packet = buffer[..length].to_vec();
-        let (from, to) = (usize::from(buffer[15] / 4), usize::from(buffer[19] / 4));
-        let cut = state.cut.lock().unwrap_or_else(PoisonError::into_inner);
-        if matches!(buffer[9], PROTOCOL_TCP | PROTOCOL_UDP) && !cut.contains(&from) && !cut.contains(&to) {
-            complete_checksum(&mut packet);
-            in_flight.insert((Instant::now() + delays(from, to), number), packet);
+        match queued.recv_timeout(wait) {
+            Ok((due, packet)) => drop(in_flight.insert((due, number), packet)),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
         }
     }
 }
@@ -163,11 +182,18 @@ fn complete_checksum(packet: &mut [u8]) {
         return;
     }
     segment[16..18].fill(0);
-    let words = header[12..20].chunks(2).chain(segment.chunks(2));
-    let words = words.map(|word| u32::from(u16::from_be_bytes([word[0], word.get(1).copied().unwrap_or(0)])));
-    let mut sum = words.sum::<u32>() + u32::from(PROTOCOL_TCP) + segment.len() as u32;
+    let mut sum =
+        sum_words(&header[12..20]) + sum_words(segment) + u128::from(PROTOCOL_TCP) + segment.len() as u128;
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);
     }
     segment[16..18].copy_from_slice(&(!(sum as u16)).to_be_bytes());
+}
+
+/// Words of 64 bits fold to the same checksum as words of 16 (RFC 1071, 2), and are much quicker in an unoptimised build.
+fn sum_words(bytes: &[u8]) -> u128 {
+    let (words, rest) = bytes.as_chunks::<8>();
+    let mut last = [0; 8];
+    last[..rest.len()].copy_from_slice(rest);
+    words.iter().chain([&last]).map(|word| u128::from(u64::from_be_bytes(*word))).sum()
 }

@@ -19,6 +19,7 @@ mod lines;
 mod namespace;
 mod net;
 mod servers;
+mod shaped;
 
 use std::sync::LazyLock;
 
@@ -27,6 +28,7 @@ pub use gateway::{Gateway, Ports};
 pub use lines::{LINE, Lines, command_in};
 pub use net::{Host, Net};
 pub use servers::{Running, dnsmasq, find_traefik, miniupnpd, squid, traefik, turnserver};
+pub use shaped::{LineBytes, Shape, ShapedLine, ShapedNetwork};
 
 /// Why this system cannot make a NAT. The probe starts dozens of programs, so it runs once.
 static NAT_ERROR: LazyLock<Option<String>> = LazyLock::new(|| {
