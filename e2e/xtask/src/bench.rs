@@ -7,6 +7,7 @@
 mod instructions;
 mod jetstream;
 mod limits;
+mod line;
 mod load_generator;
 mod python;
 mod rivals;
@@ -61,6 +62,9 @@ pub(crate) struct Args {
     /// How to print.
     #[arg(short, long, default_value = "table")]
     output: Output,
+    /// `line` alone: its options, which `cargo xtask bench line -- --help` lists
+    #[arg(last = true, value_name = "OPTION")]
+    line_options: Vec<String>,
 }
 
 impl Args {
@@ -104,6 +108,7 @@ enum Kind {
     Python(&'static [Limit]),
     /// Three real peers under a long load, measured by `e2e/bench/jetstream`.
     Tenfold(&'static [Limit]),
+    Line,
     Rivals,
     JetStream,
     Instructions,
@@ -115,7 +120,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 24] = [
+const BENCHES: [Bench; 25] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -245,6 +250,11 @@ const BENCHES: [Bench; 24] = [
             ("/rest/largestRatio", "bytes of a peer at rest / those of the baseline", 0.0..=1.5),
             ("/released/slowestMs", "an order in a network with older peers, ms", 0.0..=ANY_MORE),
         ]),
+    },
+    Bench {
+        name: "line",
+        about: "a shop's orders over a slow line, beside a NATS leaf node and plain TCP (root, Go; seven minutes or more)",
+        kind: Kind::Line,
     },
     Bench {
         name: "rungs",
@@ -385,6 +395,9 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.baseline.is_some() && !matches!(bench.kind, Kind::JetStream | Kind::Shops(..)) {
         bail!(Usage("--baseline belongs to `bench jetstream` and `bench shops`".to_owned()));
     }
+    if !args.line_options.is_empty() && !matches!(bench.kind, Kind::Line) {
+        bail!(Usage("options after -- belong to `bench line`".to_owned()));
+    }
     if args.update && !matches!(bench.kind, Kind::Instructions) {
         bail!(Usage("--update belongs to `bench instructions`".to_owned()));
     }
@@ -397,6 +410,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
                 | Kind::Peers(..)
                 | Kind::Growth(..)
                 | Kind::Shops(..)
+                | Kind::Line
         )
     {
         bail!(Usage(format!("`bench {}` does not run sorcha-peer: leave --programs out", bench.name)));
@@ -417,6 +431,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
             limits::run(&mut load_generator::prepare_command(workspace, "tenfold", args)?, limits, args)
         }
         Kind::Instructions => instructions::run(workspace, args),
+        Kind::Line => line::run(workspace, args),
         Kind::Rivals => rivals::run(workspace, args),
         Kind::JetStream => jetstream::run(workspace, args),
         Kind::Soak => soak::run(workspace, args),
