@@ -16,3 +16,4 @@ mod socket;
 mod subnets;
 
 pub use discovery::LanDiscovery;
+pub(crate) use subnets::may_be_on_lan;

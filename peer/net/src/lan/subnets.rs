@@ -1,7 +1,7 @@
 //! The subnets on which this peer listens, and so may have neighbours.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use if_addrs::{IfAddr, Interface};
 use sorcha_peer_core::address::AddressScope;
@@ -52,6 +52,13 @@ pub(super) fn list_subnets(listen: SocketAddr) -> io::Result<Vec<Subnet>> {
     Ok(select_subnets(subnets.collect(), listen.ip()))
 }
 
+/// Whether an address is not routed on the internet, or lies in a subnet of this machine.
+pub(crate) fn may_be_on_lan(address: IpAddr) -> bool {
+    AddressScope::of(address) != Some(AddressScope::Global)
+        || list_subnets((Ipv6Addr::UNSPECIFIED, 0).into())
+            .is_ok_and(|subnets| subnets.iter().any(|subnet| subnet.own.is_on_link(address)))
+}
+
 /// Keeps one of the listener's addresses in each subnet.
 fn select_subnets(mut subnets: Vec<Subnet>, listen: IpAddr) -> Vec<Subnet> {
     let listens_at =
@@ -66,6 +73,12 @@ fn select_subnets(mut subnets: Vec<Subnet>, listen: IpAddr) -> Vec<Subnet> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_public_address_of_another_subnet_is_not_on_the_lan() {
+        assert!(may_be_on_lan("192.168.77.7".parse().unwrap()));
+        assert!(!may_be_on_lan("2001:db8:ffff::7".parse().unwrap()));
+    }
 
     #[test]
     fn each_subnet_that_reaches_the_listener_is_used_once() {

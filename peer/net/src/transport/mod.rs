@@ -16,6 +16,7 @@
 //! | `connection` | one TLS connection, with the identity of its remote side |
 //! | `tunnel` | carries a connection in single calls, where long-lived streams do not pass |
 //! | `tcp`, `config`, `settings` | outgoing TCP, proxies and simultaneous opens; configured and fixed values |
+//! | `progress` | timeouts that count only silence |
 //!
 //! A transport yields a byte stream for TLS; `tunnel` is an example. To add one:
 //!
@@ -34,6 +35,7 @@ mod dial_back;
 pub mod fuzzing;
 mod link;
 mod listen;
+mod progress;
 mod relay;
 mod settings;
 mod tcp;

@@ -16,8 +16,8 @@ pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Headers of one request; those of a peer have about 300 bytes.
 pub(super) const HEADER_BYTES_MAX: u32 = 16 * 1024;
-/// Requests at a time on one connection: one link and a few REST calls.
-pub(super) const STREAMS_MAX: u32 = 16;
+/// Requests at a time on one connection: one link or the pipelined calls of a tunnel, and a few REST calls.
+pub(super) const STREAMS_MAX: u32 = 32;
 /// Header with the address that was dialled, in the request that opens a link.
 pub(super) const DIALLED_ADDRESS_HEADER: &str = "sorcha-dialled";
 /// The server name (SNI) in a dial of a local address, at which any machine may answer. `.invalid` names no host (RFC 6761 § 6.4).

@@ -1,19 +1,27 @@
 //! Limits how many bytes a second this peer exchanges with all remote peers together.
 //!
 //! Each direction has one `ByteRate` that all connections share. A connection's `Throttle` charges it after each read or write, and sleeps
-//! before the next one if the rate is exceeded.
+//! before the next one if the rate is exceeded. Its `UploadGate` meanwhile keeps frames in the send queue, where urgent ones can overtake.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use sorcha_rate_limit::RateLimit;
 use tokio::time::Sleep;
 
-/// The largest single write, so that a slow limit delays an urgent frame little: 60 ms at 256 KiB a second.
+/// One read or write takes at most this much of a limit's time, so that it delays an urgent frame on another connection little. Guess.
+const PART_TIME: Duration = Duration::from_millis(60);
+/// Nearly one TCP segment: smaller writes would add many headers.
+const PART_BYTES_MIN: usize = 1400;
+/// One TLS record.
 const PART_BYTES_MAX: usize = 16 * 1024;
+/// What gRPC puts before each frame.
+const FRAMING_BYTES: usize = 5;
 /// Unused bandwidth that may be used later. Guess: no person notices the burst.
 const BURST: Duration = Duration::from_millis(100);
 
@@ -42,6 +50,10 @@ impl ByteRate {
     fn new(bytes_per_second: u64) -> Arc<Self> {
         let used = Mutex::new(RateLimit::new(Duration::ZERO, Instant::now()));
         Arc::new(Self { bytes_per_second: bytes_per_second.max(1) as f64, used })
+    }
+
+    fn bytes_per_part(&self) -> usize {
+        ((self.bytes_per_second * PART_TIME.as_secs_f64()) as usize).max(PART_BYTES_MIN)
     }
 
     /// Counts transferred bytes. Returns how long the connection has to wait before it transfers more.
@@ -77,9 +89,52 @@ impl Throttle {
         }
     }
 
-    /// The part of `bytes` that the next write may take.
-    pub(super) fn part<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
-        if self.rate.is_some() { &bytes[..bytes.len().min(PART_BYTES_MAX)] } else { bytes }
+    /// How many of `wanted` bytes the next read or write may take.
+    pub(super) fn part_len(&self, wanted: usize) -> usize {
+        self.rate.as_ref().map_or(wanted, |rate| wanted.min(rate.bytes_per_part()).min(PART_BYTES_MAX))
+    }
+}
+
+/// Stops a link with an upload limit from passing frames to HTTP/2 faster than they are written. HTTP/2 would buffer hundreds of
+/// kilobytes, in order.
+#[derive(Debug, Default)]
+pub(crate) struct UploadGate {
+    /// The gate is always open without it.
+    unwritten_max: OnceLock<usize>,
+    unwritten: AtomicUsize,
+    link: AtomicWaker,
+}
+
+impl UploadGate {
+    pub(super) fn enable(&self, rate: &ByteRate) {
+        self.unwritten_max.get_or_init(|| rate.bytes_per_part());
+    }
+
+    /// The bytes that may wait in HTTP/2; `None` without an upload limit.
+    pub(crate) fn unwritten_max(&self) -> Option<usize> {
+        self.unwritten_max.get().copied()
+    }
+
+    /// Ready when the link may pass on another frame.
+    pub(crate) fn poll_open(&self, context: &Context<'_>) -> Poll<()> {
+        let Some(max) = self.unwritten_max() else { return Poll::Ready(()) };
+        self.link.register(context.waker());
+        if self.unwritten.load(Ordering::Acquire) < max { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    pub(crate) fn add_frame(&self, bytes: usize) {
+        if self.unwritten_max().is_some() {
+            self.unwritten.fetch_add(bytes + FRAMING_BYTES, Ordering::AcqRel);
+        }
+    }
+
+    /// The written bytes include the framing of HTTP/2, so the count always returns to 0.
+    pub(super) fn note_written(&self, bytes: usize) {
+        if self.unwritten_max().is_some() {
+            self.unwritten
+                .update(Ordering::AcqRel, Ordering::Acquire, |unwritten| unwritten.saturating_sub(bytes));
+            self.link.wake();
+        }
     }
 }
 

@@ -8,7 +8,6 @@ mod error;
 pub(super) mod fuzzing;
 mod http2_frames;
 mod peer_stream;
-mod read_ahead;
 pub(super) mod socket;
 
 pub(super) use bandwidth::BandwidthLimits;

@@ -24,10 +24,11 @@ use tokio_rustls::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
-use super::bandwidth::{BandwidthLimits, Throttle};
+use super::bandwidth::{BandwidthLimits, Throttle, UploadGate};
 use super::error::ConnectionError;
 use super::http2_frames::ControlFrameCounter;
 use super::socket::{self, Socket};
+use crate::lan::may_be_on_lan;
 use crate::limits::{KeyedPermit, RateCharge};
 
 /// HTTP/2 frames without requests or data. Guess: a correct peer sends a few a minute.
@@ -56,6 +57,7 @@ pub(crate) struct ConnectionInfo {
     pub(crate) has_link: Arc<AtomicBool>,
     /// What ended the connection.
     pub(crate) error: Arc<OnceLock<ConnectionError>>,
+    pub(crate) upload_gate: Arc<UploadGate>,
 }
 
 /// A remote peer, identified by its certificate alone.
@@ -136,7 +138,8 @@ impl PeerStream {
         let (transport, local) = (socket::transport(socket), socket::local_address(socket));
         let closed = Box::pin(close.clone().cancelled_owned());
         let (calls, has_link, error) = Default::default();
-        let connection = ConnectionInfo { remote, close, calls, charge, has_link, error };
+        let connection =
+            ConnectionInfo { remote, close, calls, charge, has_link, error, upload_gate: Arc::default() };
         let remote = match session.peer_certificates() {
             Some(chain @ [leaf, ..]) => {
                 let uri = sorcha_pki::trust::leaf_identity_of(leaf);
@@ -162,10 +165,18 @@ impl PeerStream {
 
     /// Limits the bytes a second, together with other connections.
     pub(crate) fn limit_bandwidth(&mut self, limits: &BandwidthLimits) {
-        // The bytes of a relayed connection are counted on the link that carries them.
-        if !matches!(&self.remote, RemoteSide::Peer(info) if info.is_relayed()) {
-            self.upload.rate.clone_from(&limits.upload);
-            self.download.rate.clone_from(&limits.download);
+        if let RemoteSide::Peer(info) = &self.remote {
+            // Any caller can claim to be local, so its address must agree.
+            let is_local = info.path == LinkPath::Local && may_be_on_lan(info.connection.remote.ip());
+            // The bytes of a relayed connection are counted on the link that carries them.
+            if is_local || info.is_relayed() {
+                return;
+            }
+        }
+        self.upload.rate.clone_from(&limits.upload);
+        self.download.rate.clone_from(&limits.download);
+        if let Some(rate) = &limits.upload {
+            self.remote.connection().upload_gate.enable(rate);
         }
     }
 
@@ -239,7 +250,16 @@ impl AsyncRead for PeerStream {
         self.check_open(context)?;
         ready!(self.download.poll_ready(context));
         let before = buffer.filled().len();
-        let mut result = Pin::new(&mut self.tls).poll_read(context, buffer);
+        let part_len = self.download.part_len(buffer.remaining());
+        let mut result = if part_len == buffer.remaining() {
+            Pin::new(&mut self.tls).poll_read(context, buffer)
+        } else {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(part_len));
+            let result = Pin::new(&mut self.tls).poll_read(context, &mut part);
+            let read = part.filled().len();
+            buffer.advance(read);
+            result
+        };
         if let Poll::Ready(Ok(())) = result {
             self.download.transferred(buffer.filled().len() - before);
             result = Poll::Ready(self.check_control_frames(&buffer.filled()[before..]));
@@ -256,10 +276,11 @@ impl AsyncWrite for PeerStream {
     ) -> Poll<io::Result<usize>> {
         self.check_open(context)?;
         ready!(self.upload.poll_ready(context));
-        let part = self.upload.part(data);
+        let part = &data[..self.upload.part_len(data.len())];
         let result = Pin::new(&mut self.tls).poll_write(context, part);
         if let Poll::Ready(Ok(bytes)) = &result {
             self.upload.transferred(*bytes);
+            self.remote.connection().upload_gate.note_written(*bytes);
         }
         self.record_error(result)
     }

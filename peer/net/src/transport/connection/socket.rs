@@ -10,7 +10,7 @@ use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio_util::either::Either;
 
-use super::read_ahead::ReadAhead;
+use crate::transport::tcp::ReadAhead;
 use crate::transport::tunnel::TunnelStream;
 
 pub(crate) type Socket = Either<ReadAhead, TunnelStream>;

@@ -22,6 +22,11 @@ impl AdaptiveTimeout {
         self.mean_us.store(if mean == 0 { time } else { (7 * mean + time) / 8 }, Ordering::Relaxed);
     }
 
+    /// The silence after which a dial fails. `connect_time` is how long its TCP connect took, which shows a long queue on the line.
+    pub(super) fn after_connect(&self, connect_time: Duration) -> Duration {
+        (connect_time * TIMEOUT_FACTOR).clamp(self.get(), TIMEOUT_MAX)
+    }
+
     pub(super) fn get(&self) -> Duration {
         (Duration::from_micros(self.mean_us.load(Ordering::Relaxed)) * TIMEOUT_FACTOR)
             .clamp(TIMEOUT_MIN, TIMEOUT_MAX)
@@ -36,6 +41,7 @@ mod tests {
     fn the_timeout_follows_the_time_of_dials_within_bounds() {
         let timeout = AdaptiveTimeout::default();
         assert_eq!(timeout.get(), TIMEOUT_MIN);
+        assert_eq!(timeout.after_connect(Duration::from_millis(2_500)), Duration::from_secs(10));
         timeout.record(Duration::from_secs(2));
         assert_eq!(timeout.get(), Duration::from_secs(8));
         (0..99).for_each(|_| timeout.record(Duration::from_secs(60)));

@@ -24,13 +24,17 @@ use super::handshake::{ExpectedPeer, connection_failed, identify, unfinished};
 use crate::dns::resolve_service;
 use crate::error_text::call_error_text;
 use crate::http_client::open_channel;
-use crate::transport::connection::socket::{self, Socket};
+use crate::transport::connection::socket::Socket;
 use crate::transport::link::{Link, outgoing_frames};
+use crate::transport::progress::Progress;
 use crate::transport::settings;
+use crate::transport::tcp::ReadAhead;
 use crate::transport::tunnel::{GrpcCalls, HttpCalls, open_tunnel};
 
-/// A whole dial, with all transports.
+/// A whole dial, with all transports, unless bytes keep arriving.
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
+/// A whole dial on which bytes keep arriving. The core waits 40 s for the result.
+pub(super) const SLOW_DIAL_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// A link that this side has dialled. It has to be passed to `LinkTable::run`, which reads and later removes it.
 #[must_use]
@@ -97,8 +101,10 @@ impl Dial<'_> {
         let Self { dialer, address, .. } = self;
         self.check_own_certificate()?;
         let deadline = Instant::now() + DIAL_TIMEOUT;
+        let slow_deadline = Instant::now() + SLOW_DIAL_TIMEOUT;
         let mut first_error: Option<DialError> = None;
         for transport in transports {
+            let connect_start = Instant::now();
             let connected = timeout_at(deadline, self.connect(*transport)).await.map_err(|_| {
                 let seconds = DIAL_TIMEOUT.as_secs();
                 DialError::Unreachable(format!("connect to {address}: timed out after {seconds} s"))
@@ -109,9 +115,16 @@ impl Dial<'_> {
             };
             let start = Instant::now();
             let is_last = transports.last() == Some(transport);
-            let until = if is_last { deadline } else { deadline.min(start + dialer.timeout.get()) };
-            let opening = self.open_over(*transport, connection);
-            let Ok(result) = timeout_at(until, opening).await else {
+            let remaining = deadline - start;
+            let silence_max = if is_last {
+                remaining
+            } else {
+                remaining.min(dialer.timeout.after_connect(start - connect_start))
+            };
+            let progress = Progress::new();
+            let opening =
+                progress.watch(silence_max, Box::pin(self.open_over(*transport, connection, &progress)));
+            let Ok(Some(result)) = timeout_at(slow_deadline, opening).await else {
                 // The remote peer may only be busy, and more connections would not help: the next dial starts with the next transport.
                 dialer.selector.record_timeout(address, *transport);
                 let error = unfinished(address, format!("timed out after {} s", start.elapsed().as_secs()));
@@ -151,17 +164,24 @@ impl Dial<'_> {
         self,
         transport: TransportKind,
         (tcp, remote): (TcpStream, SocketAddr),
+        progress: &Arc<Progress>,
     ) -> Result<DialledLink, DialError> {
         let Self { dialer, address, .. } = self;
         let own = dialer.context.tls.current();
         let connector = |tcp, config| dialer.tls_connector(address, (tcp, remote), Arc::clone(config));
         let socket = match transport {
-            TransportKind::Stream => Ok(socket::from_tcp(tcp)),
+            TransportKind::Stream => Ok(Either::Left(ReadAhead::watched(tcp, progress))),
             TransportKind::Exchange => {
-                open_tunnel(GrpcCalls::new(&endpoint(), connector(tcp, &own.client))).await.map(Either::Right)
+                open_tunnel(GrpcCalls::new(&endpoint(), connector(tcp, &own.client), Arc::clone(progress)))
+                    .await
+                    .map(Either::Right)
             }
             TransportKind::Rest => {
-                let calls = HttpCalls::new(address.to_string(), connector(tcp, &own.tunnel_client));
+                let calls = HttpCalls::new(
+                    address.to_string(),
+                    connector(tcp, &own.tunnel_client),
+                    Arc::clone(progress),
+                );
                 open_tunnel(calls).await.map(Either::Right)
             }
             TransportKind::Relayed => {

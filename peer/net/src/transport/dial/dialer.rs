@@ -11,19 +11,19 @@ use sorcha_peer_core::event::DialError;
 use sorcha_peer_core::types::Address;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::adaptive_timeout::AdaptiveTimeout;
 use super::handshake::server_name;
 use super::selector::TransportSelector;
 use crate::transport::context::TransportContext;
-use crate::transport::tcp::{self, SharedPort, SimultaneousOpener};
+use crate::transport::progress::Progress;
+use crate::transport::tcp::{self, ReadAhead, SharedPort, SimultaneousOpener};
 use crate::transport::tunnel;
 
 /// Dials at a time; further ones wait.
 const DIALS_MAX: usize = 128;
-/// TLS on a connection for the calls of a tunnel.
+/// Silence in the TLS handshake of a connection for the calls of a tunnel.
 const CALL_TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl Dialer {
     ) -> tunnel::Connector {
         let first = Mutex::new(Some(first));
         let (dialer, address) = (Arc::clone(self), address.clone());
-        Arc::new(move || {
+        Arc::new(move |progress: Arc<Progress>| {
             let first = first.lock().take();
             let (dialer, address, config) = (Arc::clone(&dialer), address.clone(), Arc::clone(&config));
             Box::pin(async move {
@@ -89,9 +89,11 @@ impl Dialer {
                     None => dialer.connect(&address).await.map_err(std::io::Error::other)?,
                 };
                 let name = server_name(address.as_str(), remote);
-                timeout(CALL_TLS_TIMEOUT, TlsConnector::from(config).connect(name, tcp))
+                let tcp = ReadAhead::watched(tcp, &progress);
+                progress
+                    .watch(CALL_TLS_TIMEOUT, TlsConnector::from(config).connect(name, tcp))
                     .await
-                    .map_err(|_| std::io::Error::other("the TLS handshake timed out"))?
+                    .ok_or_else(|| std::io::Error::other("the TLS handshake timed out"))?
                     .map_err(sorcha_tls::explain_refusal)
             })
         })

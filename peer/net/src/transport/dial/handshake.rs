@@ -83,6 +83,7 @@ pub(super) async fn identify(
         }
         error => connection_failed(address, &error),
     })?;
+    stream.set_path(path);
     stream.limit_bandwidth(&context.bandwidth);
     match expected {
         ExpectedPeer::WithId(expected) if expected != info.peer.id => {

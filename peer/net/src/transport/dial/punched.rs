@@ -14,12 +14,14 @@ use sorcha_peer_system::random;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+use tokio_util::either::Either;
 
-use super::attempt::{Dial, DialledLink};
+use super::attempt::{Dial, DialledLink, SLOW_DIAL_TIMEOUT};
 use super::dialer::Dialer;
 use super::handshake::{ExpectedPeer, unfinished};
 use crate::error_text::io_error_text;
-use crate::transport::connection::socket;
+use crate::transport::progress::Progress;
+use crate::transport::tcp::ReadAhead;
 
 /// After a renewal, each link closes at a random moment of this time. All peers may get new certificates at once, and closing all
 /// their links together would split the network. Guess: a new link takes a second.
@@ -59,8 +61,10 @@ pub(super) async fn open_link(
         return sent.map(|()| None).map_err(|_| unfinished(&address, "this peer no longer listens"));
     }
     let within = dialer.timeout.get();
-    let opened = timeout(within, dial.open_on(socket::from_tcp(tcp), to)).await;
-    opened.map_err(|_| unfinished(&address, format!("no answer within {} s", within.as_secs())))?.map(Some)
+    let progress = Progress::new();
+    let opening = Box::pin(dial.open_on(Either::Left(ReadAhead::watched(tcp, &progress)), to));
+    let opened = timeout(SLOW_DIAL_TIMEOUT, progress.watch(within, opening)).await.ok().flatten();
+    opened.ok_or_else(|| unfinished(&address, format!("no answer within {} s", within.as_secs())))?.map(Some)
 }
 
 /// Reads a punched link until it ends. Closes it when one of its ends has a new certificate, because a replacement between the same two

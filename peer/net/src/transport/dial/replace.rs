@@ -26,6 +26,7 @@ use super::dialer::Dialer;
 use super::handshake::{ExpectedPeer, unfinished};
 use crate::transport::connection::ConnectionError;
 use crate::transport::link::{Link, LinkEnd};
+use crate::transport::progress::Progress;
 
 /// The replacement dials are spread over this time multiplied by the number of links. All peers of a network may get new certificates at
 /// once, and each has some hundred links. Guess: a handshake costs a millisecond at both ends.
@@ -122,7 +123,10 @@ fn replacement<'a>(dialer: &'a Arc<Dialer>, address: &'a Address, peer: PeerId) 
 async fn is_connection_stable(dialer: &Arc<Dialer>, address: &Address) -> Result<bool, DialError> {
     let config = Arc::clone(&dialer.context.tls.current().client);
     let connect = dialer.tls_connector(address, dialer.connect(address).await?, config);
-    let tls = connect().await.map_err(|error| unfinished(address, ConnectionError::of(&error)))?;
+    let tls = timeout(DIAL_TIMEOUT, connect(Progress::new()))
+        .await
+        .map_err(|_| unfinished(address, "TLS timed out"))?;
+    let tls = tls.map_err(|error| unfinished(address, ConnectionError::of(&error)))?;
     let handshake = timeout(DIAL_TIMEOUT, http2::handshake(TokioExecutor::new(), TokioIo::new(tls)));
     let (requests, connection) =
         handshake.await.map_err(|_| unfinished(address, "HTTP/2 timed out"))?.map_err(|error| {

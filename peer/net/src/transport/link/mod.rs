@@ -11,6 +11,7 @@ mod packing;
 mod reports;
 mod send_queue;
 mod send_rate;
+mod separation;
 mod state;
 mod table;
 

@@ -65,6 +65,11 @@ impl LinkPacking {
         self.is_on.store(is_on, Ordering::Relaxed);
     }
 
+    /// Whether the core regards the link as slow or distant, whatever the remote peer reads.
+    pub(super) fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed)
+    }
+
     pub(super) fn note_own_hello(&self, hello: &Hello) {
         self.is_deflate_off.fetch_or(hello.codings == Codings::NONE, Ordering::Relaxed);
         self.base.get_or_init(|| PackingBase::new(hello));
@@ -82,7 +87,7 @@ impl LinkPacking {
 
     /// Whether a message is to be queued for [`Self::pack`].
     pub(super) fn accepts(&self, class: SendPriority, message: &Message, budget: &PackingBudget) -> bool {
-        self.is_on.load(Ordering::Relaxed)
+        self.is_on()
             && self.is_understood.load(Ordering::Acquire)
             && self.base.get().is_some()
             && matches!(class, SendPriority::Push | SendPriority::Bulk)

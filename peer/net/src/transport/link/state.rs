@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::{Duration, Instant};
 
 use futures::Stream;
@@ -23,6 +23,7 @@ use super::packing::{LinkPacking, PackingBudget};
 use super::reports::LinkReports;
 use super::send_queue::{QueuedBytes, QueuedFrame, SendQueue};
 use super::send_rate::SendRate;
+use super::separation::separate_large_frames;
 use crate::transport::connection::PeerInfo;
 use crate::transport::relay::LinkRelay;
 
@@ -32,6 +33,9 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// From when the last frame leaves the queue until TCP has it. Guess: HTTP/2 and TLS write at once.
 const FLUSH_TIME: Duration = Duration::from_millis(100);
+
+/// Data of a relay frame on a slow link: half a second at 32 kbit/s, with 2 % for headers.
+const SLOW_RELAY_DATA_BYTES: usize = 2 * 1024;
 
 /// Bytes of the frames of one link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -260,28 +264,38 @@ impl Link {
     }
 }
 
-/// The frames to send, as the body of the request or answer. While both wait, the link's own frames and those of relayed connections
-/// get equal shares of its bytes.
+/// The frames to send, as the body of the request or answer.
 pub(crate) fn outgoing_frames(link: Arc<Link>) -> impl Stream<Item = v1::Frame> + Send + 'static {
+    separate_large_frames(own_and_relayed_frames(Arc::clone(&link)), move || link.packing.is_on())
+}
+
+/// While both wait, the link's own frames and those of relayed connections get equal shares of its bytes.
+fn own_and_relayed_frames(link: Arc<Link>) -> impl Stream<Item = v1::Frame> + Unpin {
     // Bytes of own frames that go before the next relayed one.
     let mut own_bytes_due: usize = 0;
     futures::stream::poll_fn(move |context| {
-        let mut relayed = if own_bytes_due == 0 { link.relay.pop(context.waker()) } else { None };
+        let gate = &link.info.connection.upload_gate;
+        ready!(gate.poll_open(context));
+        let relay_bytes = link.packing.is_on().then_some(SLOW_RELAY_DATA_BYTES).or(gate.unwritten_max());
+        let mut relayed =
+            if own_bytes_due == 0 { link.relay.pop(context.waker(), relay_bytes) } else { None };
         if relayed.is_none() {
             if let Poll::Ready(own) = link.queue.poll_pop(context) {
                 let own = own.map(|queued| link.encode(queued));
                 if let Some(frame) = &own {
                     link.relay.note_sent(frame);
                     let bytes = frame.encoded_len();
+                    gate.add_frame(bytes);
                     link.send_rate.lock().add(bytes, Instant::now());
                     own_bytes_due = own_bytes_due.saturating_sub(bytes);
                 }
                 return Poll::Ready(own);
             }
-            relayed = link.relay.pop(context.waker());
+            relayed = link.relay.pop(context.waker(), relay_bytes);
         }
         let Some(frame) = relayed else { return Poll::Pending };
         own_bytes_due = frame.encoded_len();
+        gate.add_frame(own_bytes_due);
         link.sent.fetch_add(own_bytes_due as u64, Ordering::Relaxed);
         Poll::Ready(Some(frame))
     })

@@ -21,7 +21,7 @@ use sorcha_peer_wire::Extension;
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 use sorcha_proto::v1::relay::Step;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::limits::KeyedPermit;
 use crate::transport::connection::PeerInfo;
@@ -33,9 +33,12 @@ const CONNECTIONS_PER_SIDE_MAX: usize = 64;
 const REFUSALS_MAX: usize = 64;
 /// Data of one frame, and so the longest wait of an urgent frame behind it: as for a chunk.
 const DATA_BYTES_MAX: usize = 16 * 1024;
+/// The window of a busy connection (link.proto): enough for 10 Mbit/s at a round trip of 750 ms.
+pub(super) const WIDE_WINDOW_BYTES: usize = 1024 * 1024;
 
 const LINK_ENDED: &str = "a link of the relay has ended";
 const CREDIT_EXCEEDED: &str = "more bytes were sent through the relay than their credit allows";
+const BUFFERS_FULL: &str = "the relay is full: too many of its connections wait for slow links";
 
 /// Identifies a connection on one link. Each side numbers those that it opens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,24 +84,50 @@ impl Destination {
 #[derive(Debug)]
 struct Connection {
     destination: Destination,
+    /// The most bytes that `data` may hold.
+    window_bytes: usize,
+    /// Of a forwarded connection with a wide window: it needs one of these permits while `data` exceeds the usual window.
+    wide_buffers: Option<Arc<Semaphore>>,
+    wide_buffer: Option<OwnedSemaphorePermit>,
     /// The fields from here on are still to be sent, in this order.
     opening: Option<Step>,
+    window_offer: Option<u32>,
     credit: Option<u64>,
     data: BytesMut,
     close: Option<String>,
 }
 
 impl Connection {
-    fn next_step(&mut self) -> Option<Step> {
-        if let Some(step) = self.opening.take().or_else(|| self.credit.take().map(Step::Credit)) {
+    fn next_step(&mut self, data_bytes_max: usize) -> Option<Step> {
+        let step = self.opening.take().or_else(|| self.window_offer.take().map(Step::Window));
+        if let Some(step) = step.or_else(|| self.credit.take().map(Step::Credit)) {
             return Some(step);
         }
-        match self.data.len() {
-            0 => self.close.take().map(Step::Close),
-            // Takes the allocation too, so that an idle connection holds no memory.
-            1..=DATA_BYTES_MAX => Some(Step::Data(std::mem::take(&mut self.data).freeze())),
-            _ => Some(Step::Data(self.data.split_to(DATA_BYTES_MAX).freeze())),
+        if self.data.is_empty() {
+            return self.close.take().map(Step::Close);
         }
+        if self.data.len() > data_bytes_max {
+            return Some(Step::Data(self.data.split_to(data_bytes_max).freeze()));
+        }
+        // Takes the allocation too, so that an idle connection holds no memory.
+        self.wide_buffer = None;
+        Some(Step::Data(std::mem::take(&mut self.data).freeze()))
+    }
+
+    /// The error says why the connection must end.
+    fn queue_data(&mut self, data: &[u8]) -> Result<(), &'static str> {
+        let length = self.data.len() + data.len();
+        if length > self.window_bytes {
+            return Err(CREDIT_EXCEEDED);
+        }
+        if length > WINDOW_BYTES
+            && self.wide_buffer.is_none()
+            && let Some(buffers) = &self.wide_buffers
+        {
+            self.wide_buffer = Some(Arc::clone(buffers).try_acquire_owned().map_err(|_| BUFFERS_FULL)?);
+        }
+        self.data.extend_from_slice(data);
+        Ok(())
     }
 }
 
@@ -177,8 +206,9 @@ impl LinkRelay {
         self.is_offered() && self.is_hello_sent.load(Ordering::Acquire)
     }
 
-    /// The next frame to send. Without one, `waker` is woken when there may be one. Has one caller.
-    pub(crate) fn pop(&self, waker: &Waker) -> Option<v1::Frame> {
+    /// The next frame to send. Without one, `waker` is woken when there may be one. Has one caller. `data_bytes_max` makes
+    /// the frames of a slow link smaller.
+    pub(crate) fn pop(&self, waker: &Waker, data_bytes_max: Option<usize>) -> Option<v1::Frame> {
         self.sender.register(waker);
         if !self.is_ready() {
             return None;
@@ -187,8 +217,13 @@ impl LinkRelay {
         if let Some((id, reason)) = state.refusals.pop_front() {
             return Some(id.frame(Step::Close(reason.to_owned())));
         }
+        let data_bytes_max = data_bytes_max.map_or(DATA_BYTES_MAX, |bytes| bytes.min(DATA_BYTES_MAX));
         while let Some(id) = state.send_order.pop_front() {
-            let Some(step) = state.connections.get_mut(&id).and_then(Connection::next_step) else { continue };
+            let Some(step) =
+                state.connections.get_mut(&id).and_then(|connection| connection.next_step(data_bytes_max))
+            else {
+                continue;
+            };
             if matches!(step, Step::Close(_)) {
                 state.connections.remove(&id);
             } else {
@@ -238,8 +273,17 @@ impl Leg {
         if of_side.count() >= CONNECTIONS_PER_SIDE_MAX {
             return Err("the relay is full: one of its links carries the maximum number of connections");
         }
-        let connection =
-            Connection { destination, opening, credit: None, data: BytesMut::new(), close: None };
+        let connection = Connection {
+            destination,
+            window_bytes: WINDOW_BYTES,
+            wide_buffers: None,
+            wide_buffer: None,
+            opening,
+            window_offer: None,
+            credit: None,
+            data: BytesMut::new(),
+            close: None,
+        };
         state.connections.insert(self.id, connection);
         state.send_order.push_back(self.id);
         drop(state);
@@ -271,17 +315,24 @@ impl Leg {
 
     /// Queues bytes; `false` if the connection has ended. More than a window ends it.
     pub(super) fn send_data(&self, data: &[u8]) -> bool {
-        let fits = self.update(|connection| {
-            let fits = connection.data.len() + data.len() <= WINDOW_BYTES;
-            if fits {
-                connection.data.extend_from_slice(data);
-            }
-            fits
-        });
-        if fits == Some(false) {
-            self.abort_for_exceeded_credit();
+        let queued = self.update(|connection| connection.queue_data(data));
+        if let Some(Err(reason)) = queued {
+            self.abort(reason);
         }
-        fits == Some(true)
+        queued == Some(Ok(()))
+    }
+
+    /// Lets the connection queue as much as the remote side has offered. `wide_buffers` limits that for forwarded connections.
+    pub(super) fn widen_window(&self, bytes: usize, wide_buffers: Option<Arc<Semaphore>>) {
+        self.update(|connection| {
+            connection.window_bytes = connection.window_bytes.max(bytes);
+            connection.wide_buffers = wide_buffers;
+        });
+    }
+
+    /// Tells the remote side that it may send this far beyond its credit.
+    pub(super) fn offer_window(&self, bytes: usize) {
+        self.update(|connection| connection.window_offer = Some(bytes as u32));
     }
 
     /// Queues a credit, in place of one that is not sent yet.
@@ -296,10 +347,14 @@ impl Leg {
 
     /// Ends the connection on this link and at its destination, because one of its ends has ignored flow control.
     pub(super) fn abort_for_exceeded_credit(&self) {
+        self.abort(CREDIT_EXCEEDED);
+    }
+
+    fn abort(&self, reason: &str) {
         if let Some(destination) = self.destination() {
-            destination.close(CREDIT_EXCEEDED);
+            destination.close(reason);
         }
-        self.close(CREDIT_EXCEEDED);
+        self.close(reason);
     }
 
     /// Changes what the connection has to send. `None` if it has ended.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use sorcha_peer_core::types::PeerId;
 use sorcha_proto::v1::relay::Step;
 
-use super::connections::{Destination, Leg, LinkRelay};
+use super::connections::{Destination, Leg, LinkRelay, WIDE_WINDOW_BYTES};
 use crate::transport::tunnel::{SegmentBuffer, TunnelStream, WINDOW_BYTES, relayed_end};
 
 /// Credit is sent after this many bytes were read, so that the sender gets it before its window is used up.
@@ -58,6 +58,11 @@ async fn send_data_and_credit(buffer: SegmentBuffer, leg: Leg) {
                 }
             }
             bytes_read = buffer.wait_for_read(credited + CREDIT_STEP_BYTES) => {
+                // Only a connection that has finished its handshake reads a whole window.
+                if (credited..bytes_read).contains(&(WINDOW_BYTES as u64)) {
+                    buffer.widen_incoming(WIDE_WINDOW_BYTES);
+                    leg.offer_window(WIDE_WINDOW_BYTES);
+                }
                 credited = bytes_read;
                 leg.send_credit(bytes_read);
             }

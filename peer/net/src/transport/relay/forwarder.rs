@@ -14,7 +14,7 @@ use sorcha_proto::v1;
 use sorcha_proto::v1::relay::Step;
 use tokio::sync::{Semaphore, mpsc};
 
-use super::connections::{Destination, Leg, LinkRelay};
+use super::connections::{Destination, Leg, LinkRelay, WIDE_WINDOW_BYTES};
 use super::endpoint::open_endpoint;
 use crate::error_text::printable;
 use crate::limits::KeyedSemaphore;
@@ -26,6 +26,8 @@ const FORWARDED_MAX: usize = 256;
 /// Forwarded connections from one peer to another, so that one caller cannot take all connections of a link. Guess: a link, and some that
 /// are ending.
 const FORWARDED_PER_PAIR_MAX: usize = 4;
+/// Directions of forwarded connections that buffer more than the usual window at a time. Guess: as much memory as the send queues.
+const WIDE_BUFFERS_MAX: usize = 64;
 
 /// What a peer forwards for other peers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -39,6 +41,7 @@ pub struct RelayStats {
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     connections: Arc<Semaphore>,
+    wide_buffers: Arc<Semaphore>,
     per_pair: KeyedSemaphore<(PeerId, PeerId)>,
     bytes: AtomicU64,
     incoming: mpsc::Sender<IncomingTunnel>,
@@ -49,6 +52,7 @@ impl Forwarder {
     pub(crate) fn new(incoming: mpsc::Sender<IncomingTunnel>) -> Self {
         Self {
             connections: Arc::new(Semaphore::new(FORWARDED_MAX)),
+            wide_buffers: Arc::new(Semaphore::new(WIDE_BUFFERS_MAX)),
             per_pair: KeyedSemaphore::new(FORWARDED_PER_PAIR_MAX),
             bytes: AtomicU64::new(0),
             incoming,
@@ -124,11 +128,30 @@ impl Forwarder {
             (Step::Data(data), _) => self.forward_data(leg, data, destination),
             (Step::Credit(bytes_read), Destination::Local(buffer)) => buffer.acknowledge(bytes_read),
             (Step::Credit(bytes_read), Destination::Forwarded { leg, .. }) => leg.send_credit(bytes_read),
+            (Step::Window(bytes), _) => {
+                self.widen_window(leg, WIDE_WINDOW_BYTES.min(bytes as usize), destination)
+            }
             (Step::Close(reason), _) => {
                 leg.remove();
                 destination.close(&printable(&reason));
             }
-            (Step::Connect(_) | Step::Incoming(_) | Step::Window(_), _) => {}
+            (Step::Connect(_) | Step::Incoming(_), _) => {}
+        }
+    }
+
+    fn widen_window(&self, leg: &Leg, bytes: usize, destination: &Destination) {
+        match destination {
+            Destination::Local(buffer) => {
+                leg.widen_window(bytes, None);
+                buffer.widen_outgoing(bytes);
+            }
+            // A relay that is short of buffers drops the offer, and the connection keeps its window.
+            Destination::Forwarded { .. } if self.wide_buffers.available_permits() < WIDE_BUFFERS_MAX / 2 => {
+            }
+            Destination::Forwarded { leg: onward, .. } => {
+                leg.widen_window(bytes, Some(Arc::clone(&self.wide_buffers)));
+                onward.offer_window(bytes);
+            }
         }
     }
 

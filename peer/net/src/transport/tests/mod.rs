@@ -10,6 +10,7 @@ mod packing;
 mod paths;
 mod push_groups;
 mod relay;
+mod slow_lines;
 mod trust;
 
 use std::net::SocketAddr;

@@ -16,6 +16,7 @@ use sorcha_proto::v1::frame::Body;
 use sorcha_proto::v1::peer_link_client::PeerLinkClient;
 use sorcha_proto::v1::relay::Step;
 use sorcha_stopwatch::Stopwatch;
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -25,6 +26,7 @@ use tonic::Streaming;
 
 use super::{Peer, TIMEOUT, TestAuthority, chunk, grpc_channel, link, ping};
 use crate::transport::Timeouts;
+use crate::transport::relay::connect_through;
 
 const CHUNK_BYTES: usize = 16 * 1024;
 
@@ -414,4 +416,64 @@ async fn a_relay_closes_a_connection_that_it_would_have_to_buffer_beyond_its_win
     for sequence in 1..=2_000 {
         assert_eq!(bob.frame().await, (bob_to_carol, ping(sequence)));
     }
+}
+
+#[tokio::test]
+async fn a_busy_connection_gets_a_wide_window_unless_its_relay_is_of_an_earlier_version() {
+    for (passes_offers, window) in [(true, 1024 * 1024), (false, 256 * 1024)] {
+        let authority = TestAuthority::new();
+        let mut alice = authority.peer("alice").await;
+        let mut bob = authority.peer("bob").await;
+        let mut from = MockLink::open(&authority, &mut alice, &[38]).await;
+        let mut to = MockLink::open(&authority, &mut bob, &[38]).await;
+        alice.transport.dial_through(OpId(1), from.id, id("bob"));
+        let mut seen = Vec::new();
+        let link = tokio::select! {
+            up = alice.up() => up.link,
+            () = forward_as_mock_relay(&mut from, &mut to, &mut seen) => unreachable!(),
+        };
+        for sequence in 1..=120 {
+            alice.transport.send(link, SendPriority::Bulk, &chunk(sequence, CHUNK_BYTES));
+        }
+        // Credit stops after 400 KB, as if it were still on its way.
+        let handshake_bytes = seen.len() as u64;
+        let mut sent = 0;
+        let mut credit = 0;
+        while credit < 400_000 || handshake_bytes + sent < credit + window {
+            let relay = tokio::select! {
+                relay = from.next() => relay,
+                relay = to.next() => relay,
+            };
+            match &relay.step {
+                Some(Step::Data(data)) if relay.from_opener => sent += data.len() as u64,
+                Some(Step::Credit(_)) if credit >= 400_000 => continue,
+                Some(Step::Credit(bytes)) => credit = *bytes,
+                Some(Step::Window(_)) if !passes_offers => continue,
+                _ => {}
+            }
+            assert!(sent <= credit + window);
+            let onward = if relay.from_opener { &mut to } else { &mut from };
+            onward.send(relay).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_relay_passes_on_a_window_of_at_most_a_mebibyte() {
+    let authority = TestAuthority::new();
+    let mut carol = authority.peer("carol").await;
+    let mut alice = authority.peer("alice").await;
+    let alice_to_carol = link_to_relay(&mut alice, &mut carol).await;
+    let mut mock = MockLink::open(&authority, &mut carol, &[38]).await;
+    let relay = Arc::clone(&alice.transport.context.links.get(alice_to_carol).unwrap().relay);
+    let (mut stream, buffer) = connect_through(&relay, id("mock")).unwrap();
+    tokio::spawn(async move { stream.write_all(&vec![0; 2 << 20]).await });
+    let connection = mock.next().await.connection;
+    mock.send(v1::Relay { connection, from_opener: false, step: Some(Step::Window(u32::MAX)) }).await;
+    let mut received = 0;
+    while received < 1 << 20 {
+        let Some(Step::Data(data)) = mock.next().await.step else { panic!("no data") };
+        received += data.len();
+    }
+    assert_eq!(buffer.segment(0, usize::MAX).data.len(), 1 << 20);
 }

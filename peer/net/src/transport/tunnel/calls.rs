@@ -5,6 +5,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header;
@@ -16,48 +17,67 @@ use prost::Message as _;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_proto::v1::peer_link_client::PeerLinkClient;
 use sorcha_proto::v1::{ExchangeRequest, ExchangeResponse};
-use tokio::net::TcpStream;
+use tokio::time::Instant;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 
 use super::protocol::{CALL_BYTES_MAX, EXCHANGE_PATH};
 use crate::error_text::{call_error_text, printable};
+use crate::transport::progress::Progress;
+use crate::transport::tcp::ReadAhead;
 
-/// Connections kept for later calls: one sends, one polls.
-const IDLE_MAX: usize = 2;
+/// The additional connections of pipelined calls are closed when they have been idle for this long (guess).
+const SPARE_IDLE_MAX: Duration = Duration::from_secs(10);
 
-type Connecting = Pin<Box<dyn Future<Output = std::io::Result<TlsStream<TcpStream>>> + Send>>;
-/// Opens a TLS connection to the remote peer.
-pub(crate) type Connector = Arc<dyn Fn() -> Connecting + Send + Sync>;
+type Connecting = Pin<Box<dyn Future<Output = std::io::Result<TlsStream<ReadAhead>>> + Send>>;
+/// Opens a TLS connection to the remote peer, which records its reads in the argument.
+pub(crate) type Connector = Arc<dyn Fn(Arc<Progress>) -> Connecting + Send + Sync>;
 
 pub(crate) trait Calls: Send + Sync + 'static {
     const TRANSPORT: TransportKind;
 
-    fn call(&self, request: ExchangeRequest)
-    -> impl Future<Output = Result<ExchangeResponse, String>> + Send;
+    /// Fails if no byte arrives on the connection of the call for `silence_max`.
+    fn call(
+        &self,
+        request: ExchangeRequest,
+        silence_max: Duration,
+    ) -> impl Future<Output = Result<ExchangeResponse, String>> + Send;
 }
 
 /// `PeerLink.Exchange`, over one connection at a time.
-pub(crate) struct GrpcCalls(PeerLinkClient<Channel>);
+pub(crate) struct GrpcCalls {
+    client: PeerLinkClient<Channel>,
+    progress: Arc<Progress>,
+}
 
 impl GrpcCalls {
-    pub(crate) fn new(endpoint: &Endpoint, connector: Connector) -> Self {
+    pub(crate) fn new(endpoint: &Endpoint, connector: Connector, progress: Arc<Progress>) -> Self {
+        let of_connections = Arc::clone(&progress);
         let connector = tower::service_fn(move |_| {
-            let connecting = connector();
+            let connecting = connector(Arc::clone(&of_connections));
             async move { connecting.await.map(TokioIo::new) }
         });
         let client = PeerLinkClient::new(endpoint.connect_with_connector_lazy(connector))
             .max_decoding_message_size(CALL_BYTES_MAX)
             .max_encoding_message_size(CALL_BYTES_MAX);
-        Self(client)
+        Self { client, progress }
     }
 }
 
 impl Calls for GrpcCalls {
     const TRANSPORT: TransportKind = TransportKind::Exchange;
 
-    async fn call(&self, request: ExchangeRequest) -> Result<ExchangeResponse, String> {
-        let answer = self.0.clone().exchange(request).await;
+    async fn call(
+        &self,
+        request: ExchangeRequest,
+        silence_max: Duration,
+    ) -> Result<ExchangeResponse, String> {
+        let mut client = self.client.clone();
+        let answer = self
+            .progress
+            .watch(silence_max, client.exchange(request))
+            .await
+            .ok_or_else(|| timed_out(silence_max))?;
         answer.map(tonic::Response::into_inner).map_err(|status| call_error_text(&status))
     }
 }
@@ -66,29 +86,42 @@ impl Calls for GrpcCalls {
 pub(crate) struct HttpCalls {
     connector: Connector,
     host: String,
-    idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
+    progress: Arc<Progress>,
+    /// For calls that send, and for polls, the latest last. They are kept apart because TCP learns the rate of each direction separately.
+    idle: [Mutex<Vec<HttpConnection>>; 2],
+}
+
+struct HttpConnection {
+    requests: SendRequest<Full<Bytes>>,
+    progress: Arc<Progress>,
+    last_used: Instant,
 }
 
 impl HttpCalls {
     /// `host`: for the Host header.
-    pub(crate) fn new(host: String, connector: Connector) -> Self {
-        Self { connector, host, idle: Mutex::default() }
+    pub(crate) fn new(host: String, connector: Connector, progress: Arc<Progress>) -> Self {
+        Self { connector, host, progress, idle: Default::default() }
     }
 
-    async fn connection(&self) -> Result<SendRequest<Full<Bytes>>, String> {
+    async fn connection(&self, pool: &Mutex<Vec<HttpConnection>>) -> Result<HttpConnection, String> {
         loop {
-            let Some(mut idle) = self.idle.lock().pop() else { break };
-            if idle.ready().await.is_ok() {
+            let Some(mut idle) = pool.lock().pop() else { break };
+            if idle.requests.ready().await.is_ok() {
                 return Ok(idle);
             }
         }
-        let tls = (self.connector)().await.map_err(|error| error.to_string())?;
+        let progress = self.progress.child();
+        let tls = (self.connector)(Arc::clone(&progress)).await.map_err(|error| error.to_string())?;
         let (requests, connection) =
             http1::handshake(TokioIo::new(tls)).await.map_err(|error| http_failed(&error))?;
         // Its requests report its errors.
         tokio::spawn(async move { drop(connection.await) });
-        Ok(requests)
+        Ok(HttpConnection { requests, progress, last_used: Instant::now() })
     }
+}
+
+fn timed_out(silence: Duration) -> String {
+    format!("a call got no answer for {} s", silence.as_secs())
 }
 
 fn http_failed(error: &hyper::Error) -> String {
@@ -98,26 +131,42 @@ fn http_failed(error: &hyper::Error) -> String {
 impl Calls for HttpCalls {
     const TRANSPORT: TransportKind = TransportKind::Rest;
 
-    async fn call(&self, request: ExchangeRequest) -> Result<ExchangeResponse, String> {
-        let mut connection = self.connection().await?;
+    async fn call(
+        &self,
+        request: ExchangeRequest,
+        silence_max: Duration,
+    ) -> Result<ExchangeResponse, String> {
+        let pool = &self.idle[usize::from(request.wait_ms > 0)];
+        let mut connection = self.connection(pool).await?;
         let request = http::Request::post(EXCHANGE_PATH)
             .header(header::HOST, &self.host)
             .header(header::CONTENT_TYPE, "application/x-protobuf")
             .body(Full::new(Bytes::from(request.encode_to_vec())))
             .map_err(|error| error.to_string())?;
-        let (head, body) =
-            connection.send_request(request).await.map_err(|error| http_failed(&error))?.into_parts();
-        let body = Limited::new(body, CALL_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| format!("cannot read an answer: {error}"))?.to_bytes();
+        let exchange = async {
+            let (head, body) = connection
+                .requests
+                .send_request(request)
+                .await
+                .map_err(|error| http_failed(&error))?
+                .into_parts();
+            let body = Limited::new(body, CALL_BYTES_MAX).collect().await;
+            let body = body.map_err(|error| format!("cannot read an answer: {error}"))?.to_bytes();
+            Ok::<_, String>((head, body))
+        };
+        let (head, body) = connection
+            .progress
+            .watch(silence_max, exchange)
+            .await
+            .ok_or_else(|| timed_out(silence_max))??;
         if head.status != http::StatusCode::OK {
             let text = printable(&String::from_utf8_lossy(&body));
             return Err(format!("a call was answered with {}: {}", head.status, text.trim()));
         }
         {
-            let mut idle = self.idle.lock();
-            if idle.len() < IDLE_MAX {
-                idle.push(connection);
-            }
+            let mut idle = pool.lock();
+            idle.retain(|spare| spare.last_used.elapsed() < SPARE_IDLE_MAX);
+            idle.push(HttpConnection { last_used: Instant::now(), ..connection });
         }
         ExchangeResponse::decode(body)
             .map_err(|_| "an answer is not an ExchangeResponse: does a peer listen there?".to_owned())

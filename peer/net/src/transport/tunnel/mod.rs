@@ -9,9 +9,13 @@ mod calls;
 mod client;
 #[cfg(feature = "fuzzing")]
 pub(super) mod fuzzing;
+mod pacing;
 mod protocol;
 mod server;
 mod stream;
+#[cfg(test)]
+mod tests;
+mod throughput;
 
 pub(super) use calls::{Connector, GrpcCalls, HttpCalls};
 pub(super) use client::open_tunnel;

@@ -14,3 +14,9 @@ pub(crate) const POLL_TIME_MAX: Duration = Duration::from_secs(20);
 pub(super) const SEGMENT_BYTES_MAX: usize = 128 * 1024;
 /// One encoded call of a tunnel: its segment and room for the other fields.
 pub(crate) const CALL_BYTES_MAX: usize = SEGMENT_BYTES_MAX + 1024;
+/// Pipelined calls at a time in each direction. Their segments fill a line of 10 Mbit/s for more than a second.
+pub(super) const CALLS_MAX: usize = 12;
+/// Unacknowledged bytes of one direction while calls are pipelined.
+pub(super) const PIPELINE_BYTES_MAX: usize = CALLS_MAX * SEGMENT_BYTES_MAX;
+/// The longest wait between pipelined segments (link.proto).
+pub(super) const SPACING_MAX: Duration = Duration::from_secs(1);

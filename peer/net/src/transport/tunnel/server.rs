@@ -5,22 +5,28 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_proto::v1::{ExchangeRequest, ExchangeResponse};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Status;
 
-use super::protocol::{POLL_TIME_MAX, SEGMENT_BYTES_MAX, SESSION_ID_BYTES};
+use super::protocol::{
+    CALLS_MAX, PIPELINE_BYTES_MAX, POLL_TIME_MAX, SEGMENT_BYTES_MAX, SESSION_ID_BYTES, SPACING_MAX,
+};
 use super::stream::{Segment, SegmentBuffer, TunnelStream, tunnel_end};
+use super::throughput::Throughput;
 
 /// A session without a call for this long is closed: longer than a poll and the backoff before the next.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a session is checked for its end.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Connections that all tunnels over HTTP/1.1 share for pipelined calls: three quarters of those that may be without a certificate.
+const REST_CONNECTIONS_MAX: usize = 192;
 
 /// A new tunnel, and the address that its first call came from.
 pub(crate) type IncomingTunnel = (TunnelStream, SocketAddr);
@@ -31,9 +37,78 @@ type Sessions = Arc<Mutex<HashMap<SessionId, Arc<Session>>>>;
 #[derive(Debug)]
 struct Session {
     buffer: SegmentBuffer,
-    /// Counts polls. A new poll ends the previous one, which the client has given up.
+    /// Counts polls that are not pipelined. Such a poll ends all earlier ones, which the client has given up.
     polls: watch::Sender<u64>,
     last_call: Mutex<Instant>,
+    /// Number of the byte after the last response.
+    sent: AtomicU64,
+    /// The same for the last poll that was not pipelined. A pipelined poll that confirms less is older, and the client has given it up.
+    pipeline_start: AtomicU64,
+    /// When the last response left. Polls queue for this lock, and the one that holds it gets the next bytes.
+    last_response: tokio::sync::Mutex<Instant>,
+    download: Mutex<Throughput>,
+}
+
+impl Session {
+    fn new(buffer: SegmentBuffer) -> Self {
+        Self {
+            buffer,
+            polls: watch::Sender::new(0),
+            last_call: Mutex::new(Instant::now()),
+            sent: AtomicU64::new(0),
+            pipeline_start: AtomicU64::new(0),
+            last_response: tokio::sync::Mutex::new(Instant::now()),
+            download: Mutex::default(),
+        }
+    }
+
+    /// Waits up to `wait_ms` for the bytes that answer a poll.
+    async fn poll(&self, request: &ExchangeRequest, calls_max: usize) -> Segment {
+        if !request.is_pipelined {
+            self.polls.send_modify(|count| *count += 1);
+        }
+        let mut next_poll = self.polls.subscribe();
+        tokio::select! {
+            biased;
+            _ = next_poll.changed() => {}
+            segment = self.take_segment(request, calls_max) => return segment,
+            () = sleep(Duration::from_millis(request.wait_ms.into()).min(POLL_TIME_MAX)) => {}
+        }
+        // The offset shows the client whether it has missed a response.
+        Segment { offset: self.sent.load(Ordering::Relaxed), ..Segment::default() }
+    }
+
+    async fn take_segment(&self, request: &ExchangeRequest, calls_max: usize) -> Segment {
+        let mut last_response = self.last_response.lock().await;
+        if request.is_pipelined {
+            if request.received < self.pipeline_start.load(Ordering::Relaxed) {
+                return Segment { offset: self.sent.load(Ordering::Relaxed), ..Segment::default() };
+            }
+            self.buffer.widen_outgoing(PIPELINE_BYTES_MAX);
+        } else {
+            self.sent.store(self.buffer.acknowledged(), Ordering::Relaxed);
+        }
+        let from = self.sent.load(Ordering::Relaxed);
+        self.buffer.wait_for_data(from).await;
+        let window = self.download.lock().window_bytes();
+        self.buffer.wait_for_acknowledgement((from + 1).saturating_sub(window)).await;
+        let bytes = |unacknowledged| {
+            let download = self.download.lock();
+            if request.is_pipelined {
+                download.pipelined_segment_bytes(unacknowledged, calls_max)
+            } else {
+                download.single_segment_bytes()
+            }
+        };
+        let spacing = Duration::from_millis(request.spacing_ms.into()).min(SPACING_MAX);
+        let segment = self.buffer.next_segment(from, bytes, *last_response, spacing).await;
+        self.sent.store(segment.end(), Ordering::Relaxed);
+        if !request.is_pipelined {
+            self.pipeline_start.store(segment.end(), Ordering::Relaxed);
+        }
+        *last_response = Instant::now();
+        segment
+    }
 }
 
 #[derive(Debug)]
@@ -78,26 +153,36 @@ impl TunnelServer {
         *session.last_call.lock() = Instant::now();
         let buffer = &session.buffer;
         buffer.acknowledge(request.received);
-        buffer.receive(&Segment { offset: request.offset, data: request.data, ends: request.ends });
-        let mut answer = Segment { offset: request.received, ..Segment::default() };
-        if request.wait_ms > 0 {
-            let poll_time = Duration::from_millis(request.wait_ms.into()).min(POLL_TIME_MAX);
-            session.polls.send_modify(|count| *count += 1);
-            let mut next_poll = session.polls.subscribe();
-            tokio::select! {
-                () = buffer.wait_for_data(request.received) => {}
-                _ = next_poll.changed() => {}
-                () = sleep(poll_time) => {}
-            }
-            answer = buffer.segment(request.received, SEGMENT_BYTES_MAX);
+        session.download.lock().record(buffer.acknowledged());
+        let segment = Segment { offset: request.offset, data: request.data.clone(), ends: request.ends };
+        if request.is_pipelined {
+            // After a timeout, `received` tells the client to send the bytes again.
+            let _timed_out = timeout(POLL_TIME_MAX, buffer.receive_in_order(&segment)).await;
+        } else {
+            buffer.receive(&segment);
         }
+        let calls_max = self.calls_max(transport);
+        let answer = if request.wait_ms > 0 {
+            session.poll(&request, calls_max).await
+        } else {
+            Segment { offset: request.received, ..Segment::default() }
+        };
         Ok(ExchangeResponse {
             offset: answer.offset,
             data: answer.data,
             ends: answer.ends || buffer.has_failed(),
             received: buffer.received(),
-            ..ExchangeResponse::default()
+            unknown_session: false,
+            calls_max: calls_max as u32,
         })
+    }
+
+    /// The calls that a client may make at a time in each direction. Over HTTP/1.1, each takes a connection.
+    fn calls_max(&self, transport: TransportKind) -> usize {
+        if transport != TransportKind::Rest {
+            return CALLS_MAX;
+        }
+        (REST_CONNECTIONS_MAX / 2 / self.sessions.lock().len().max(1)).clamp(1, CALLS_MAX)
     }
 
     fn open(
@@ -121,8 +206,7 @@ impl TunnelServer {
             mpsc::error::TrySendError::Full(_) => full(),
             mpsc::error::TrySendError::Closed(_) => Status::unavailable("the peer is shutting down"),
         })?;
-        let (polls, last_call) = (watch::Sender::new(0), Mutex::new(Instant::now()));
-        let session = Arc::new(Session { buffer, polls, last_call });
+        let session = Arc::new(Session::new(buffer));
         sessions.insert(id, Arc::clone(&session));
         tokio::spawn(remove_when_ended(Arc::clone(&self.sessions), id, Arc::clone(&session)));
         Ok(session)

@@ -6,10 +6,12 @@
 //! An end has two handles: TLS reads and writes the `TunnelStream` like a socket, and the code that makes or answers the calls moves
 //! segments through the `SegmentBuffer`. Connections that a third peer relays use the same types.
 
+use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -17,9 +19,16 @@ use sorcha_peer_core::event::TransportKind;
 use sorcha_peer_core::types::Address;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// Most bytes of one direction that may be unacknowledged or unread. For relayed connections it is part of the protocol (link.proto).
+use super::protocol::SEGMENT_BYTES_MAX;
+
+/// Most bytes of one direction that may be unacknowledged or unread, until the window is widened. For relayed connections it is part of
+/// the protocol (link.proto).
 pub(crate) const WINDOW_BYTES: usize = 256 * 1024;
+
+/// Smaller writes do not end a segment. Guess: the headers of their call would take a notable share.
+const BOUNDARY_BYTES_MIN: usize = 512;
 
 /// Consecutive bytes of one direction.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -29,6 +38,13 @@ pub(crate) struct Segment {
     pub(crate) data: Bytes,
     /// The direction ends after these bytes.
     pub(crate) ends: bool,
+}
+
+impl Segment {
+    /// Number of the byte after the last.
+    pub(super) fn end(&self) -> u64 {
+        self.offset.saturating_add(self.data.len() as u64)
+    }
 }
 
 /// The side of a tunnel's end that exchanges segments with the other end.
@@ -48,10 +64,14 @@ struct State {
     outgoing: BytesMut,
     acknowledged: u64,
     outgoing_ended: bool,
+    outgoing_window: usize,
+    /// The number of the byte after each larger write in `outgoing`.
+    boundaries: VecDeque<u64>,
     /// Received and not read; the byte after it has the number `received`.
     incoming: BytesMut,
     received: u64,
     incoming_ended: bool,
+    incoming_window: usize,
     /// The [`TunnelStream`] is dropped.
     is_closed: bool,
     error: Option<String>,
@@ -80,7 +100,8 @@ pub(crate) struct TunnelStream {
 
 /// A new end. `transport` is how its segments travel.
 pub(super) fn tunnel_end(transport: TransportKind) -> (TunnelStream, SegmentBuffer) {
-    let buffer = SegmentBuffer(Arc::new(Shared { state: Mutex::default(), changes: watch::Sender::new(0) }));
+    let state = State { outgoing_window: WINDOW_BYTES, incoming_window: WINDOW_BYTES, ..State::default() };
+    let buffer = SegmentBuffer(Arc::new(Shared { state: Mutex::new(state), changes: watch::Sender::new(0) }));
     (TunnelStream { buffer: buffer.clone(), transport, via: None }, buffer)
 }
 
@@ -107,8 +128,10 @@ impl SegmentBuffer {
         let mut state = self.0.state.lock();
         let new = received.saturating_sub(state.acknowledged).min(state.outgoing.len() as u64);
         if new > 0 {
-            state.outgoing.advance(new as usize);
+            discard(&mut state.outgoing, new as usize);
             state.acknowledged += new;
+            let passed = state.boundaries.partition_point(|end| *end <= state.acknowledged);
+            state.boundaries.drain(..passed);
             let writer = state.writer.take();
             drop(state);
             writer.into_iter().for_each(Waker::wake);
@@ -125,7 +148,7 @@ impl SegmentBuffer {
             let taken = if state.is_closed {
                 new.len()
             } else {
-                let taken = new.len().min(WINDOW_BYTES.saturating_sub(state.incoming.len()));
+                let taken = new.len().min(state.incoming_window.saturating_sub(state.incoming.len()));
                 state.incoming.extend_from_slice(&new[..taken]);
                 taken
             };
@@ -136,7 +159,76 @@ impl SegmentBuffer {
         let reader = state.reader.take();
         drop(state);
         reader.into_iter().for_each(Waker::wake);
+        self.notify();
         received
+    }
+
+    /// Takes a whole segment, as soon as the bytes before it have arrived and there is room. Returns early if the tunnel fails.
+    pub(super) async fn receive_in_order(&self, segment: &Segment) {
+        while self.receive(segment) < segment.end() && !self.has_failed() {
+            self.wait_until(|state| state.received >= segment.offset || state.error.is_some()).await;
+            self.wait_for_room().await;
+        }
+    }
+
+    /// A segment of about `wanted` bytes that ends with a write. Each write is a TLS record, and the receiver cannot use half a record.
+    pub(super) fn aligned_segment(&self, from: u64, wanted: usize) -> Segment {
+        let state = self.0.state.lock();
+        let first = state.boundaries.partition_point(|end| *end <= from);
+        let beyond = state.boundaries.partition_point(|end| *end <= from + wanted as u64);
+        let bytes = if beyond == state.boundaries.len() {
+            wanted
+        } else {
+            (state.boundaries[beyond.saturating_sub(1).max(first)] - from) as usize
+        };
+        drop(state);
+        self.segment(from, bytes.min(SEGMENT_BYTES_MAX))
+    }
+
+    /// Waits for the aligned segment from `from` on. `size` gives its wanted size from the count of unacknowledged bytes. A smaller one
+    /// collects more bytes until `spacing` has passed since the `previous` one.
+    pub(super) async fn next_segment(
+        &self,
+        from: u64,
+        size: impl Fn(usize) -> usize,
+        previous: Instant,
+        spacing: Duration,
+    ) -> Segment {
+        self.wait_for_data(from).await;
+        let unacknowledged = self.0.state.lock().outgoing.len();
+        let wanted = size(unacknowledged);
+        let not_before = previous + spacing;
+        if Instant::now() < not_before {
+            // Even a full one waits a little: HTTP/2 interleaves calls that start together, so that they also end together.
+            sleep_until(previous + spacing / 4).await;
+            let _not_full = timeout_at(not_before, self.wait_for_data(from + wanted as u64 - 1)).await;
+        }
+        self.aligned_segment(from, wanted)
+    }
+
+    /// Allows this many written bytes to be unacknowledged.
+    pub(crate) fn widen_outgoing(&self, bytes: usize) {
+        let mut state = self.0.state.lock();
+        if bytes > state.outgoing_window {
+            state.outgoing_window = bytes;
+            let writer = state.writer.take();
+            drop(state);
+            writer.into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// Allows this many received bytes to be unread.
+    pub(crate) fn widen_incoming(&self, bytes: usize) {
+        self.0.state.lock().incoming_window = bytes;
+    }
+
+    pub(super) fn acknowledged(&self) -> u64 {
+        self.0.state.lock().acknowledged
+    }
+
+    /// Waits until the other end has received all bytes below this number, or the tunnel has failed.
+    pub(super) async fn wait_for_acknowledgement(&self, count: u64) {
+        self.wait_until(|state| state.acknowledged >= count || state.error.is_some()).await;
     }
 
     pub(crate) fn received(&self) -> u64 {
@@ -181,7 +273,7 @@ impl SegmentBuffer {
     /// Waits until there is room for incoming bytes.
     pub(super) async fn wait_for_room(&self) {
         self.wait_until(|state| {
-            state.incoming.len() < WINDOW_BYTES || state.is_closed || state.error.is_some()
+            state.incoming.len() < state.incoming_window || state.is_closed || state.error.is_some()
         })
         .await;
     }
@@ -202,6 +294,14 @@ impl SegmentBuffer {
 
     fn notify(&self) {
         self.0.changes.send_modify(|count| *count += 1);
+    }
+}
+
+/// Removes the first bytes. An empty buffer is freed, so that an idle tunnel does not keep the memory of a backlog.
+fn discard(buffer: &mut BytesMut, bytes: usize) {
+    buffer.advance(bytes);
+    if buffer.is_empty() {
+        *buffer = BytesMut::new();
     }
 }
 
@@ -232,10 +332,10 @@ impl AsyncRead for TunnelStream {
             state.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let was_full = state.incoming.len() >= WINDOW_BYTES;
+        let was_full = state.incoming.len() >= state.incoming_window;
         let read = buffer.remaining().min(state.incoming.len());
         buffer.put_slice(&state.incoming[..read]);
-        state.incoming.advance(read);
+        discard(&mut state.incoming, read);
         drop(state);
         if was_full || self.transport == TransportKind::Relayed {
             self.buffer.notify();
@@ -253,12 +353,16 @@ impl AsyncWrite for TunnelStream {
         if state.outgoing_ended {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let written = data.len().min(WINDOW_BYTES.saturating_sub(state.outgoing.len()));
+        let written = data.len().min(state.outgoing_window.saturating_sub(state.outgoing.len()));
         if written == 0 && !data.is_empty() {
             state.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
         state.outgoing.extend_from_slice(&data[..written]);
+        if written >= BOUNDARY_BYTES_MIN {
+            let end = state.acknowledged + state.outgoing.len() as u64;
+            state.boundaries.push_back(end);
+        }
         drop(state);
         self.buffer.notify();
         Poll::Ready(Ok(written))
@@ -354,6 +458,17 @@ mod tests {
         buffer.fail("the proxy is gone".into());
         buffer.fail("another reason".into());
         assert_eq!(writing.await.unwrap(), "the proxy is gone");
+    }
+
+    #[tokio::test]
+    async fn an_aligned_segment_ends_with_a_write() {
+        let (mut stream, buffer) = end();
+        for bytes in [3_000, 40, 3_000, 3_000, 40] {
+            stream.write_all(&vec![1; bytes]).await.unwrap();
+        }
+        let ends = [(0, 2_000), (0, 7_000), (0, 10_000), (3_000, 2_000), (9_040, 2_000)]
+            .map(|(from, wanted)| buffer.aligned_segment(from, wanted).end());
+        assert_eq!(ends, [3_000, 6_040, 9_080, 6_040, 9_080]);
     }
 
     proptest! {

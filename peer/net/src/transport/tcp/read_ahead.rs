@@ -4,6 +4,7 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
@@ -11,21 +12,36 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_util::io::poll_read_buf;
 
+use crate::transport::progress::Progress;
+
 /// Two TLS records; the largest size that jemalloc serves from a thread's cache.
 const READ_AHEAD_BYTES: usize = 32 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct ReadAhead {
-    pub(super) tcp: TcpStream,
+    pub(crate) tcp: TcpStream,
     /// Read from `tcp`, and not yet by the caller.
     ahead: Bytes,
     /// The last read of `tcp` filled its buffer, so more is probably waiting.
     is_busy: bool,
+    /// Weak, so that a link stops reading the clock once its dial has ended.
+    progress: Weak<Progress>,
 }
 
 impl ReadAhead {
-    pub(super) const fn new(tcp: TcpStream) -> Self {
-        Self { tcp, ahead: Bytes::new(), is_busy: false }
+    pub(crate) const fn new(tcp: TcpStream) -> Self {
+        Self { tcp, ahead: Bytes::new(), is_busy: false, progress: Weak::new() }
+    }
+
+    /// A connection that records each read in `progress`.
+    pub(crate) fn watched(tcp: TcpStream, progress: &Arc<Progress>) -> Self {
+        Self { progress: Arc::downgrade(progress), ..Self::new(tcp) }
+    }
+
+    fn record_progress(&self) {
+        if let Some(progress) = self.progress.upgrade() {
+            progress.record();
+        }
     }
 }
 
@@ -38,11 +54,13 @@ impl AsyncRead for ReadAhead {
         if self.ahead.is_empty() {
             if !std::mem::take(&mut self.is_busy) {
                 ready!(Pin::new(&mut self.tcp).poll_read(context, buffer))?;
+                self.record_progress();
                 self.is_busy = buffer.remaining() == 0;
                 return Poll::Ready(Ok(()));
             }
             let mut ahead = BytesMut::with_capacity(READ_AHEAD_BYTES);
             let read = ready!(poll_read_buf(Pin::new(&mut self.tcp), context, &mut ahead))?;
+            self.record_progress();
             (self.ahead, self.is_busy) = (ahead.freeze(), read == READ_AHEAD_BYTES);
         }
         let length = self.ahead.len().min(buffer.remaining());
