@@ -28,6 +28,8 @@ pub enum Release {
     Second,
     /// Commit 29e9f09: store format 7, roster format 2, backups, erasures and the port for applications.
     Third,
+    /// Commit 012bf8a: the same formats, with headers, pending removals, encrypted backups, mutes and the admin log.
+    Fourth,
 }
 
 /// The programs of one release, ready to run.
@@ -47,7 +49,7 @@ pub struct Released {
 
 impl Release {
     /// Every release, oldest first.
-    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
+    pub const ALL: [Self; 4] = [Self::First, Self::Second, Self::Third, Self::Fourth];
 
     /// The abbreviated commit, which is also the name of its folder.
     pub fn commit(self) -> &'static str {
@@ -55,6 +57,7 @@ impl Release {
             Self::First => "780105f",
             Self::Second => "aae4963",
             Self::Third => "29e9f09",
+            Self::Fourth => "012bf8a",
         }
     }
 
@@ -63,13 +66,14 @@ impl Release {
         match self {
             Self::First | Self::Second => "0.1.0",
             Self::Third => "0.2.0",
+            Self::Fourth => "0.3.0",
         }
     }
 
     fn program_names(self) -> &'static [&'static str] {
         match self {
             Self::First => &["sorcha-peer", "sorcha-operator"],
-            Self::Second | Self::Third => &["sorcha-peer", "sorcha-operator", "sorcha-bridge"],
+            Self::Second | Self::Third | Self::Fourth => &["sorcha-peer", "sorcha-operator", "sorcha-bridge"],
         }
     }
 
@@ -207,6 +211,7 @@ macro_rules! all_released_programs {
             $crate::released_programs!($test, $crate::released::Release::First),
             $crate::released_programs!($test, $crate::released::Release::Second),
             $crate::released_programs!($test, $crate::released::Release::Third),
+            $crate::released_programs!($test, $crate::released::Release::Fourth),
         ]
     };
 }

@@ -26,7 +26,7 @@ struct Status {
     caught_up: bool,
     #[serde(default)]
     removed: bool,
-    /// The released programs have no such list.
+    /// Peers before 0.3.0 have no such list.
     problems: Option<Vec<ListedProblem>>,
 }
 

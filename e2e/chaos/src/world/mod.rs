@@ -76,7 +76,7 @@ impl World {
         let events = EventWatcher::start(layout.clone(), journal.clone())?;
         let machines = create_machines(&lab, &layout, journal)?;
         for &peer in released {
-            machines.get(peer).install(&Release::Third.programs().map_err(anyhow::Error::msg)?.peer)?;
+            machines.get(peer).install(&Release::Fourth.programs().map_err(anyhow::Error::msg)?.peer)?;
         }
         for firm in Firm::ALL {
             create_application(firm, &layout, &machines)?;

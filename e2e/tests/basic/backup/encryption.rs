@@ -122,3 +122,25 @@ fn a_released_writer_continues_a_directory_only_until_it_is_encrypted() -> anyho
     ensure_unreadable(&location)?;
     location.inspect("verify", &[&key])?.ok().map(drop)
 }
+
+#[test]
+fn a_writer_of_0_3_0_continues_todays_encrypted_backup() -> anyhow::Result<()> {
+    let released = released_programs!("a_writer_of_0_3_0_continues_todays_encrypted_backup", Release::Fourth);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
+    let key = save_keys(peer, "backup.key", &generate_key()?)?;
+    let _running = peer.start()?;
+    submit(peer, FORECASTS, &marked_body(1, 200))?;
+    location.back_up(peer, &[&key])?;
+    submit(peer, FORECASTS, &marked_body(2, 200))?;
+    for verb in ["verify", "write"] {
+        let mut command = programs::command_of(&released.peer);
+        command.args(["--api", &peer.api(), "backup", verb, &location.address(), &key]);
+        Worker::start(&command)?.finish(SOON)?.ok()?;
+    }
+    ensure_unreadable(&location)?;
+    let report =
+        programs::peer(&["backup", "verify", &location.address(), &key, "-o", "json"])?.ok()?.json()?;
+    assert_eq!(report["series"][0]["transactions"], 2);
+    Ok(())
+}

@@ -1,4 +1,4 @@
-//! Peers of version 0.2.0 and of today serve one cursor, as during an upgrade.
+//! Peers of a release and of today serve one cursor, as during an upgrade.
 
 use anyhow::ensure;
 use sorcha_e2e::released::Release;
@@ -19,12 +19,10 @@ fn take_over(caller: &mut Caller, peer: usize) -> anyhow::Result<()> {
     if answer.body["batch"] == "" { Ok(()) } else { caller.finish(&answer.body, "processed=0&failed=0") }
 }
 
-#[test]
-fn a_cursor_passes_between_the_third_release_and_today_in_both_directions() -> anyhow::Result<()> {
-    let released = released_programs!("a_cursor_passes_between_the_third_release_and_today", Release::Third);
-    let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
+/// Passes the cursor from the first peer to the second, and back.
+fn pass_cursor_both_ways(caller: &mut Caller) -> anyhow::Result<()> {
     for (from, to) in [(0, 1), (1, 0)] {
-        take_over(&mut caller, from)?;
+        take_over(caller, from)?;
         let published = caller.publish(&["orders", "noise"].repeat(10))?;
         let orders: Vec<String> = published.into_iter().step_by(2).collect();
         // The first order is parked, the next three stay leased, and three more are acknowledged.
@@ -37,7 +35,7 @@ fn a_cursor_passes_between_the_third_release_and_today_in_both_directions() -> a
         caller.group.await_cursor("parked", 1)?;
         caller.stop_peer(from)?;
 
-        take_over(&mut caller, to)?;
+        take_over(caller, to)?;
         caller.expect(ORDERS, &[&orders[1..4], &orders[7..]].concat())?;
         caller.administer("retry", &[])?.ok()?;
         caller.expect(ORDERS, &orders[..1])?;
@@ -46,6 +44,22 @@ fn a_cursor_passes_between_the_third_release_and_today_in_both_directions() -> a
         caller.group.await_cursor("parked", 0)?;
         caller.group.await_cursor("behind", 0)?;
     }
+    Ok(())
+}
+
+#[test]
+fn a_cursor_passes_between_the_fourth_release_and_today_in_both_directions() -> anyhow::Result<()> {
+    let released =
+        released_programs!("a_cursor_passes_between_the_fourth_release_and_today", Release::Fourth);
+    let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
+    pass_cursor_both_ways(&mut caller)
+}
+
+#[test]
+fn a_cursor_passes_between_the_third_release_and_today_in_both_directions() -> anyhow::Result<()> {
+    let released = released_programs!("a_cursor_passes_between_the_third_release_and_today", Release::Third);
+    let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
+    pass_cursor_both_ways(&mut caller)?;
 
     for (verb, args) in [
         ("move", ["--to", "latest"].as_slice()),

@@ -175,3 +175,26 @@ fn what_only_a_member_of_0_2_0_has_confirmed_arrives_after_its_upgrade() -> anyh
     await_delivered(&office, ORDERS, &confirmed)?;
     await_final(&office, &laptop).map(drop)
 }
+
+#[test]
+fn a_removal_waits_and_ends_with_an_owner_or_a_member_of_0_3_0() -> anyhow::Result<()> {
+    let released =
+        released_programs!("a_removal_waits_and_ends_with_an_owner_or_a_member_of_0_3_0", Release::Fourth);
+    let today = sorcha_e2e::programs::directory().join("sorcha-peer");
+    for (owner, member) in [(&released.peer, &today), (&today, &released.peer)] {
+        let [office, shop, laptop] = network(["office", "shop", "laptop"])?;
+        let office = office.by(owner);
+        let shop = shop.by(member);
+        let confirmed = confirm_at_shop([&office, &shop, &laptop])?;
+        let _office_runs = office.start()?;
+        run_register_command(&office, &["remove", "orders", "laptop"])?;
+        await_waiting_for(&office, &shop)?;
+
+        let _shop_runs = shop.start()?;
+        for peer in [&office, &shop] {
+            await_final(peer, &laptop)?;
+            await_delivered(peer, ORDERS, &confirmed)?;
+        }
+    }
+    Ok(())
+}

@@ -215,7 +215,22 @@ fn a_private_share_beside_a_released_peer_is_refused_with_the_advice_to_upgrade(
 #[test]
 fn a_site_of_the_third_release_shares_privately_with_a_new_one_and_is_upgraded() -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("a_site_of_the_third_release_shares_privately", Release::Third);
+    share_privately_and_upgrade(released_programs!(
+        "a_site_of_the_third_release_shares_privately",
+        Release::Third
+    ))
+}
+
+#[test]
+fn a_site_of_the_fourth_release_shares_privately_with_a_new_one_and_is_upgraded() -> anyhow::Result<()> {
+    skip_without_redis!();
+    share_privately_and_upgrade(released_programs!(
+        "a_site_of_the_fourth_release_shares_privately",
+        Release::Fourth
+    ))
+}
+
+fn share_privately_and_upgrade(released: &Released) -> anyhow::Result<()> {
     for old in 0..2 {
         let mut sites = site::prepare(["home", "copy"])?;
         sites[old].bridge.program = released.bridge.clone().context("the release has a bridge")?;

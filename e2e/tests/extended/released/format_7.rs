@@ -1,6 +1,5 @@
 //! A store of format 7 and a backup, both written by 0.2.0, open with everything that was in them.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -8,7 +7,8 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{self, Answer};
-use sorcha_e2e::programs::run;
+
+use crate::released::{assert_includes, extract};
 
 const SOON: Duration = Duration::from_secs(60);
 /// The first transactions of the store, which the backup has too. The others are in the outbox.
@@ -18,12 +18,7 @@ const BACKED_UP: usize = 288;
 fn unpack() -> anyhow::Result<Solo> {
     let peer = Solo::prepare_in("sorcha.local", "stored-peers-0")?;
     for archive in ["29e9f09/network-of-three.tar.xz", "29e9f09/backup.tar.xz"] {
-        run(Command::new("tar")
-            .arg("-xJf")
-            .arg(crate::released::released(archive))
-            .arg("-C")
-            .arg(peer.path()))?
-        .ok()?;
+        extract(archive, peer.path())?;
     }
     std::fs::remove_dir_all(peer.path().join("tls"))?;
     for folder in ["state", "tls"] {
@@ -42,23 +37,6 @@ fn get(peer: &Solo, path: &str) -> anyhow::Result<Answer> {
 fn read_lines(file: &str) -> anyhow::Result<Vec<Value>> {
     let text = std::fs::read_to_string(crate::released::released(file))?;
     Ok(text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
-}
-
-/// Today's objects may have further fields.
-fn assert_includes(found: &Value, wanted: &Value, path: &str) {
-    match (found, wanted) {
-        (_, Value::Object(fields)) => {
-            for (name, value) in fields {
-                assert_includes(&found[name], value, &format!("{path}.{name}"));
-            }
-        }
-        (Value::Array(found), Value::Array(wanted)) if found.len() == wanted.len() => {
-            for (index, (found, wanted)) in found.iter().zip(wanted).enumerate() {
-                assert_includes(found, wanted, &format!("{path}[{index}]"));
-            }
-        }
-        _ => assert_eq!(found, wanted, "{path}"),
-    }
 }
 
 /// Compares headers and bodies with `held`, and registers, erasures and parked transactions with the release's answers.

@@ -1,9 +1,10 @@
-//! Released peers know nothing of an application's headers, but store and relay them.
+//! Released peers store and relay an application's headers, although those before 0.3.0 know nothing of them.
 
 use serde_json::json;
 use sorcha_e2e::client::{SOON, await_count, get, id_of, items};
 use sorcha_e2e::peers::{network, start_linked};
 use sorcha_e2e::plain;
+use sorcha_e2e::released::Release;
 
 use crate::released::all_released_programs;
 
@@ -15,8 +16,11 @@ fn a_released_peer_stores_and_relays_the_largest_headers() -> anyhow::Result<()>
         let [origin, relay, reader] = network(["origin", "relay", "reader"])?;
         let relay = relay.by(&released.peer);
         let [origin_runs, relay_runs] = start_linked([&origin, &relay])?;
-        let refused = relay.cli(&["submit", "--text", "order", "--header", "a:1"])?;
-        assert!(refused.code == Some(4) && refused.err.contains("upgrade the peer"), "{}", refused.err);
+        let knows_headers = released.release >= Release::Fourth;
+        if !knows_headers {
+            let refused = relay.cli(&["submit", "--text", "order", "--header", "a:1"])?;
+            assert!(refused.code == Some(4) && refused.err.contains("upgrade the peer"), "{}", refused.err);
+        }
 
         let headers = json!({ "a": "x".repeat(1021) });
         let submissions =
@@ -33,8 +37,11 @@ fn a_released_peer_stores_and_relays_the_largest_headers() -> anyhow::Result<()>
         let _running = start_linked([&relay, &reader])?;
         await_count(&reader, COUNT)?;
         for result in items(&answer["results"]) {
-            let transaction = get(&reader, &format!("/v1/transactions/{}", id_of(result)?))?;
-            assert_eq!(transaction["headers"], headers, "through {}", released.release);
+            let path = format!("/v1/transactions/{}", id_of(result)?);
+            assert_eq!(get(&reader, &path)?["headers"], headers, "through {}", released.release);
+            if knows_headers {
+                assert_eq!(get(&relay, &path)?["headers"], headers, "at {}", released.release);
+            }
         }
     }
     Ok(())

@@ -14,9 +14,37 @@ mod metrics;
 mod programs;
 mod routes;
 mod store;
+mod stored_by_0_3_0;
 
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
 use sorcha_e2e::all_released_programs;
+use sorcha_e2e::programs::run;
 use sorcha_e2e::released::released;
+
+/// Today's objects may have further fields.
+fn assert_includes(found: &Value, wanted: &Value, path: &str) {
+    match (found, wanted) {
+        (_, Value::Object(fields)) => {
+            for (name, value) in fields {
+                assert_includes(&found[name], value, &format!("{path}.{name}"));
+            }
+        }
+        (Value::Array(found), Value::Array(wanted)) if found.len() == wanted.len() => {
+            for (index, (found, wanted)) in found.iter().zip(wanted).enumerate() {
+                assert_includes(found, wanted, &format!("{path}[{index}]"));
+            }
+        }
+        _ => assert_eq!(found, wanted, "{path}"),
+    }
+}
+
+/// Extracts an archive of `e2e/released/`.
+fn extract(archive: &str, directory: &Path) -> anyhow::Result<()> {
+    run(Command::new("tar").arg("-xJf").arg(released(archive)).arg("-C").arg(directory))?.ok().map(drop)
+}
 
 /// Lines of `before` that `now` lacks.
 fn missing(

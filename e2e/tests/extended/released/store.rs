@@ -3,12 +3,13 @@
 use std::process::Command;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use serde_json::Value;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
 use sorcha_e2e::programs::{directory, run};
-use sorcha_e2e::released::Release;
+use sorcha_e2e::released::{Release, Released};
 use sorcha_e2e::{programs_of_0_1_0, released_programs, wait};
 
 const SOON: Duration = Duration::from_secs(30);
@@ -96,8 +97,15 @@ fn going_back_takes_an_empty_disk_or_a_backup() -> anyhow::Result<()> {
 
 #[test]
 fn going_back_to_the_same_store_format_takes_only_the_program() -> anyhow::Result<()> {
-    let released =
-        released_programs!("going_back_to_the_same_store_format_takes_only_the_program", Release::Third);
+    for release in [Release::Third, Release::Fourth] {
+        let released =
+            released_programs!("going_back_to_the_same_store_format_takes_only_the_program", release);
+        alternate_with_today(released).with_context(|| format!("back to {release}"))?;
+    }
+    Ok(())
+}
+
+fn alternate_with_today(released: &Released) -> anyhow::Result<()> {
     let mut peer = Solo::prepare("returns")?;
     let running = peer.start()?;
     peer.cli(&["register", "create", "orders", "--members", &peer.uri()])?.ok()?;

@@ -113,3 +113,6 @@
   values:
   - {to: "s3://backups/ledger", credentialsSecret: bucket, every: 5m}
   - {claimName: backups, retention: 90d, erasureDelay: 3d}
+  - {claimName: backups, keySecret: backup-key}
+  - {claimName: backups, restore: {from: "s3://backups/old", credentialsSecret: old-bucket, keySecret: old-key}}
+  - {claimName: backups, restore: {skipSeries: [1796083200000-0-9f86d081884c7d65-net-peers-0], includeCopies: true}}

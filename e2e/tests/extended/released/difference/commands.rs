@@ -11,9 +11,11 @@ use sorcha_e2e::programs::{command_of, directory, run};
 use sorcha_e2e::released::Released;
 
 use super::comparison::{Comparison, Outcome};
-use super::generator::{CURSORS, DURATIONS, Generator, IDS, Input, PEERS, REGISTERS, STARTS, Slot};
+use super::generator::{
+    COLUMNS, CURSORS, DURATIONS, Generator, HEADERS, IDS, Input, PEERS, PROBLEMS, REGISTERS, STARTS, Slot,
+};
 use super::known::Area;
-use super::twins::Twins;
+use super::twins::{FAILING_CURSORS, Twins};
 
 /// Waits that end soon.
 const WAITS: &[&str] = &["1ms", "1,500ms", "0.002s", "PT0.001S", "900us"];
@@ -25,6 +27,10 @@ const TIMES: &[&str] =
 /// Command, required slots, optional slots. A slot is an option, an environment variable, or an argument (no name). `{api}` is the
 /// address of the peer, `{new}` a path that does not exist yet. Commands that change nothing come first.
 const COMMANDS: &[(&str, &[Slot], &[Slot])] = &[
+    // The exception: these two cursors change with time, so they are used and deleted at once.
+    ("cursors park to-park", &[("", IDS)], &[]),
+    ("cursors drop to-drop --failing --all", &[], &[]),
+    ("cursors delete", &[("", FAILING_CURSORS)], &[]),
     ("bans", &[], &[("--timeout", DURATIONS)]),
     (
         "bans",
@@ -44,6 +50,11 @@ const COMMANDS: &[(&str, &[Slot], &[Slot])] = &[
         ],
     ),
     ("get", &[("", IDS)], &[]),
+    ("get --headers", &[("", IDS)], &[]),
+    ("tail", &[("--lines", &["1", "0", "+2", "10000"])], &[("--register", &["orders"])]),
+    ("events --admin", &[], &[("--recent", &["0", "1"]), ("--kind", &["ban", "absent"])]),
+    ("register list --private", &[], &[]),
+    ("register list --open", &[], &[("--search", &["ORD", "ü"]), ("--sort", COLUMNS), ("--limit", &["1"])]),
     ("trace", &[("", IDS), ("--wait", WAITS)], &[]),
     ("holders", &[("", IDS)], &[("--wait", WAITS)]),
     ("status", &[], &[]),
@@ -60,6 +71,10 @@ const COMMANDS: &[(&str, &[Slot], &[Slot])] = &[
     ("cursors parked", &[("", &["retried", "billing"])], &[]),
     ("cursors retry retried", &[("", IDS)], &[]),
     ("cursors drop dropped --all", &[], &[]),
+    ("cursors move moved", &[("--to", STARTS)], &[]),
+    ("status mute", &[("", PROBLEMS)], &[("", &["other"]), ("--for", &["90m", "365d"])]),
+    ("status unmute", &[("", PROBLEMS)], &[("", &["other"])]),
+    ("store accept-loss", &[], &[]),
     ("cursors release", &[("", CURSORS)], &[]),
     ("tail --no-follow", &[("--cursor", CURSORS)], &[]),
     ("cursors delete", &[("", CURSORS)], &[]),
@@ -72,10 +87,14 @@ const COMMANDS: &[(&str, &[Slot], &[Slot])] = &[
             ("--ack", &["local"]),
         ],
     ),
+    ("submit --text text", &[("--header", HEADERS)], &[]),
     ("submit --private --text secret", &[("--register", &["solo.test/payroll", "payroll"])], &[]),
     ("register erase payroll {private-id}", &[("--reason", &["grüße"])], &[("--force", FLAG)]),
     ("register create one", &[("--members", &["spiffe://solo.test/solo/other"])], &[]),
     ("register set one", &[("--retention-age", DURATIONS)], &[]),
+    ("register leave one --dry-run", &[], &[("--force", FLAG)]),
+    ("register leave one --force", &[], &[]),
+    ("register rejoin one", &[], &[]),
     ("ban", &[("", &["192.0.2.7"])], &[("--for", DURATIONS), ("--reason", &["-dash", "grüße"])]),
     ("ban", &[("", PEERS)], &[]),
     ("unban", &[("", PEERS)], &[]),
@@ -109,6 +128,11 @@ fn commands_of_the_second_release_have_the_same_effect_today() -> anyhow::Result
 #[test]
 fn commands_of_the_third_release_have_the_same_effect_today() -> anyhow::Result<()> {
     compare(all_released_programs!("commands_of_the_third_release_have_the_same_effect_today")[2])
+}
+
+#[test]
+fn commands_of_the_fourth_release_have_the_same_effect_today() -> anyhow::Result<()> {
+    compare(all_released_programs!("commands_of_the_fourth_release_have_the_same_effect_today")[3])
 }
 
 fn compare(programs: &Released) -> anyhow::Result<()> {

@@ -104,6 +104,8 @@ const SETTINGS: &[(&[&str], &[&str])] = &[
             "nat.detect",
             "nat.answerStun",
             "nat.portMapping",
+            "nat.holePunching",
+            "discovery.lan",
             "state.durable",
             "listen.ipv6",
             "registers.onlyListed",
@@ -207,6 +209,11 @@ fn configurations_of_the_second_release_have_the_same_effect_today() -> anyhow::
 #[test]
 fn configurations_of_the_third_release_have_the_same_effect_today() -> anyhow::Result<()> {
     compare(all_released_programs!("configurations_of_the_third_release_have_the_same_effect_today")[2])
+}
+
+#[test]
+fn configurations_of_the_fourth_release_have_the_same_effect_today() -> anyhow::Result<()> {
+    compare(all_released_programs!("configurations_of_the_fourth_release_have_the_same_effect_today")[3])
 }
 
 fn compare(programs: &Released) -> anyhow::Result<()> {

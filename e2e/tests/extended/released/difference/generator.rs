@@ -100,6 +100,13 @@ pub(super) const PEERS: &[&str] = &[
 pub(super) const IDS: &[&str] = &["{id}", "{large-id}", "{ID}", "{id-start}", "00", "0000000000"];
 /// Names of cursors; the store has `billing`.
 pub(super) const CURSORS: &[&str] = &["billing", "new", "a.b_c-d", "0", "", "Upper", "a b"];
+/// Headers of a transaction.
+pub(super) const HEADERS: &[&str] =
+    &["a:1", "Content-Type: text/plain", "empty:", "url:http://a.test", "b:grüße", "c:{long}"];
+/// Codes of problems.
+pub(super) const PROBLEMS: &[&str] = &["CursorParked", "PeerAway", "peeraway", "Unknown"];
+/// Columns by which open registers are sorted.
+pub(super) const COLUMNS: &[&str] = &["name", "transactions", "bytes", "last"];
 /// Starts of a subscription.
 pub(super) const STARTS: &[&str] = &[
     "earliest",

@@ -6,7 +6,8 @@ use http::{Request, Version};
 use http_body_util::Full;
 use protox::prost::Message as _;
 use protox::prost_reflect::{
-    DescriptorPool, DynamicMessage, Kind, MethodDescriptor, ReflectMessage as _, Value as Field,
+    DescriptorPool, DynamicMessage, Kind, MapKey, MessageDescriptor, MethodDescriptor, ReflectMessage as _,
+    Value as Field,
 };
 use serde_json::Value;
 use sorcha_e2e::http_client;
@@ -15,15 +16,19 @@ use sorcha_e2e::released::Release;
 use sorcha_e2e::{released_programs, released_sources};
 
 use super::comparison::{Comparison, Outcome};
-use super::generator::{CURSORS, Generator, IDS, Input, PEERS, REGISTERS, Slot};
+use super::generator::{COLUMNS, CURSORS, Generator, HEADERS, IDS, Input, PEERS, PROBLEMS, REGISTERS, Slot};
 use super::known::Area;
-use super::twins::Twins;
+use super::twins::{FAILING_CURSORS, Twins};
 
 const COUNTS: &[&str] = &["0", "1", "64", "65", "1000", "1001", "4294967295"];
 const TRUE: &[&str] = &["true"];
 
 /// Method, required slots, optional slots. A slot is the path of a field. Calls that change nothing come first.
 const CALLS: &[(&str, &[Slot], &[Slot])] = &[
+    // The exception: these two cursors change with time, so they are used and deleted at once.
+    ("ParkFailing", &[("cursor", &["to-park"]), ("ids", IDS)], &[]),
+    ("DropFailing", &[("cursor", &["to-drop"])], &[("ids", IDS)]),
+    ("DeleteCursor", &[("name", FAILING_CURSORS)], &[]),
     ("GetTransaction", &[("id", IDS)], &[("header_only", TRUE)]),
     ("TraceTransaction", &[("id", IDS)], &[("wait_ms", &["1", "4294967295"])]),
     ("GetHolders", &[("id", IDS)], &[("wanted", COUNTS), ("wait_ms", &["1"])]),
@@ -34,6 +39,7 @@ const CALLS: &[(&str, &[Slot], &[Slot])] = &[
     ),
     ("Subscribe", &[("open.start", &["3"]), ("open.position", &["0", "{position}", "{head}"])], &[]),
     ("Subscribe", &[("open.start", &["4"]), ("open.from_unix_ms", &["0", "18446744073709551615"])], &[]),
+    ("Subscribe", &[("open.start", &["5"]), ("open.last", COUNTS)], &[]),
     ("GetStatus", &[], &[]),
     ("ListPeers", &[], &[]),
     ("ListMembers", &[], &[]),
@@ -48,6 +54,16 @@ const CALLS: &[(&str, &[Slot], &[Slot])] = &[
     ("Ping", &[("who", PEERS)], &[("wait_ms", &["1"])]),
     ("CheckLabels", &[("registers", REGISTERS)], &[]),
     ("ListParked", &[("cursor", &["retried", "billing"])], &[]),
+    (
+        "ListOpenRegisters",
+        &[],
+        &[("search", REGISTERS), ("sort", COLUMNS), ("offset", COUNTS), ("limit", COUNTS)],
+    ),
+    ("ListAdminEvents", &[], &[("recent", COUNTS), ("kinds", &["ban", "absent"])]),
+    ("ListProblems", &[], &[("all", TRUE)]),
+    ("MuteProblem", &[("code", PROBLEMS), ("duration_ms", &["3600000", "0"])], &[("subject", &["other"])]),
+    ("UnmuteProblem", &[("code", PROBLEMS), ("subject", &["other", ""])], &[]),
+    ("AcceptLoss", &[], &[]),
     ("RetryParked", &[("cursor", &["retried"])], &[("ids", IDS)]),
     ("DropParked", &[("cursor", &["dropped"])], &[("ids", IDS)]),
     ("RetryOutbox", &[], &[("ids", IDS)]),
@@ -58,7 +74,18 @@ const CALLS: &[(&str, &[Slot], &[Slot])] = &[
         &[("cursor", &["shared"]), ("batch", &["1-1"])],
         &[("lease_ms", COUNTS), ("processed", COUNTS)],
     ),
-    ("ReleaseLeases", &[("cursor", &["shared"])], &[]),
+    (
+        "ExtendLease",
+        &[("cursor", &["shared"]), ("batch", &["1-1"]), ("results", &["a", "-f"])],
+        &[("reason", &["grüße"])],
+    ),
+    (
+        "Take",
+        &[("open.cursor", &["ordered"]), ("lease_ms", &["3600000"]), ("ordered", TRUE)],
+        &[("max", &["1"]), ("results", &["a"])],
+    ),
+    ("MoveCursor", &[("cursor", &["moved"]), ("to", &["1", "2", "4"])], &[("to_unix_ms", &["1"])]),
+    ("ReleaseLeases", &[("cursor", &["shared", "ordered"])], &[]),
     ("DeleteCursor", &[("name", CURSORS)], &[]),
     (
         "Submit",
@@ -75,6 +102,8 @@ const CALLS: &[(&str, &[Slot], &[Slot])] = &[
         &[("start.wait_ms", &["1"])],
         &[("start.register", REGISTERS), ("start.idempotency_key", &["stored", "streamed"])],
     ),
+    ("Submit", &[("headers", HEADERS)], &[]),
+    ("SubmitStream", &[("start.headers", HEADERS)], &[]),
     ("SubmitPrivate", &[("register", &["solo.test/payroll"]), ("wait_ms", &["1"])], &[("holders", COUNTS)]),
     ("SubmitPrivateStream", &[("start.register", &["solo.test/payroll"])], &[]),
     (
@@ -100,6 +129,8 @@ const CALLS: &[(&str, &[Slot], &[Slot])] = &[
         &[("name", &["one"]), ("peers", &["third"]), ("role", &["writer", "member", ""]), ("force", TRUE)],
         &[],
     ),
+    ("LeaveRegister", &[("name", &["one"])], &[("dry_run", TRUE), ("force", TRUE)]),
+    ("RejoinRegister", &[("name", &["one"])], &[]),
     (
         "Ban",
         &[("who", PEERS)],
@@ -130,6 +161,11 @@ fn calls_of_the_third_release_have_the_same_effect_today() -> anyhow::Result<()>
     compare("calls_of_the_third_release_have_the_same_effect_today", Release::Third)
 }
 
+#[test]
+fn calls_of_the_fourth_release_have_the_same_effect_today() -> anyhow::Result<()> {
+    compare("calls_of_the_fourth_release_have_the_same_effect_today", Release::Fourth)
+}
+
 fn compare(test: &str, release: Release) -> anyhow::Result<()> {
     let sources = released_sources!(test, release, &["proto/proto"]);
     let twins = Twins::prepare(released_programs!(test, release))?;
@@ -153,6 +189,12 @@ fn compare(test: &str, release: Release) -> anyhow::Result<()> {
             inputs.insert(0, [&inputs[0][..], &[("max", "1"), ("wait_ms", "30000")]].concat());
         }
         for input in inputs {
+            // An earlier release lacks some fields. The latest has all, so a mistyped field still fails.
+            if Release::ALL.last() != Some(&release)
+                && !input.iter().all(|(path, _)| has_field(&method.input(), path))
+            {
+                continue;
+            }
             let body = encode(&twins, &method, &input)?;
             let call =
                 |peer: &Solo| Ok(call(peer, &method, body.clone())?.map(|effect| twins.normalize(effect)));
@@ -161,6 +203,13 @@ fn compare(test: &str, release: Release) -> anyhow::Result<()> {
         }
     }
     comparison.finish(150)
+}
+
+fn has_field(message: &MessageDescriptor, path: &str) -> bool {
+    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
+    message.get_field_by_name(name).is_some_and(|field| {
+        rest.is_empty() || field.kind().as_message().is_some_and(|inner| has_field(inner, rest))
+    })
 }
 
 /// The messages of a call, each with the prefix of gRPC: one byte that says "not compressed", and its length.
@@ -181,12 +230,17 @@ fn encode(twins: &Twins, method: &MethodDescriptor, input: &Input) -> anyhow::Re
     Ok(messages.iter().flat_map(frame).collect())
 }
 
-/// Sets a field, or adds to a list. Bytes are given in hexadecimal.
+/// Sets a field, or adds to a list or a map. Bytes are given in hexadecimal, and the entry of a map as `KEY:VALUE`.
 fn set(message: &mut DynamicMessage, path: &str, text: &str) -> anyhow::Result<()> {
     let (name, rest) = path.split_once('.').unwrap_or((path, ""));
     let descriptor =
         message.descriptor().get_field_by_name(name).with_context(|| format!("no field {name}"))?;
     let field = message.get_field_mut(&descriptor);
+    if let Field::Map(entries) = field {
+        let (key, value) = text.split_once(':').context("an entry as KEY:VALUE")?;
+        entries.insert(MapKey::String(key.to_owned()), Field::String(value.to_owned()));
+        return Ok(());
+    }
     let value = match descriptor.kind() {
         Kind::Message(_) => return set(field.as_message_mut().context("a message")?, rest, text),
         Kind::String => Field::String(text.to_owned()),
@@ -244,6 +298,9 @@ fn to_json(field: &Field) -> Value {
             present.map(|field| (field.name().to_owned(), to_json(&message.get_field(&field)))).collect()
         }
         Field::List(items) => items.iter().map(to_json).collect(),
+        Field::Map(entries) => {
+            entries.iter().map(|(key, value)| (format!("{key:?}"), to_json(value))).collect()
+        }
         Field::Bytes(bytes) => hex::encode(bytes).into(),
         Field::String(text) => text.as_str().into(),
         Field::U64(number) => (*number).into(),

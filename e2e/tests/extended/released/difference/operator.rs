@@ -19,6 +19,7 @@ const FIELDS: &[Slot] = &[
     ("retention: {bytes: {}}", &["64Mi", "0.5Gi", "2000000", "'2000000'", "1e9"]),
     ("log: {level: {}}", &["debug", "'off'", "'info,a=debug'", "verbose", "WARN"]),
     ("networkPolicy: {enabled: {}}", &["yes", "off", "N", "True"]),
+    ("applications: [{name: till, tokenSecret: till, write: {}}]", &["[orders]", "orders"]),
     ("replicas: {}", &["0", "+3", "0x3", "03", "3.0", "'3'", "~"]),
     ("site: {}", &["'a b'", "no", "'no'", "Zürich", "''"]),
     ("bootstrap: {addresses: ['{}']}", &["a.test:1", "A.test:1", "[::1]:1", "192.0.2.300:1", "a.test:01"]),

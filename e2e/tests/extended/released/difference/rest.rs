@@ -13,9 +13,11 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::released::Released;
 
 use super::comparison::{Comparison, Outcome};
-use super::generator::{CURSORS, Generator, IDS, Input, PEERS, REGISTERS, STARTS, Slot};
+use super::generator::{
+    COLUMNS, CURSORS, Generator, HEADERS, IDS, Input, PEERS, PROBLEMS, REGISTERS, STARTS, Slot,
+};
 use super::known::Area;
-use super::twins::Twins;
+use super::twins::{FAILING_CURSORS, Twins};
 
 const CHROME: &str =
     "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/143.0.0.0 Safari/537.36";
@@ -28,6 +30,10 @@ const FLAGS: &[&str] = &["false", "no", "0", "FALSE"];
 /// Method and path, required slots, optional slots. A slot is a part of the path (`:id`), a header (capital first letter), the `body`, or
 /// a parameter of the query. Requests that change nothing come first.
 const ROUTES: &[(&str, &[Slot], &[Slot])] = &[
+    // The exception: these two cursors change with time, so they are used and deleted at once.
+    ("POST /v1/cursors/to-park/failing/park", &[("id", IDS)], &[]),
+    ("POST /v1/cursors/to-drop/failing/drop", &[], &[("id", IDS)]),
+    ("DELETE /v1/cursors/:name", &[(":name", FAILING_CURSORS)], &[]),
     (
         "GET /v1/transactions",
         &[],
@@ -102,6 +108,21 @@ const ROUTES: &[(&str, &[Slot], &[Slot])] = &[
     ("GET /v1/registers", &[], &[("limit", NUMBERS)]),
     ("GET /v1/registers/solo.test/payroll", &[], &[]),
     ("GET /v1/events", &[("follow", FLAGS)], &[("recent", &["0", "+0"])]),
+    ("GET /v1/events/admin", &[], &[("recent", NUMBERS), ("kind", &["ban", "absent"])]),
+    ("GET /v1/problems", &[], &[("all", &["true", "false"])]),
+    (
+        "GET /v1/open-registers",
+        &[],
+        &[("search", REGISTERS), ("sort", COLUMNS), ("offset", NUMBERS), ("limit", NUMBERS)],
+    ),
+    (
+        "POST /v1/problems/mutes",
+        &[("code", PROBLEMS)],
+        &[("subject", &["other"]), ("duration", &["1h", "3600000"])],
+    ),
+    ("DELETE /v1/problems/mutes?code=CursorParked&subject=other", &[], &[]),
+    ("DELETE /v1/problems/mutes", &[("code", PROBLEMS)], &[("subject", &["other"])]),
+    ("POST /v1/store/accept-loss", &[], &[]),
     ("POST /v1/ping", &[("who", PEERS)], &[("wait", WAITS)]),
     ("POST /v1/quarantine/retry", &[], &[]),
     ("POST /v1/outbox/retry", &[], &[("id", IDS)]),
@@ -118,7 +139,12 @@ const ROUTES: &[(&str, &[Slot], &[Slot])] = &[
         &[("max", &["0", "1"]), ("lease", &["1h", "3600000"])],
     ),
     ("POST /v1/cursors/shared/extend?batch=1-1", &[], &[("lease", &["1h"]), ("processed", NUMBERS)]),
+    ("POST /v1/cursors/shared/extend?batch=1-1", &[("results", &["a", "-f"])], &[("reason", &["grüße"])]),
+    ("POST /v1/cursors/shared/take?max=0&done=1-1", &[("results", &["a", "-f"])], &[]),
+    ("POST /v1/cursors/ordered/take?max=1&lease=1h&wait=30000&ordered=true", &[], &[]),
+    ("POST /v1/cursors/moved/move", &[("to", STARTS)], &[]),
     ("POST /v1/cursors/shared/release", &[], &[]),
+    ("POST /v1/cursors/ordered/release", &[], &[]),
     ("POST /v1/cursors/retried/parked/retry", &[], &[("id", IDS)]),
     ("POST /v1/cursors/dropped/parked/drop", &[], &[("id", IDS)]),
     ("DELETE /v1/cursors/:name", &[(":name", CURSORS)], &[]),
@@ -137,6 +163,23 @@ const ROUTES: &[(&str, &[Slot], &[Slot])] = &[
             ("Authorization", &["Bearer unasked", "Basic YTpi"]),
             ("body", &["text", "{long}"]),
         ],
+    ),
+    ("POST /v1/transactions", &[("header", HEADERS)], &[]),
+    (
+        "POST /v1/submissions",
+        &[
+            (
+                "body",
+                &[
+                    r#"{"submissions": [{"body": "YQ==", "register": "orders", "headers": {"A": "1"}}]}"#,
+                    r#"{"submissions": [{"body": "", "register": "orders", "key": "stored"}, {"body": "?"}]}"#,
+                    r#"{"submissions": [{"body": "YQ==", "register": "solo.test/payroll", "private": true}]}"#,
+                    r#"{"submissions": []}"#,
+                ],
+            ),
+            ("wait", WAITS),
+        ],
+        &[("ack", &["local", "1"])],
     ),
     (
         "POST /v1/private-transactions",
@@ -170,6 +213,12 @@ const ROUTES: &[(&str, &[Slot], &[Slot])] = &[
         &[],
     ),
     (
+        "POST /v1/registers/solo.test/one/leave",
+        &[("body", &[r#"{"dryRun": true}"#, r#"{"force": true}"#])],
+        &[],
+    ),
+    ("POST /v1/registers/solo.test/one/rejoin", &[], &[]),
+    (
         "POST /v1/bans",
         &[("who", PEERS)],
         &[("reason", &["", "grüße"]), ("duration", &["0", "3600000", "1h", "18446744073709551615"])],
@@ -200,6 +249,11 @@ fn requests_to_the_second_release_have_the_same_effect_today() -> anyhow::Result
 #[test]
 fn requests_to_the_third_release_have_the_same_effect_today() -> anyhow::Result<()> {
     compare(all_released_programs!("requests_to_the_third_release_have_the_same_effect_today")[2])
+}
+
+#[test]
+fn requests_to_the_fourth_release_have_the_same_effect_today() -> anyhow::Result<()> {
+    compare(all_released_programs!("requests_to_the_fourth_release_have_the_same_effect_today")[3])
 }
 
 fn compare(programs: &Released) -> anyhow::Result<()> {

@@ -18,9 +18,13 @@ const VOLATILE: &[&str] = &[
     "agems",
     "addresses",
     "batch",
+    "freebytes",
     "generation",
     "storebytes",
     "storelivebytes",
+    // These two follow from the size of the store.
+    "reclaimablebytes",
+    "reservebytes",
     "uptimems",
     "version",
     "lasterror",
@@ -28,10 +32,13 @@ const VOLATILE: &[&str] = &[
 ];
 /// Fields that hold a position.
 const POSITIONS: &[&str] = &["position", "next", "head", "from", "to"];
+/// Cursors whose first transaction has failed, and waits for its next attempt.
+pub(super) const FAILING_CURSORS: &[&str] = &["to-park", "to-drop"];
 
 pub(super) struct Twins {
     pub(super) released: Solo,
     pub(super) today: Solo,
+    release: Release,
     /// The headers of the stored transactions.
     stored: Vec<Value>,
     ids: BTreeSet<String>,
@@ -48,10 +55,11 @@ impl Twins {
         run(copy.arg("-a").args([released.state(), released.path().join("tls")]).arg(today.path()))?.ok()?;
         let ids = stored.iter().filter_map(|header| header["id"].as_str().map(str::to_owned)).collect();
         let copied_unix_ms = jiff::Timestamp::now().as_millisecond().try_into()?;
-        Ok(Self { released, today, stored, ids, copied_unix_ms })
+        Ok(Self { released, today, release: programs.release, stored, ids, copied_unix_ms })
     }
 
     /// Starts both, and waits until each has failed to dial the stopped peer: until then it lists that peer as connected.
+    /// If the release can set failing transactions aside, each twin then gets two cursors with such a transaction.
     pub(super) fn start(&self) -> anyhow::Result<[Running; 2]> {
         let running = [self.released.start()?, self.today.start()?];
         for twin in [&self.released, &self.today] {
@@ -61,6 +69,11 @@ impl Twins {
                     |peer: &Value| peer["lastError"].as_str().is_some_and(|error| !error.is_empty());
                 answer["peers"].as_array()?.iter().all(has_failed).then_some(())
             })?;
+            if self.release >= Release::Fourth {
+                for cursor in FAILING_CURSORS {
+                    fail_first(twin, cursor, "parkAfter=100&backoff=1m", "results=f")?;
+                }
+            }
         }
         Ok(running)
     }
@@ -125,7 +138,7 @@ impl Twins {
 }
 
 /// Lets the release store transactions of two origins, a large body, an outbox, a cursor, an idempotency key, a ban and, if it can, a
-/// private register and parked transactions. Returns the headers.
+/// private register, parked transactions, an application's header and a mute. Returns the headers.
 fn fill(peer: &Solo, programs: &Released) -> anyhow::Result<Vec<Value>> {
     let cli = |at: &Solo, args: &[&str]| {
         run(command_of(&programs.peer).args(["--api", &at.api()]).args(args))?.ok()
@@ -150,6 +163,11 @@ fn fill(peer: &Solo, programs: &Released) -> anyhow::Result<Vec<Value>> {
     {
         cli(at, &[&["submit", "--text", register, "--register", register], &held[..]].concat())?;
     }
+    if programs.release >= Release::Fourth {
+        cli(peer, &[&["submit", "--text", "with a header", "--header", "kind:stored"], &held[..]].concat())?;
+        cli(peer, &["tail", "--cursor", "moved", "--count", "1"])?;
+        cli(peer, &["status", "mute", "CursorParked", "dropped"])?;
+    }
     cli(peer, &["tail", "--cursor", "billing", "--count", "3"])?;
     cli(peer, &["ban", "203.0.113.0/24", "--reason", "stored"])?;
     other_running.stop()?;
@@ -170,17 +188,22 @@ fn fill(peer: &Solo, programs: &Released) -> anyhow::Result<Vec<Value>> {
     Ok(lines.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }
 
-/// Makes a cursor that has parked its first transaction.
-fn park_first(peer: &Solo, cursor: &str) -> anyhow::Result<()> {
+/// Makes a cursor that has failed at its first transaction. `failure` has the parameters that report this.
+fn fail_first(peer: &Solo, cursor: &str, options: &str, failure: &str) -> anyhow::Result<()> {
     let take = |query: &str| {
-        let path = format!("/v1/cursors/{cursor}/take?parkAfter=1&{query}");
+        let path = format!("/v1/cursors/{cursor}/take?{options}&{query}");
         plain::request(&peer.api(), "POST", &path, None, &[], Duration::from_secs(60))
     };
     let taken = take("max=1&wait=30s")?.json();
-    take(&format!(
-        "max=0&done={}&processed=0&failed=1&reason=stored",
-        taken["batch"].as_str().context("a batch")?
-    ))?;
+    let answer =
+        take(&format!("max=0&done={}&{failure}&reason=stored", taken["batch"].as_str().context("a batch")?))?;
+    anyhow::ensure!(answer.code == 200, "{answer:?}");
+    Ok(())
+}
+
+/// Makes a cursor that has parked its first transaction.
+fn park_first(peer: &Solo, cursor: &str) -> anyhow::Result<()> {
+    fail_first(peer, cursor, "parkAfter=1", "processed=0&failed=1")?;
     wait::until("the transaction is parked", Duration::from_secs(60), || {
         plain::ask(&peer.api(), &format!("/v1/cursors/{cursor}/parked"))?.1.contains("stored").then_some(())
     })
