@@ -22,7 +22,7 @@ use tonic::{Code, Status, Streaming};
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::publish::ack_level::AckLevel;
-use crate::publish::body_budget::{PART_TIMEOUT, part_timed_out};
+use crate::publish::body_budget::part_timed_out;
 use crate::publish::pipeline::Pipeline;
 use crate::publish::submit::{CompleteSubmission, SubmissionAnswer};
 use crate::state::LocalApi;
@@ -179,8 +179,9 @@ async fn read_transaction(
     let declared = (start.body_bytes > 0).then_some(start.body_bytes);
     let mut body = api.body_budget.start(&context.access, declared)?;
     loop {
-        let part =
-            tokio::time::timeout(PART_TIMEOUT, read_part(parts)).await.map_err(|_| part_timed_out())?;
+        let part = tokio::time::timeout(body.part_timeout(), read_part(parts))
+            .await
+            .map_err(|_| part_timed_out())?;
         match part? {
             Some(Part::Body(part)) if part.len() > PART_BYTES_MAX => {
                 return Err(part_too_large(&format!("has {} bytes", part.len())));

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use sorcha_peer_core::failure_domain::FailureDomain;
+use sorcha_peer_core::types::TxId;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_settings::HOLDERS_MAX;
 use sorcha_text::excerpt;
@@ -86,6 +87,17 @@ impl AckLevel {
                 format!("outside '{}' is not valid: write site or zone", excerpt(outside)),
             )),
         }
+    }
+
+    /// The holders of a transaction, once the level is reached or the wait is over.
+    pub(super) async fn count_holders(self, node: &NodeHandle, id: TxId) -> u32 {
+        let holders = match self.outside {
+            Some(domain) => node.holder_outside(id, domain, self.wait).await,
+            None if self.holders > 0 => node.holders(id, self.holders, self.wait).await,
+            None => Ok(0),
+        };
+        // If the peer stops meanwhile, the transaction is still accepted.
+        holders.unwrap_or(0)
     }
 
     /// Parses `local`, `site`, `zone` or a number above zero.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use sorcha_peer_core::event::SubmitRefused;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use crate::auth::access::Access;
 use crate::auth::quota::{Reservation, Resource};
@@ -21,6 +22,8 @@ const UNIT_BYTES: u64 = 1024;
 const BATCH_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Longest wait between two parts of a body. Guess.
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(30);
+/// The most that a slow upload gets in addition. Measured: behind a router buffer of 16 s, TCP needs over 30 s to repair a loss.
+const REPAIR_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The memory budget of submitted bodies.
 #[derive(Debug, Clone)]
@@ -54,7 +57,7 @@ impl BodyBudget {
         let held = self.hold(&mut counted, declared, 0)?;
         let share = access.reserve(Resource::BodyBytes, self.charged_bytes(declared))?;
         let bytes = BytesMut::with_capacity(declared as usize);
-        Ok(IncomingBody { body_budget: self.clone(), bytes, held, counted, share })
+        Ok(IncomingBody { body_budget: self.clone(), bytes, held, counted, share, began: Instant::now() })
     }
 
     /// As [`Self::start`], for a request that contains many submissions.
@@ -118,6 +121,7 @@ pub(crate) struct IncomingBody {
     held: OwnedSemaphorePermit,
     counted: HeldShare,
     share: Option<Reservation>,
+    began: Instant,
 }
 
 /// A complete body. Its share of the budget is free when this is dropped.
@@ -135,6 +139,12 @@ impl BufferedBody {
 }
 
 impl IncomingBody {
+    /// How long to wait for the next part. No part arrives while TCP repairs a loss, which takes longer the more the upload has filled
+    /// the buffers of its line.
+    pub(crate) fn part_timeout(&self) -> Duration {
+        PART_TIMEOUT + self.began.elapsed().min(REPAIR_TIME_MAX)
+    }
+
     /// Adds a part.
     pub(crate) fn push(&mut self, part: &[u8]) -> Result<(), ApiError> {
         let total = self.received() + part.len() as u64;

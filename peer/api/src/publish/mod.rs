@@ -2,5 +2,6 @@
 
 pub(crate) mod ack_level;
 pub(crate) mod body_budget;
+pub(crate) mod holders;
 pub(crate) mod pipeline;
 pub(crate) mod submit;

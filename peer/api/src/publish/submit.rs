@@ -65,17 +65,10 @@ impl DurableSubmission {
     /// The answer, once the level is reached or the wait is over.
     pub(crate) async fn answer(self, node: &NodeHandle) -> SubmissionAnswer {
         let Accepted { id, duplicate, published_unix_ms, is_private, .. } = self.accepted;
-        let AckLevel { holders: wanted, outside, wait } = self.level;
-        let holders = match outside {
-            Some(domain) => node.holder_outside(id, domain, wait).await,
-            None if wanted > 0 => node.holders(id, wanted, wait).await,
-            None => Ok(0),
-        };
-        // If the peer stops meanwhile, the transaction is still accepted.
-        let holders = holders.unwrap_or(0);
+        let AckLevel { holders: wanted, outside, .. } = self.level;
+        let holders = self.level.count_holders(node, id).await;
         let (id, pending) = (id.as_bytes().to_vec().into(), holders < wanted);
-        let is_stranded =
-            pending && self.dated_unix_ms.saturating_sub(wall_now().as_unix_ms()) > PUBLISHED_AHEAD_MS_MAX;
+        let is_stranded = pending && is_dated_ahead(self.dated_unix_ms);
         let warnings: Vec<&str> =
             self.warning.as_deref().into_iter().chain(is_stranded.then_some(STRANDED)).collect();
         let (private, warning) = (Some(is_private), warnings.join("; "));
@@ -96,10 +89,20 @@ impl DurableSubmission {
     }
 }
 
+/// Whether other peers hold a transaction of this date back.
+pub(super) fn is_dated_ahead(dated_unix_ms: u64) -> bool {
+    dated_unix_ms.saturating_sub(wall_now().as_unix_ms()) > PUBLISHED_AHEAD_MS_MAX
+}
+
 /// The headers or gRPC metadata for these answers. They send the client to another peer if a retry at this one cannot succeed.
 pub(crate) fn failover_headers<'a>(answers: impl IntoIterator<Item = &'a SubmissionAnswer>) -> HeaderMap {
+    stranded_headers(answers.into_iter().any(|answer| answer.is_stranded))
+}
+
+/// The headers that send the client to another peer if a transaction `is_stranded`.
+pub(crate) fn stranded_headers(is_stranded: bool) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    if answers.into_iter().any(|answer| answer.is_stranded) {
+    if is_stranded {
         headers.insert("sorcha-alone", HeaderValue::from_static("true"));
     }
     headers

@@ -14,7 +14,7 @@ use sorcha_proto::v1;
 use crate::error::Problem;
 
 /// Submissions in one request: as many as events in a batch.
-const SUBMISSIONS_MAX: usize = 1_000;
+pub(super) const SUBMISSIONS_MAX: usize = 1_000;
 
 /// Transactions to submit in this order.
 #[derive(Debug, Deserialize, JsonSchema)]

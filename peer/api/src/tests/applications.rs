@@ -82,6 +82,36 @@ impl PeerWithApplications {
 }
 
 #[tokio::test]
+async fn an_application_awaits_the_holders_only_of_what_it_may_write() {
+    let fixture = PeerWithApplications::start().await;
+    let order = fixture.peer.submit("orders", "a").await.to_string();
+    let salary = fixture.peer.submit("salaries", "b").await.to_string();
+    let ask = async |ids: Vec<String>| {
+        let body = serde_json::json!({"ids": ids}).to_string();
+        http(
+            Method::POST,
+            &fixture.api,
+            "/v1/holders?ack=1&wait=1",
+            &[("Authorization", "Bearer shop")],
+            body,
+        )
+        .await
+    };
+    let counted = ask(vec![order.clone(); 1_000]).await.json();
+    assert_eq!(counted["results"][999], serde_json::json!({"holders": 0, "pending": true}));
+    for (ids, status) in [
+        (vec![salary], 404),
+        (vec!["0".repeat(64)], 404),
+        (vec!["9f".to_owned()], 400),
+        (vec![order; 1_001], 400),
+    ] {
+        let refused = ask(ids).await;
+        assert!(refused.code == status && refused.json()["field"] == "ids", "{}", refused.text());
+        assert!(!refused.text().contains("salaries"), "{}", refused.text());
+    }
+}
+
+#[tokio::test]
 async fn an_application_reads_and_writes_only_its_registers() {
     let fixture = PeerWithApplications::start().await;
     let salary = fixture.peer.submit("salaries", "a").await;
@@ -216,7 +246,8 @@ fn only_the_listed_routes_are_open_to_callers_without_the_admin_token() {
     assert_eq!(ids(Permission::Public), "getStatus getOpenapi getPage");
     assert_eq!(
         ids(Permission::Application),
-        "submit submitPrivate submitMany listTransactions getTransaction getTransactionBody getHolders traceTransaction subscribe listCursors \
+        "submit submitPrivate submitMany awaitHolders \
+         listTransactions getTransaction getTransactionBody getHolders traceTransaction subscribe listCursors \
          getCursor deleteCursor acknowledge take extendLease releaseLeases listParked retryParked dropParked parkFailing dropFailing \
          moveCursor listRegisters listOpenRegisters getRegister listErasures listPeers"
     );
@@ -357,7 +388,7 @@ async fn a_withdrawn_right_ends_leases_and_hides_parked_transactions() {
         let taken = post("take?wait=30s&max=1&parkAfter=1").await.json();
         taken["batch"].as_str().expect("a batch").to_owned()
     };
-    let order = fixture.peer.submit("orders", "a").await;
+    let order = fixture.peer.submit("orders", "a").await.to_string();
     fixture.peer.submit("orders", "b").await;
     post(&format!("take?max=0&done={}&processed=0&failed=1&reason=secret", take().await)).await;
     let extend = format!("extend?batch={}", take().await);

@@ -6,6 +6,7 @@
 mod bans;
 mod cursors;
 mod drain;
+mod holders;
 mod outbox;
 mod ping;
 mod problems;
@@ -36,6 +37,7 @@ pub(crate) fn all() -> Vec<Route> {
     let resources = [
         submit::routes(),
         submit_many::routes(),
+        holders::routes(),
         transactions::routes(),
         subscribe::routes(),
         cursors::routes(),

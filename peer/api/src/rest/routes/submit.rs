@@ -16,7 +16,7 @@ use crate::auth::access::Permission;
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::publish::ack_level::{AckLevel, WAIT_MS_DEFAULT, WAIT_MS_MAX};
-use crate::publish::body_budget::{BufferedBody, IncomingBody, PART_TIMEOUT, part_timed_out};
+use crate::publish::body_budget::{BufferedBody, IncomingBody, part_timed_out};
 use crate::publish::submit::{self, CompleteSubmission};
 use crate::rest::parameters::{Parameter, ValueType, millis, text};
 use crate::rest::query::Query;
@@ -148,7 +148,7 @@ pub(super) fn declared_length(headers: &HeaderMap) -> Option<u64> {
 pub(super) async fn read_body(body: Body, mut incoming: IncomingBody) -> Result<BufferedBody, ApiError> {
     let mut parts = body.into_data_stream();
     while let Some(part) =
-        tokio::time::timeout(PART_TIMEOUT, parts.next()).await.map_err(|_| part_timed_out())?
+        tokio::time::timeout(incoming.part_timeout(), parts.next()).await.map_err(|_| part_timed_out())?
     {
         let ended = |_| ApiError::invalid("body", "the body ended before its announced length");
         incoming.push(&part.map_err(ended)?)?;
@@ -162,5 +162,28 @@ pub(super) fn status_of(response: &v1::SubmitResponse) -> StatusCode {
         (true, _) => StatusCode::ACCEPTED,
         (false, true) => StatusCode::OK,
         (false, false) => StatusCode::CREATED,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::auth::access::Access;
+    use crate::publish::body_budget::BodyBudget;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_upload_may_stall_for_longer_than_a_new_one() {
+        for (pauses, is_read) in
+            [(vec![0, 31], false), (vec![20, 40, 89], true), (vec![20, 40, 89, 91], false)]
+        {
+            let parts = futures::stream::iter(pauses.clone()).then(|seconds| async move {
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+                std::io::Result::Ok("part")
+            });
+            let incoming = BodyBudget::new(1024, 1 << 20).start(&Access::Full, None).expect("room");
+            assert_eq!(read_body(Body::from_stream(parts), incoming).await.is_ok(), is_read, "{pauses:?}");
+        }
     }
 }
