@@ -1,7 +1,7 @@
 //! The gRPC connection of a command to the local API of a running peer. Turns errors of calls into messages with exit codes.
 
 use std::path::Path;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -21,6 +21,7 @@ use sorcha_cli::progress;
 use sorcha_cli::{Failure, Format};
 
 use crate::admin::Connected;
+use crate::traffic::Traffic;
 
 /// How a command reaches its peer, and the global options that it needs. `sorcha-peer` and `kubectl sorcha` each implement this.
 pub trait Ask {
@@ -46,6 +47,7 @@ pub struct Client {
     channel: InterceptedService<Channel, Token>,
     place: String,
     timeout: Duration,
+    traffic: Arc<Traffic>,
 }
 
 impl Client {
@@ -66,17 +68,30 @@ impl Client {
         configure: fn(Endpoint) -> Endpoint,
     ) -> Result<Self, Failure> {
         let token = Token::read(token_file)?;
-        let connecting =
-            progress::shown("connecting", tokio::time::timeout(timeout, channel(address, configure)));
+        let traffic = Arc::<Traffic>::default();
+        let connecting = progress::shown(
+            "connecting",
+            tokio::time::timeout(timeout, channel(address, configure, Arc::clone(&traffic))),
+        );
         let channel = connecting.await.map_err(|_| {
             Failure::TimedOut(format!("{address} did not answer within {timeout:?}: try a longer --timeout"))
         })??;
-        Ok(Self { channel: InterceptedService::new(channel, token), place: address.to_string(), timeout })
+        Ok(Self {
+            channel: InterceptedService::new(channel, token),
+            place: address.to_string(),
+            timeout,
+            traffic,
+        })
     }
 
     /// Uses an open channel. Messages call the peer `place`.
     pub fn over(channel: Channel, place: String, timeout: Duration) -> Self {
-        Self { channel: InterceptedService::new(channel, Token::default()), place, timeout }
+        Self {
+            channel: InterceptedService::new(channel, Token::default()),
+            place,
+            timeout,
+            traffic: Arc::default(),
+        }
     }
 
     /// The gRPC client, for one request.
@@ -124,6 +139,25 @@ impl Client {
             Ok(answer) => answer.map_err(|status| self.failure(&status)),
             Err(_) => Err(self.late()),
         }
+    }
+
+    /// As [`Self::answer`], for a request or response that contains a body.
+    pub(crate) async fn transfer<T>(
+        &self,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T, Failure> {
+        let message = format!("waiting for {}", self.place);
+        let answer = progress::shown(&message, self.while_progressing(self.timeout, call)).await?;
+        answer.map(Response::into_inner).map_err(|status| self.failure(&status))
+    }
+
+    /// Waits until the connection has made no progress for `silence`. The traffic of other calls counts as progress too.
+    pub(crate) async fn while_progressing<T>(
+        &self,
+        silence: Duration,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Failure> {
+        self.traffic.wait(silence, work).await.ok_or_else(|| self.late())
     }
 
     /// The error for a request without a response in time.
@@ -198,20 +232,24 @@ impl Interceptor for Token {
     }
 }
 
-async fn connect(to: ApiAddress) -> std::io::Result<TokioIo<Connected>> {
+async fn connect(to: ApiAddress, traffic: Arc<Traffic>) -> std::io::Result<TokioIo<Connected>> {
     let stream: Connected = match to {
         ApiAddress::Tcp(to) => {
             let tcp = TcpStream::connect(to).await?;
             // Otherwise a request may wait 40 ms for the acknowledgement of the frame before it.
             tcp.set_nodelay(true)?;
-            Box::pin(tcp)
+            traffic.watch(tcp)
         }
         ApiAddress::Unix(path) => Box::pin(UnixStream::connect(path).await?),
     };
     Ok(TokioIo::new(stream))
 }
 
-async fn channel(address: &ApiAddress, configure: fn(Endpoint) -> Endpoint) -> Result<Channel, Failure> {
+async fn channel(
+    address: &ApiAddress,
+    configure: fn(Endpoint) -> Endpoint,
+    traffic: Arc<Traffic>,
+) -> Result<Channel, Failure> {
     let host = match address {
         ApiAddress::Tcp(to) => to,
         ApiAddress::Unix(_) => "localhost",
@@ -219,7 +257,7 @@ async fn channel(address: &ApiAddress, configure: fn(Endpoint) -> Endpoint) -> R
     let endpoint = Endpoint::from_shared(format!("http://{host}"))
         .map_err(|_| Failure::Usage(format!("'{host}' is not an address: write HOST:PORT")))?;
     let to = address.clone();
-    let connector = tower::service_fn(move |_: Uri| connect(to.clone()));
+    let connector = tower::service_fn(move |_: Uri| connect(to.clone(), Arc::clone(&traffic)));
     configure(endpoint).connect_with_connector(connector).await.map_err(|error| {
         if is_unresolved(&error) {
             return Failure::Unreachable(format!("cannot resolve the host of {address}: check its spelling"));

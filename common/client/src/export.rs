@@ -44,10 +44,11 @@ pub(crate) async fn export(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     // Fails at a peer of version 0.1.0, with an application's token, and for a transaction of a removed writer.
-    let batch =
-        client.answer(client.backup().export_transaction(ExportTransactionRequest { id: id.clone() })).await;
+    let batch = client
+        .transfer(client.backup().export_transaction(ExportTransactionRequest { id: id.clone() }))
+        .await;
     let request = GetTransactionRequest { id, header_only: batch.is_ok() };
-    let transaction = client.answer(client.node().get_transaction(request)).await?;
+    let transaction = client.transfer(client.node().get_transaction(request)).await?;
     let (body, envelope) = if let Ok(mut batch) = batch {
         let body = batch.transactions.first_mut().and_then(|exported| exported.body.take());
         (body.unwrap_or_default(), Some(hex::encode(batch.encode_to_vec())))
@@ -80,7 +81,7 @@ pub(crate) async fn import(
     for path in files {
         let (id, batch) =
             read_export(path).map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
-        let result = client.answer(client.backup().restore_transactions(batch)).await?;
+        let result = client.transfer(client.backup().restore_transactions(batch)).await?;
         if let Some(refusal) = result.refusals.first() {
             return Err(Failure::Refused(format!("{} is refused: {}", path.display(), refusal.reason)));
         }

@@ -116,7 +116,11 @@ async fn copy(client: Client, source: BodySource, to: &mut dyn Write) -> Result<
     match source {
         BodySource::Position(position) => tail::body(client, position, to).await,
         BodySource::Returned(mut parts) => {
-            while let Some(part) = client.answer_within(client.timeout(), parts.message()).await? {
+            while let Some(part) = client
+                .while_progressing(client.timeout(), parts.message())
+                .await?
+                .map_err(|status| client.failure(&status))?
+            {
                 to.write_all(&part.body)?;
             }
             Ok(())

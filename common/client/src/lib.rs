@@ -29,6 +29,7 @@ pub mod submit;
 pub mod tail;
 mod tail_warnings;
 pub mod trace;
+mod traffic;
 
 pub use client::{Ask, Client};
 

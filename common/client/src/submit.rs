@@ -15,17 +15,19 @@ use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
 use sorcha_settings::HOLDERS_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::sync::mpsc::{self, error::SendTimeoutError};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use crate::client::{Ask, Client};
 use crate::{headers, registers};
 
-/// Bytes read and sent at a time.
-const PART_BYTES: usize = 256 * 1024;
+/// Bytes read at a time.
+const READ_BYTES: usize = 256 * 1024;
+/// Bytes sent at a time. The peer waits 30 s for a part, and this one takes 4 s at 32 kbit/s.
+const PART_BYTES: usize = 16 * 1024;
 /// Parts read and not yet sent.
-const PARTS_QUEUED_MAX: usize = 4;
+const PARTS_QUEUED_MAX: usize = 64;
 
 /// `submit`.
 #[derive(Debug, Clone, Args)]
@@ -126,7 +128,7 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
         // First, because the peer may refuse before it has read everything.
         answered = &mut answering => answered,
         fed = feeding => match fed {
-            Ok(()) => tokio::time::timeout(patience, answering).await.unwrap_or_else(|_| Err(client.late())),
+            Ok(()) => client.while_progressing(patience, answering).await.flatten(),
             Err(failure) => Err(failure),
         },
     };
@@ -211,7 +213,7 @@ async fn feed(
     is_bar_wanted: bool,
 ) -> Result<(), Failure> {
     send(client, &parts, Part::Start(start)).await?;
-    let mut buffer = vec![0; PART_BYTES];
+    let mut buffer = vec![0; READ_BYTES];
     loop {
         let read = source.reader.read(&mut buffer).await;
         let read =
@@ -219,7 +221,9 @@ async fn feed(
         if read == 0 {
             return send(client, &parts, Part::End(SubmitEnd {})).await;
         }
-        send(client, &parts, Part::Body(Bytes::copy_from_slice(&buffer[..read]))).await?;
+        for part in buffer[..read].chunks(PART_BYTES) {
+            send(client, &parts, Part::Body(Bytes::copy_from_slice(part))).await?;
+        }
         bar.inc(read as u64);
         if is_bar_wanted && bar.is_hidden() && bar.elapsed() > progress::AFTER {
             bar.set_draw_target(ProgressDrawTarget::stderr());
@@ -228,11 +232,10 @@ async fn feed(
 }
 
 async fn send(client: &Client, parts: &mpsc::Sender<SubmitPart>, part: Part) -> Result<(), Failure> {
-    match parts.send_timeout(SubmitPart { part: Some(part) }, client.timeout()).await {
+    match client.while_progressing(client.timeout(), parts.send(SubmitPart { part: Some(part) })).await? {
         Ok(()) => Ok(()),
-        Err(SendTimeoutError::Timeout(_)) => Err(client.late()),
         // The peer has already responded. Wait here, so that the `select!` in `submit` returns that response from `answer`.
-        Err(SendTimeoutError::Closed(_)) => std::future::pending().await,
+        Err(_) => std::future::pending().await,
     }
 }
 

@@ -295,12 +295,11 @@ async fn reopen(
 
 /// Writes the body of the transaction at this position.
 pub(crate) async fn body(client: Client, position: u64, to: &mut dyn Write) -> Result<(), Failure> {
-    let (from, within) = (after(position.saturating_sub(1)), client.timeout());
-    let mut tail = Subscription::open(client, &TailArgs { from, ..TailArgs::default() }, None).await?;
+    let from = after(position.saturating_sub(1));
+    let mut tail =
+        Subscription::open(client.clone(), &TailArgs { from, ..TailArgs::default() }, None).await?;
     loop {
-        // The timeout starts again for each event, because a large body may take long.
-        tail.end = Some(Instant::now() + within);
-        let (part, more) = match tail.next().await? {
+        let (part, more) = match client.while_progressing(client.timeout(), tail.next()).await?? {
             Event::Delivery(delivery) if delivery.position == position => {
                 (delivery.transaction.unwrap_or_default().body, delivery.more)
             }
