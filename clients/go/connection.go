@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"os"
 	"regexp"
 	"strconv"
 	"sync"
@@ -66,6 +67,9 @@ type connection struct {
 	// lacking says when the peer refused a parameter or route as unknown.
 	lacking map[string]time.Time
 	last    attemptResult
+	// afterMove, unless it is nil, runs before an attempt if hasMoved says that the attempt may reach another peer.
+	afterMove func() error
+	hasMoved  bool
 
 	// A connection that has left a lone peer in vain does not try that again before staysUntil.
 	staysUntil time.Time
@@ -98,6 +102,8 @@ type request struct {
 	body        io.Reader
 	// wait is how long the peer may take on purpose.
 	wait time.Duration
+	// observer, unless it is nil, sees the answer of call arrive.
+	observer io.Writer
 }
 
 func newConnection(client *Client) *connection {
@@ -115,8 +121,20 @@ func newConnection(client *Client) *connection {
 func (client *Client) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
 	began := time.Now()
 	timeout := client.connectTimeout.beginAttempt(began)
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: timeout}, Config: client.tls}
-	socket, err := dialer.DialContext(ctx, network, address)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		line := client.lineTo("https://" + address)
+		for pause := timeout; sleep(ctx, pause) == nil; pause = checkInterval {
+			if line.idleFor() > busyPeriod || time.Since(began) > queueDelayMax {
+				cancel(os.ErrDeadlineExceeded)
+			}
+		}
+	}()
+	socket, err := (&tls.Dialer{Config: client.tls}).DialContext(ctx, network, address)
+	if err != nil && context.Cause(ctx) == os.ErrDeadlineExceeded {
+		err = &net.OpError{Op: "dial", Net: network, Err: os.ErrDeadlineExceeded}
+	}
 	if elapsed := time.Since(began); err == nil {
 		client.connectTimeout.noteSuccess(elapsed, time.Now())
 	} else if elapsed >= timeout {
@@ -133,6 +151,7 @@ func (connection *connection) address() string {
 func (connection *connection) close() {
 	connection.http.CloseIdleConnections()
 	connection.lacking, connection.last.isAlone = nil, false
+	connection.hasMoved = true
 }
 
 // lacks says that the peer is too old for a parameter or route.
@@ -164,9 +183,9 @@ func (connection *connection) send(ctx context.Context, what request) (io.ReadCl
 		return nil, err
 	}
 	connection.last.token = token
-	watched, watchdog := watch(ctx, connection.silence+what.wait)
+	watched, watchdog := watch(ctx, connection.silence+what.wait, connection.client.lineTo(connection.address()))
 	var isWritten atomic.Bool
-	watched = httptrace.WithClientTrace(watched, &httptrace.ClientTrace{WroteRequest: func(wrote httptrace.WroteRequestInfo) {
+	watched = httptrace.WithClientTrace(watched, &httptrace.ClientTrace{GotConn: watchdog.noteSocket, WroteRequest: func(wrote httptrace.WroteRequestInfo) {
 		isWritten.CompareAndSwap(false, wrote.Err == nil)
 	}})
 	outgoing, err := http.NewRequestWithContext(watched, what.method, connection.address()+what.path, watchdog.upload(what.body))
@@ -257,7 +276,7 @@ func (connection *connection) call(ctx context.Context, what request, parsed any
 		return err
 	}
 	defer body.Close()
-	if err := readJSON(body, parsed); err != nil {
+	if err := readJSON(io.TeeReader(body, cmp.Or(what.observer, io.Discard)), parsed); err != nil {
 		connection.hasLostAnswer = true
 		return cmp.Or[error](contextError(ctx), &UnavailableError{Reason: fmt.Sprintf("the peer's answer cannot be read: %v", err)})
 	}
@@ -285,6 +304,13 @@ func (connection *connection) retry(ctx context.Context, patience time.Duration,
 		return connection.chooseNext(attempt(), &refusals)
 	}
 	for began := time.Now(); ; {
+		if afterMove := connection.afterMove; afterMove != nil && connection.hasMoved {
+			connection.afterMove = nil
+			err := afterMove()
+			if connection.afterMove, connection.hasMoved = afterMove, false; err != nil {
+				return err
+			}
+		}
 		pause, goesOn, err := step()
 		left := patience - time.Since(began)
 		if !goesOn || left <= 0 {

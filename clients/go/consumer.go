@@ -176,8 +176,11 @@ func (consumer *consumer) sendTake(ctx context.Context, what takeRequest) (*take
 	}
 	graceful, end := withGrace(ctx, consumer.takeGrace)
 	defer end()
+	downloading, endDownload := context.WithCancel(graceful)
+	defer endDownload()
+	post := request{method: http.MethodPost, path: path, wait: wait, observer: &arrivingBatch{ctx: downloading, consumer: consumer}}
 	var answer taken
-	switch err := connection.call(graceful, request{method: http.MethodPost, path: path, wait: wait}, &answer); {
+	switch err := connection.call(graceful, post, &answer); {
 	case connection.learnLack(err, "results") || connection.learnLack(err, "ordered"):
 		return consumer.sendTake(ctx, what)
 	case err != nil:

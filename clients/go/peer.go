@@ -52,6 +52,8 @@ type Client struct {
 	// preferred is the index of the address at which new connections start.
 	preferred      atomic.Int64
 	connectTimeout connectTimeout
+	// lines has a *line for each address.
+	lines sync.Map
 
 	mutex     sync.Mutex
 	idle      []*connection

@@ -153,15 +153,15 @@ func (client *Client) SubmitWithReceipt(ctx context.Context, body io.Reader, opt
 	}
 	connection := client.acquire()
 	defer client.release(connection)
-	receipt, err := connection.submitBody(ctx, body, options)
+	receipt, err := connection.submitBody(ctx, body, options, SubmitResult{})
 	if buffer, isBuffer := body.(*bytes.Buffer); isBuffer && receipt.ID != "" {
 		buffer.Next(buffer.Len())
 	}
 	return receipt, err
 }
 
-// submitBody repeats the submission until enough peers hold it, or the wait is over.
-func (connection *connection) submitBody(ctx context.Context, body io.Reader, options SubmitOptions) (Receipt, error) {
+// submitBody repeats the submission until enough peers hold it, or the wait is over. It continues an earlier result that is pending.
+func (connection *connection) submitBody(ctx context.Context, body io.Reader, options SubmitOptions, earlier SubmitResult) (Receipt, error) {
 	source, err := newSource(body)
 	if err != nil {
 		return Receipt{}, err
@@ -170,15 +170,18 @@ func (connection *connection) submitBody(ctx context.Context, body io.Reader, op
 		receipt Receipt
 		pending error
 	)
+	if isPending(earlier.Err) {
+		receipt, pending = earlier.Receipt, earlier.Err
+	}
 	connection.hasLostAnswer = false
 	for left := cmp.Or(max(options.Wait, 0), defaultWait); ; {
 		wait := left
 		if connection.client.tls != nil && source.canRepeat() {
-			// A long wait would hide a silent peer. Each repetition sends the body again, so a MiB adds a second.
+			// A long wait would hide a silent peer. An older peer may need the body for each repetition, so a MiB adds a second.
 			wait = min(left, failoverWait+time.Duration(source.size>>20)*time.Second)
 		}
 		connection.leaveLonePeer(ctx, nil)
-		answer, err := connection.submit(ctx, source, options, wait)
+		answer, err := connection.submit(ctx, source, receipt, options, wait)
 		if err == nil {
 			receipt, err = answer.result(receipt, options)
 			pending = err
@@ -209,7 +212,7 @@ func (connection *connection) qualifyRefusal(err error) error {
 }
 
 // submit sends the submission until a peer answers.
-func (connection *connection) submit(ctx context.Context, source *source, options SubmitOptions, wait time.Duration) (submitted, error) {
+func (connection *connection) submit(ctx context.Context, source *source, stored Receipt, options SubmitOptions, wait time.Duration) (submitted, error) {
 	query := options.holdersQuery(wait)
 	query.Set("register", options.Register)
 	if options.Headers != nil {
@@ -226,6 +229,12 @@ func (connection *connection) submit(ctx context.Context, source *source, option
 	retrying, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	err := connection.retry(retrying, cmp.Or(options.Patience, defaultPatience), func() (err error) {
+		if answers, err := connection.askHolders(ctx, []Receipt{stored}, options, wait); err != nil {
+			return err
+		} else if answers != nil {
+			answer = answers[0]
+			return nil
+		}
 		if post.body, err = source.open(); err != nil {
 			return err
 		}

@@ -18,10 +18,14 @@ const (
 	submissionsRoute = "/v1/submissions"
 	// groupItemsMax is the peer's limit for one request.
 	groupItemsMax = 1000
-	// groupBytesMax is a quarter of the peer's limit, so that a slow upload is not taken for a silent peer.
+	// groupBytesMax is a quarter of the peer's limit, so that a retry repeats little.
 	groupBytesMax = 1 << 20
 	// groupedBodyMax is the size above which base64 costs more than a request of its own. Guess.
 	groupedBodyMax = 256 << 10
+	// noWait is the shortest wait for holders, because 0 selects the default.
+	noWait = time.Millisecond
+	// briefWait is the wait of each further group once the wait of one group has run out. Guess.
+	briefWait = 250 * time.Millisecond
 )
 
 // Submission is one transaction of SubmitMany.
@@ -56,19 +60,29 @@ type SubmitResult struct {
 
 // SubmitMany publishes any number of transactions in their order, with few requests. It always returns a result for each, and an
 // error if any result has one. A refusal affects only its own submission. If the peers stay unavailable or ctx ends, the remaining
-// submissions get that error, so that none overtakes an earlier one.
+// submissions get that error, so that none overtakes an earlier one. All are stored before the first one waits for holders.
 func (client *Client) SubmitMany(ctx context.Context, submissions []Submission, options SubmitManyOptions) ([]SubmitResult, error) {
 	ctx, end := client.calls.begin(ctx)
 	defer end()
 	sender := groupSender{connection: client.acquire(), options: SubmitOptions{
-		Ack: options.Ack, AckOutside: options.AckOutside, Patience: options.Patience, Wait: options.Wait,
+		Ack: options.Ack, AckOutside: options.AckOutside, Patience: options.Patience, Wait: noWait,
 	}}
 	defer client.release(sender.connection)
 	results := make([]SubmitResult, len(submissions))
+	sender.connection.hasMoved = false
+	sender.connection.afterMove = func() error { return sender.storeAgain(ctx) }
 	for index, submission := range submissions {
 		sender.add(ctx, submission, &results[index])
 	}
-	sender.flush(ctx)
+	wait := cmp.Or(max(options.Wait, 0), defaultWait)
+	if len(sender.stored) == 0 {
+		// The last request holds up no other, so it can wait at once.
+		sender.options.Wait = wait
+		sender.flush(ctx)
+	}
+	sender.store(ctx)
+	sender.connection.afterMove = nil
+	sender.awaitHolders(ctx, wait)
 	for index, result := range results {
 		if result.Err != nil {
 			return results, fmt.Errorf("the submission at index %d is the first with an error: %w", index, result.Err)
@@ -78,6 +92,7 @@ func (client *Client) SubmitMany(ctx context.Context, submissions []Submission, 
 }
 
 type groupItem struct {
+	// encoded is nil if the body needs a request of its own.
 	body, encoded []byte
 	options       SubmitOptions
 	result        *SubmitResult
@@ -97,6 +112,8 @@ type groupSender struct {
 	// group has the submissions without a final result, in order.
 	group      []groupItem
 	groupBytes int
+	// stored has the groups that lack holders, in order.
+	stored [][]groupItem
 	// outage is the error that all further submissions get.
 	outage error
 }
@@ -114,24 +131,62 @@ func (sender *groupSender) add(ctx context.Context, submission Submission, resul
 	if result.Err != nil {
 		return
 	}
+	if len(sender.group) > 0 && sender.group[0].encoded == nil {
+		sender.store(ctx)
+	}
 	// JSON would change a register's name that is not UTF-8, and the peer would accept it.
 	if len(item.body) > groupedBodyMax || !utf8.ValidString(submission.Register) {
-		sender.flush(ctx)
-		sender.sendAlone(ctx, item)
+		sender.store(ctx)
+		sender.group = []groupItem{item}
 		return
 	}
 	if item.encoded, result.Err = json.Marshal(submission); result.Err != nil {
 		return
 	}
 	if len(sender.group) == groupItemsMax || sender.groupBytes+len(item.encoded) > groupBytesMax {
-		sender.flush(ctx)
+		sender.store(ctx)
 	}
 	sender.group, sender.groupBytes = append(sender.group, item), sender.groupBytes+len(item.encoded)
 }
 
+// store sends the group, and keeps the submissions that lack holders.
+func (sender *groupSender) store(ctx context.Context) {
+	group := slices.Clone(sender.group)
+	sender.flush(ctx)
+	if group = selectPending(group); len(group) > 0 {
+		sender.stored = append(sender.stored, group)
+	}
+}
+
+// storeAgain gives another peer the earlier groups before it gets the current one.
+func (sender *groupSender) storeAgain(ctx context.Context) error {
+	earlier := groupSender{connection: sender.connection, options: sender.options, stored: sender.stored}
+	hasLostAnswer := sender.connection.hasLostAnswer
+	earlier.awaitHolders(ctx, noWait)
+	sender.connection.hasLostAnswer = hasLostAnswer
+	return earlier.outage
+}
+
+func (sender *groupSender) awaitHolders(ctx context.Context, wait time.Duration) {
+	for _, group := range sender.stored {
+		if sender.outage != nil {
+			return
+		}
+		sender.group, sender.options.Wait = selectPending(group), wait
+		if sender.flush(ctx); len(selectPending(group)) > 0 {
+			wait = min(wait, briefWait)
+		}
+	}
+}
+
+func selectPending(group []groupItem) []groupItem {
+	return slices.DeleteFunc(slices.Clone(group), func(item groupItem) bool { return !isPending(item.result.Err) })
+}
+
 func (sender *groupSender) sendAlone(ctx context.Context, item groupItem) {
+	earlier := *item.result
 	if item.result.Err = sender.outage; sender.outage == nil {
-		item.result.Receipt, item.result.Err = sender.connection.submitBody(ctx, bytes.NewReader(item.body), item.options)
+		item.result.Receipt, item.result.Err = sender.connection.submitBody(ctx, bytes.NewReader(item.body), item.options, earlier)
 		sender.noteError(item.result.Err)
 	}
 }
@@ -148,16 +203,12 @@ func (sender *groupSender) flush(ctx context.Context) {
 	connection.hasLostAnswer = false
 	defer func() { sender.group, sender.groupBytes = nil, 0 }()
 	for left := cmp.Or(max(sender.options.Wait, 0), defaultWait); left > 0 && len(sender.group) > 0; {
-		if sender.outage != nil || connection.lacks(submissionsRoute) {
-			hasLostAnswer := connection.hasLostAnswer
-			for _, item := range sender.group {
-				earlier := *item.result
-				if sender.sendAlone(ctx, item); item.result.ID == "" && isPending(earlier.Err) {
-					*item.result = earlier
-				}
-				connection.hasLostAnswer = hasLostAnswer
-				item.result.Err = connection.qualifyRefusal(item.result.Err)
+		if sender.outage != nil || connection.lacks(submissionsRoute) || sender.group[0].encoded == nil {
+			if len(sender.group) > 1 && left > noWait {
+				sender.sendEach(ctx, noWait)
+				sender.group = selectPending(sender.group)
 			}
+			sender.sendEach(ctx, left)
 			return
 		}
 		wait := left
@@ -180,6 +231,24 @@ func (sender *groupSender) flush(ctx context.Context) {
 	}
 }
 
+// sendEach gives each submission of the group a request of its own.
+func (sender *groupSender) sendEach(ctx context.Context, wait time.Duration) {
+	connection := sender.connection
+	hasLostAnswer := connection.hasLostAnswer
+	for _, item := range sender.group {
+		earlier := *item.result
+		item.options.Wait = wait
+		if sender.sendAlone(ctx, item); item.result.ID == "" && isPending(earlier.Err) {
+			*item.result = earlier
+		}
+		if isPending(item.result.Err) {
+			wait = min(wait, briefWait)
+		}
+		connection.hasLostAnswer = hasLostAnswer
+		item.result.Err = connection.qualifyRefusal(item.result.Err)
+	}
+}
+
 // giveUp ends the submissions of the group that no peer has stored. Those that a peer has refused keep their own reason.
 func (sender *groupSender) giveUp(err error) {
 	sender.noteError(err)
@@ -197,6 +266,19 @@ func (sender *groupSender) giveUp(err error) {
 
 // send makes one attempt. It returns nil without results if the peer lacks the route.
 func (sender *groupSender) send(ctx context.Context, wait time.Duration) error {
+	stored := make([]Receipt, len(sender.group))
+	for index, item := range sender.group {
+		stored[index] = item.result.Receipt
+	}
+	if counted, err := sender.connection.askHolders(ctx, stored, sender.options, wait); err != nil {
+		return err
+	} else if counted != nil {
+		answers := make([]itemAnswer, len(counted))
+		for index := range counted {
+			answers[index].submitted = counted[index]
+		}
+		return sender.storeResults(answers)
+	}
 	body := append(make([]byte, 0, sender.groupBytes), `{"submissions":[`...)
 	for _, item := range sender.group {
 		body = append(append(body, item.encoded...), ',')

@@ -3,8 +3,11 @@ package peer
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
+	"net"
+	"net/http/httptrace"
 	"sync/atomic"
 	"time"
 )
@@ -13,17 +16,52 @@ var errSilent = errors.New("it is silent for too long")
 
 // watchdog ends a request when the peer is silent for too long. The time that the caller takes to give or take a body does not count.
 type watchdog struct {
-	timer      *time.Timer
-	limit      time.Duration
-	ctx        context.Context
-	cancel     context.CancelCauseFunc
-	isAnswered atomic.Bool
+	transfer transfer
+	// waitingSince is nil while the caller has the turn.
+	waitingSince atomic.Pointer[time.Time]
+	timer        *time.Timer
+	limit        time.Duration
+	ctx          context.Context
+	cancel       context.CancelCauseFunc
+	isAnswered   atomic.Bool
 }
 
 // watch returns the context for a request, and its running watchdog.
-func watch(ctx context.Context, limit time.Duration) (context.Context, *watchdog) {
+func watch(ctx context.Context, limit time.Duration, line *line) (context.Context, *watchdog) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	return ctx, &watchdog{timer: time.AfterFunc(limit, func() { cancel(errSilent) }), limit: limit, ctx: ctx, cancel: cancel}
+	watchdog := &watchdog{transfer: transfer{line: line}, limit: limit, ctx: ctx, cancel: cancel}
+	watchdog.resume()
+	// The timer starts only when check can see it.
+	watchdog.timer = time.AfterFunc(forever, watchdog.check)
+	watchdog.timer.Reset(checkInterval)
+	return ctx, watchdog
+}
+
+func (watchdog *watchdog) check() {
+	if watchdog.ctx.Err() != nil {
+		return
+	}
+	watchdog.transfer.check()
+	if since := watchdog.waitingSince.Load(); since != nil && watchdog.transfer.measureSilence(*since) >= watchdog.limit {
+		watchdog.cancel(errSilent)
+	}
+	watchdog.timer.Reset(checkInterval)
+}
+
+func (watchdog *watchdog) noteSocket(got httptrace.GotConnInfo) {
+	if secure, isSecure := got.Conn.(*tls.Conn); isSecure {
+		got.Conn = secure.NetConn()
+	}
+	socket, _ := got.Conn.(*net.TCPConn)
+	watchdog.transfer.socket.Store(socket)
+	watchdog.resume()
+}
+
+func (watchdog *watchdog) pause() { watchdog.waitingSince.Store(nil) }
+
+func (watchdog *watchdog) resume() {
+	now := time.Now()
+	watchdog.waitingSince.Store(&now)
 }
 
 func (watchdog *watchdog) stop() {
@@ -33,7 +71,11 @@ func (watchdog *watchdog) stop() {
 
 // upload leaves a small body as it is, which the transport then sends in one piece with the header.
 func (watchdog *watchdog) upload(body io.Reader) io.Reader {
-	if _, isSmall := body.(*bytes.Reader); isSmall || body == nil {
+	if body == nil {
+		return nil
+	}
+	if small, isSmall := body.(*bytes.Reader); isSmall {
+		watchdog.transfer.unansweredBytes.Store(small.Size())
 		return body
 	}
 	return &watchedUpload{body: body, watchdog: watchdog}
@@ -41,7 +83,8 @@ func (watchdog *watchdog) upload(body io.Reader) io.Reader {
 
 func (watchdog *watchdog) download(body io.ReadCloser) io.ReadCloser {
 	watchdog.isAnswered.Store(true)
-	watchdog.timer.Stop()
+	watchdog.transfer.unansweredBytes.Store(0)
+	watchdog.pause()
 	return &watchedDownload{body, watchdog}
 }
 
@@ -58,8 +101,8 @@ func (upload *watchedUpload) Read(buffer []byte) (int, error) {
 		return 0, context.Cause(ctx)
 	}
 	if !upload.watchdog.isAnswered.Load() {
-		upload.watchdog.timer.Stop()
-		defer upload.watchdog.timer.Reset(upload.watchdog.limit)
+		upload.watchdog.pause()
+		defer upload.watchdog.resume()
 	}
 	if len(upload.buffer) < len(buffer) {
 		upload.buffer = make([]byte, len(buffer))
@@ -72,6 +115,7 @@ func (upload *watchedUpload) Read(buffer []byte) (int, error) {
 	}()
 	select {
 	case err := <-read:
+		upload.watchdog.transfer.unansweredBytes.Add(int64(count))
 		return copy(buffer, upload.buffer[:count]), err
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
@@ -84,8 +128,8 @@ type watchedDownload struct {
 }
 
 func (download *watchedDownload) Read(buffer []byte) (int, error) {
-	download.watchdog.timer.Reset(download.watchdog.limit)
-	defer download.watchdog.timer.Stop()
+	download.watchdog.resume()
+	defer download.watchdog.pause()
 	return download.body.Read(buffer)
 }
 

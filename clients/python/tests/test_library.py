@@ -122,6 +122,27 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         await self.peer.submit("y", self.name)
         self.assertTrue(waiting.cancel())
 
+    async def test_the_waits_of_many_submissions_neither_add_up_nor_take_a_connection_each(self):
+        waits, channels, send = [], set(), Connection.send
+
+        async def record(connection, target, *arguments):
+            channels.add(channel := await send(connection, target, *arguments))
+            if target.startswith("POST /v1/transactions") and "ack=1" in target:
+                waits.append(int(target.split("wait=")[1].split("&")[0]))
+            return channel
+
+        with unittest.mock.patch.object(Connection, "send", record):
+            options = [{"ack": 1, "wait": 3000}, {}] * 10
+            calls = [
+                asyncio.create_task(self.peer.submit(str(number), self.name, **each))
+                for number, each in enumerate(options)
+            ]
+            await calls[-1]
+            self.assertEqual(waits[:10], [1] * 10)
+            self.assertEqual(len(channels), 1)
+        self.assertEqual([int(each.body) for each in await self.read(20)], list(range(20)))
+        self.assertTrue(all(call.cancel() for call in calls[::2]))
+
     async def test_a_queued_submission_has_its_own_patience(self):
         peer = await self.connect_to_mock(lambda _: b"HTTP/1.1 503 Stopping\r\n\r\n")
         patient = asyncio.create_task(peer.submit("x", patience=3000))

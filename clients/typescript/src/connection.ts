@@ -66,6 +66,9 @@ export class Connection {
   isStandby = false;
   /** Whether the peer knows a parameter, as far as it has shown that. */
   readonly parameters = new Map<OptionalParameter, boolean>();
+  /** Runs before an attempt that may reach another peer than the last successful one did. */
+  afterMove: (() => Promise<void>) | undefined;
+  #hasMoved = false;
   #agent: Agent;
   #isAlone = false;
   #movedAtMs = Number.NEGATIVE_INFINITY;
@@ -100,6 +103,7 @@ export class Connection {
   /** The next request connects again. */
   close(): void {
     this.#agent.destroy();
+    this.#hasMoved = true;
     this.#isAlone = false;
     this.parameters.clear();
   }
@@ -200,7 +204,7 @@ export class Connection {
     const answer = await this.send(request);
     let parsed: T | null;
     try {
-      parsed = JSON.parse(await answer.text());
+      parsed = JSON.parse(await answer.text(request.onPart));
     } catch (error) {
       request.signal?.throwIfAborted();
       throw new Unavailable(`the peer's answer cannot be read: ${messageOf(error)}`, 0);
@@ -217,8 +221,15 @@ export class Connection {
     let unfit: UnfitPeers | undefined;
     for (const untilMs = performance.now() + patienceMs; ; ) {
       signal?.throwIfAborted();
+      const { afterMove } = this;
+      if (afterMove && this.#hasMoved) {
+        this.afterMove = undefined;
+        await afterMove();
+        this.afterMove = afterMove;
+      }
       try {
         const result = await attempt();
+        this.#hasMoved = false;
         this.#endOutage();
         this.#hasSucceeded = true;
         if (unfit) {

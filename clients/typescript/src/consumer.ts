@@ -1,6 +1,7 @@
 /** Takes the batches of a cursor, and acknowledges each with the next take. */
 
 import { setImmediate } from "node:timers/promises";
+import { ArrivingBatch } from "./arriving-batch.js";
 import { type Connection, FAILOVER_WAIT_MS, type Patience } from "./connection.js";
 import { cursorPath } from "./cursor.js";
 import { Refused, refusesParameter } from "./errors.js";
@@ -149,7 +150,11 @@ export class Consumer {
         size > 0 && this.options.isOrdered && connection.mayUse("ordered") ? "&ordered=true" : "";
       const takeOver = size > 0 && connection.takesOver ? "&takeOver=true" : "";
       const path = `${this.#takePath}${ordered}&wait=${waitMs}&max=${size}${this.#lease?.done() ?? ""}${takeOver}`;
-      return connection.json<TakeAnswer>("events", { method: "POST", path, waitMs, signal: grace.signal });
+      const batch = new ArrivingBatch(connection, this.cursor, this.options.leaseMs);
+      const onPart = (part: Buffer) => batch.notePart(part);
+      return connection
+        .json<TakeAnswer>("events", { method: "POST", path, waitMs, signal: grace.signal, onPart })
+        .finally(() => batch.close());
     };
     const answer = await connection.retry(patience, attempt).finally(() => grace.release());
     if (!answer.acknowledged) {

@@ -7,6 +7,7 @@ import { createSecureContext, type SecureContext } from "node:tls";
 import { ConnectTimeout } from "./connect-timeout.js";
 import { messageOf } from "./errors.js";
 import { LinkedPeerSearch } from "./linked-peer.js";
+import { Line } from "./progress.js";
 
 /** The time before a warning is emitted again. */
 const WARNING_PAUSE_MS = 60_000;
@@ -38,6 +39,7 @@ export class Endpoint {
   readonly search: LinkedPeerSearch = new LinkedPeerSearch(this);
   readonly #options: PeerOptions;
   readonly #warned = new Map<string, number>();
+  readonly #lines = new Map<string, Line>();
   #fileToken = "";
 
   constructor(address: string, options: PeerOptions) {
@@ -51,6 +53,12 @@ export class Endpoint {
       );
     }
     this.readToken();
+  }
+
+  lineTo(address: string): Line {
+    const line = this.#lines.get(address) ?? new Line();
+    this.#lines.set(address, line);
+    return line;
   }
 
   createAgent(): http.Agent {

@@ -6,6 +6,7 @@ import https from "node:https";
 import type { TLSSocket } from "node:tls";
 import { readParts } from "./content.js";
 import type { Endpoint } from "./endpoint.js";
+import { CHECK_INTERVAL_MS, type Line, Progress, QUEUE_DELAY_MS_MAX } from "./progress.js";
 
 /** A body is written in parts of this size, so that its progress shows. */
 const PART_BYTES = 64 * 1024;
@@ -22,6 +23,8 @@ export interface Request {
   signal?: AbortSignal | undefined;
   /** Is called when the connection stands, so that the peer may get the request. */
   onSend?: () => void;
+  /** Sees the JSON of the answer arrive. */
+  onPart?: (part: Buffer) => void;
   /** How many have led to it. */
   redirects?: number;
 }
@@ -35,16 +38,30 @@ export class Untrusted extends Error {}
 /** The caller's stream has failed. */
 export class Unreadable extends Error {}
 
-/** Calls `expire` when it has run for too long. */
+/** Calls `expire` when it has run for too long, not counting the time that `progress` explains. */
 class Watchdog {
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(readonly expire: () => void) {}
+  constructor(
+    readonly expire: () => void,
+    readonly progress?: Progress,
+  ) {}
 
-  start(limitMs: number): void {
+  start(limitMs: number, sinceMs = performance.now()): void {
     this.stop();
+    const check = async () => {
+      await this.progress?.check();
+      if (this.#timer !== timer) {
+        return;
+      }
+      if (this.progress && this.progress.measureSilenceMs(sinceMs) < limitMs) {
+        this.start(limitMs, sinceMs);
+      } else {
+        this.expire();
+      }
+    };
     // If the program has blocked the event loop, what has arrived meanwhile is read first.
-    const timer = setTimeout(() => setImmediate(() => this.#timer === timer && this.expire()), limitMs);
+    const timer = setTimeout(() => setImmediate(check), this.progress?.pauseMs ?? limitMs);
     this.#timer = timer;
   }
 
@@ -62,9 +79,11 @@ export class Answer {
   constructor(
     readonly message: http.IncomingMessage,
     readonly silenceMs: number,
+    progress: Progress,
   ) {
+    progress.noteAnswer();
     this.#parts = message[Symbol.asyncIterator]();
-    this.#watchdog = new Watchdog(() => message.destroy(new Silent("it is silent for too long")));
+    this.#watchdog = new Watchdog(() => message.destroy(new Silent("it is silent for too long")), progress);
   }
 
   /** The next part of the body; undefined at its end. */
@@ -77,10 +96,11 @@ export class Answer {
     }
   }
 
-  async text(): Promise<string> {
+  async text(onPart?: (part: Buffer) => void): Promise<string> {
     const parts: Buffer[] = [];
     for (let part = await this.read(); part; part = await this.read()) {
       parts.push(part);
+      onPart?.(part);
     }
     return Buffer.concat(parts).toString();
   }
@@ -144,7 +164,8 @@ function exchangeOnce(
     };
     const outgoing = (isSecure ? https : http).request(address + path, options);
     const ended = new AbortController();
-    const watchdog = new Watchdog(() => outgoing.destroy(new Silent("it is silent for too long")));
+    const progress = new Progress(endpoint.lineTo(address));
+    const watchdog = new Watchdog(() => outgoing.destroy(new Silent("it is silent for too long")), progress);
     const end = () => {
       watchdog.stop();
       if (!outgoing.writableEnded) {
@@ -162,10 +183,13 @@ function exchangeOnce(
       end();
       // The peer may refuse before it has read the whole body.
       message.on("close", () => outgoing.writableEnded || outgoing.destroy());
-      resolve(new Answer(message, silenceMs));
+      resolve(new Answer(message, silenceMs, progress));
     });
     const send = () => {
       onSend?.();
+      if (outgoing.socket) {
+        progress.noteSocket(outgoing.socket);
+      }
       watchdog.start(silenceMs);
       if (body === undefined || (body instanceof Uint8Array && body.length <= PART_BYTES)) {
         outgoing.end(body);
@@ -179,7 +203,7 @@ function exchangeOnce(
       if (outgoing.reusedSocket) {
         send();
       } else if (endpoint.tls) {
-        awaitHandshake(endpoint, outgoing, socket as TLSSocket, send);
+        awaitHandshake(endpoint, progress.line, outgoing, socket as TLSSocket, send);
       } else {
         watchdog.start(silenceMs);
         socket.once("connect", send);
@@ -191,6 +215,7 @@ function exchangeOnce(
 /** Gives up soon, because connecting to a dead machine hangs. The timeout adapts to a slow network. */
 function awaitHandshake(
   endpoint: Endpoint,
+  line: Line,
   outgoing: http.ClientRequest,
   socket: TLSSocket,
   then: () => void,
@@ -198,6 +223,10 @@ function awaitHandshake(
   const timeoutMs = endpoint.connectTimeout.beginAttempt();
   const beganMs = performance.now();
   const watchdog = new Watchdog(() => {
+    if (line.isBusy && performance.now() - beganMs < QUEUE_DELAY_MS_MAX) {
+      watchdog.start(CHECK_INTERVAL_MS);
+      return;
+    }
     endpoint.connectTimeout.noteTimeout(timeoutMs);
     outgoing.destroy(new Error(`no connection within ${Math.round(timeoutMs)} ms`));
   });

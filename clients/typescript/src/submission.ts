@@ -6,6 +6,7 @@ import { type Content, toBody } from "./content.js";
 import { isHeaderValue } from "./endpoint.js";
 import { CertificateError, Refused, refusesParameter, Unavailable } from "./errors.js";
 import type { Request } from "./exchange.js";
+import { askHolders } from "./holders.js";
 import { Pending, type Receipt } from "./receipt.js";
 
 /** The longest wait for holders that a peer accepts. */
@@ -106,7 +107,7 @@ function toPairs(headers: object): [string, string][] {
 /** The waits for holders that follow each other. `bytes` is the size of a request that can be repeated at another peer. */
 export function* sliceWait({ waitMs }: AckOptions, bytes: number | undefined): Generator<number> {
   let leftMs = Math.min(Math.max(Math.round(waitMs ?? 30_000), 1), WAIT_MS_MAX);
-  // A long wait would hide a silent peer. Each repetition sends the body again, so a MiB adds a second.
+  // A long wait would hide a silent peer. An older peer may need the body each time, so a MiB adds a second.
   const longestMs = bytes === undefined ? leftMs : FAILOVER_WAIT_MS + 1000 * (bytes >>> 20);
   do {
     yield Math.min(leftMs, longestMs);
@@ -174,9 +175,17 @@ export async function submit(connection: Connection, draft: Draft, options: AckO
     }
     const path = `${draft.isPrivate ? PRIVATE_ROUTE : "/v1/transactions"}?${query}`;
     const request: Request = { method: "POST", path, headers, body, waitMs, signal };
+    const attempt = async () => {
+      const { receipt } = draft;
+      const counted = receipt && (await askHolders(connection, [receipt], { ...options, waitMs }))?.[0];
+      if (receipt && !counted && !canRepeat()) {
+        throw new Pending(receipt, options.ack ?? 1, key);
+      }
+      return counted ?? post(connection, draft, request);
+    };
     await connection.preferLinkedPeer();
     const answer = await connection
-      .retry({ patienceMs, signal, canRepeat }, () => post(connection, draft, request))
+      .retry({ patienceMs, signal, canRepeat }, attempt)
       .catch((error: unknown) => Promise.reject(qualifyRefusal(draft, error, options)));
     result = readAnswer(draft, answer, options);
     if (!(result instanceof Error)) {

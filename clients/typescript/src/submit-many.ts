@@ -3,6 +3,7 @@
 import { type Connection, PATIENCE_MS, type Problem } from "./connection.js";
 import type { Content } from "./content.js";
 import { Refused, Unavailable } from "./errors.js";
+import { askHolders, HOLDERS_ROUTE } from "./holders.js";
 import { Pending, type Receipt } from "./receipt.js";
 import { pause } from "./signals.js";
 import {
@@ -30,6 +31,8 @@ const GROUP_BYTES_MAX = 1_000_000;
 const BODY_BYTES_MAX = 256 * 1024;
 /** The pause after the peer has accepted only the beginning of a group. Guess. */
 const BUSY_PAUSE_MS = 50;
+/** The wait for holders of each further request once the wait of one has run out. Guess. */
+const BRIEF_WAIT_MS = 250;
 
 /** One of the transactions of `submitMany`. */
 export interface Submission extends TransactionOptions {
@@ -68,11 +71,20 @@ export async function submitMany(
   const interruption = await new GroupSender(connection, options)
     .sendAll(items)
     .catch((error: unknown) => error);
+  connection.afterMove = undefined;
   return items.map(({ submission: { key }, draft, result = toError(interruption) }) =>
     result instanceof Error
       ? { key, error: draft ? qualifyRefusal(draft, result, options) : result }
       : { key, receipt: result },
   );
+}
+
+function isPending({ result }: Item): boolean {
+  return result instanceof Pending;
+}
+
+function selectOpen(group: EncodedItem[]): EncodedItem[] {
+  return group.filter(({ item }) => !item.result || isPending(item));
 }
 
 function toError(thrown: unknown): Error {
@@ -92,6 +104,8 @@ function encode({ register, key, headers, isPrivate, body }: Draft): string | un
 /** Gives each item its result. Its methods throw if no later item may be sent, because that could change the order. */
 class GroupSender {
   #hasRoute = true;
+  /** The requests whose items lack holders, in order. All items are stored before the first one waits. */
+  readonly #stored: { items: Item[]; resume: (options: AckOptions) => Promise<void> }[] = [];
 
   constructor(
     readonly connection: Connection,
@@ -101,6 +115,8 @@ class GroupSender {
   async sendAll(items: Item[]): Promise<void> {
     const group: EncodedItem[] = [];
     let bytes = 0;
+    // Another peer must get the earlier items first.
+    this.connection.afterMove = () => this.#awaitHolders({ ...this.options, waitMs: 0 });
     for (const item of items) {
       const draft = await toDraft(item.submission.body, item.submission).catch(toError);
       if (draft instanceof Error) {
@@ -111,42 +127,88 @@ class GroupSender {
       const json = this.#hasRoute ? encode(draft) : undefined;
       const size = Buffer.byteLength(json ?? "");
       if (!json || group.length === GROUP_ITEMS_MAX || bytes + size > GROUP_BYTES_MAX) {
-        await this.#sendGroup(group.splice(0));
+        await this.#storeGroup(group.splice(0), false);
         bytes = 0;
       }
       if (json && this.#hasRoute) {
         group.push({ item, draft, json });
         bytes += size;
       } else {
-        await this.#sendAlone(item, draft);
+        await this.#storeAlone(item, draft, item === items.at(-1));
       }
     }
-    await this.#sendGroup(group);
+    await this.#storeGroup(group, true);
+    this.connection.afterMove = undefined;
+    await this.#awaitHolders(this.options);
   }
 
-  async #sendAlone(item: Item, draft: Draft): Promise<void> {
-    item.result = await submit(this.connection, draft, this.options).catch(toError);
+  async #storeAlone(item: Item, draft: Draft, isLast: boolean): Promise<void> {
+    const resume = (options: AckOptions) => this.#sendAlone(item, draft, options);
+    // An older peer may need the body for a later wait, and a stream gives it only once.
+    const mustWait =
+      !(draft.body instanceof Uint8Array) &&
+      (await this.connection.lacksRoute(HOLDERS_ROUTE, this.options.signal));
+    if (mustWait || (isLast && this.#stored.length === 0)) {
+      return resume(this.options);
+    }
+    await resume({ ...this.options, waitMs: 0 });
+    if (isPending(item)) {
+      this.#stored.push({ items: [item], resume });
+    }
+  }
+
+  async #storeGroup(group: EncodedItem[], isLast: boolean): Promise<void> {
+    const waits = isLast && this.#stored.length === 0;
+    const items = group.map(({ item }) => item);
+    if (!(await this.#sendGroup(group, waits ? this.options : { ...this.options, waitMs: 0 }))) {
+      for (const { item, draft } of selectOpen(group)) {
+        await this.#storeAlone(item, draft, false);
+      }
+    } else if (!waits && items.some(isPending)) {
+      this.#stored.push({ items, resume: (options) => this.#resumeGroup(group, options) });
+    }
+  }
+
+  async #resumeGroup(group: EncodedItem[], options: AckOptions): Promise<void> {
+    if (!(await this.#sendGroup(group, options))) {
+      for (const { item, draft } of selectOpen(group)) {
+        await this.#sendAlone(item, draft, options);
+      }
+    }
+  }
+
+  async #awaitHolders(first: AckOptions): Promise<void> {
+    let options = first;
+    for (const { items, resume } of this.#stored.filter((each) => each.items.some(isPending))) {
+      await resume(options);
+      if (items.some(isPending)) {
+        options = { ...options, waitMs: Math.min(options.waitMs ?? Infinity, BRIEF_WAIT_MS) };
+      }
+    }
+  }
+
+  async #sendAlone(item: Item, draft: Draft, options: AckOptions): Promise<void> {
+    item.result = await submit(this.connection, draft, options).catch(toError);
     this.options.signal?.throwIfAborted();
     if (item.result instanceof Unavailable) {
       throw item.result;
     }
   }
 
-  async #sendGroup(group: EncodedItem[]): Promise<void> {
-    const findOpen = () => group.filter(({ item }) => !item.result || item.result instanceof Pending);
+  /** Returns false if the items must be sent one by one. */
+  async #sendGroup(group: EncodedItem[], options: AckOptions): Promise<boolean> {
     try {
-      for (const waitMs of sliceWait(this.options, this.connection.endpoint.tls && GROUP_BYTES_MAX)) {
-        await this.#store(new Set(findOpen()), waitMs);
+      for (const waitMs of sliceWait(options, this.connection.endpoint.tls && GROUP_BYTES_MAX)) {
+        await this.#store(new Set(selectOpen(group)), waitMs);
       }
+      return true;
     } catch (error) {
       // The peer is older than 0.3.0, or the request as a whole is refused because of one item or its size.
       if (!(error instanceof Refused && [400, 404, 405, 413].includes(error.status))) {
         throw error;
       }
       this.#hasRoute = error.status === 400;
-      for (const { item, draft } of findOpen()) {
-        await this.#sendAlone(item, draft);
-      }
+      return false;
     }
   }
 
@@ -176,7 +238,10 @@ class GroupSender {
   /** Removes from `open` what needs no further attempt. An item that another peer may accept stays. */
   async #attempt(open: Set<EncodedItem>, waitMs: number): Promise<void> {
     const sent = [...open];
-    const answers = await this.#post(sent, waitMs);
+    const receipts = sent.map(({ draft }) => draft.receipt);
+    const counted = await askHolders(this.connection, receipts, { ...this.options, waitMs });
+    const answers: ItemAnswer[] =
+      counted?.map((each) => ({ ...each, status: 200 })) ?? (await this.#post(sent, waitMs));
     let refusal: Error | undefined;
     for (const [index, encoded] of sent.entries()) {
       const answer = answers[index];

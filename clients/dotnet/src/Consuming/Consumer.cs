@@ -166,7 +166,8 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
         try
         {
             var request = new Request(HttpMethod.Post, path, TimeSpan.FromMilliseconds(waitMs));
-            return await connection.CallAsync(request, Answers.Default.Taken, grace.Token).ConfigureAwait(false);
+            using var batch = new ArrivingBatch(connection, cursor, options.Lease);
+            return await connection.CallAsync(request, Answers.Default.Taken, grace.Token, batch.NotePart).ConfigureAwait(false);
         }
         catch (RefusedException refused) when (!isOld && (refused.IsUnknownParameter("ordered") || refused.IsUnknownParameter("results")))
         {

@@ -2,7 +2,7 @@ using System.Text.Json;
 
 namespace Sorcha.PeerNetwork;
 
-/// <summary>Sends many transactions in order, in chunks of one request each.</summary>
+/// <summary>Sends many transactions in order, in chunks of one request each. All are stored before the first one waits for holders.</summary>
 internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions options)
 {
     /// <summary>The peer's limit.</summary>
@@ -26,20 +26,27 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
     {
         List<Item> items = [.. submissions.Select(each => new Item(each.Body, new(each.Register, each.Key, each.Headers, each.Private)))];
         items.ForEach(item => item.State.Error = item.State.Validate());
-        foreach (var chunk in SplitIntoChunks(items.FindAll(item => item.State.Error is null)))
+        List<List<Item>> chunks = [.. SplitIntoChunks(items.FindAll(item => item.State.Error is null))];
+        // A single request holds up no other, so it can wait at once.
+        if (chunks is [var only] && await TrySendWholeAsync(only, cancellation).ConfigureAwait(false))
         {
-            var fits = outage is null && !connection.Link.IsOld && chunk[0].JsonBytesMax <= ItemBytesMax;
-            if (fits && await TrySendChunkAsync(chunk, cancellation).ConfigureAwait(false))
+            return items.ConvertAll(item => item.State.ToResult());
+        }
+        submitter.Wait = TimeSpan.Zero;
+        connection.AfterMove = () => StoreAgainAsync(chunks, cancellation);
+        try
+        {
+            foreach (var chunk in chunks)
             {
-                chunk.ForEach(NoteResult);
-                continue;
-            }
-            foreach (var item in chunk.Where(item => item.State.Receipt is null || item.State.Error is not null))
-            {
-                await SendAloneAsync(item, cancellation).ConfigureAwait(false);
-                NoteResult(item);
+                await SendChunkAsync(chunk, cancellation).ConfigureAwait(false);
             }
         }
+        finally
+        {
+            connection.AfterMove = null;
+        }
+        submitter.Wait = options.Wait;
+        await AwaitHoldersAsync(chunks, cancellation).ConfigureAwait(false);
         return items.ConvertAll(item => item.State.ToResult());
     }
 
@@ -85,6 +92,45 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
         stream.Position = 0;
         return new Source(stream, "application/json");
     }
+
+    /// <summary>Gives another peer the earlier submissions before it gets the current one.</summary>
+    private async Task StoreAgainAsync(List<List<Item>> chunks, CancellationToken cancellation)
+    {
+        await AwaitHoldersAsync(chunks, cancellation).ConfigureAwait(false);
+        if (outage is not null)
+        {
+            throw outage;
+        }
+    }
+
+    private async Task AwaitHoldersAsync(List<List<Item>> chunks, CancellationToken cancellation)
+    {
+        foreach (var chunk in chunks)
+        {
+            if (outage is null && chunk.FindAll(item => item.State.Error is PendingException) is [_, ..] pending)
+            {
+                await SendChunkAsync(pending, cancellation).ConfigureAwait(false);
+            }
+        }
+    }
+
+    private async Task SendChunkAsync(List<Item> chunk, CancellationToken cancellation)
+    {
+        if (await TrySendWholeAsync(chunk, cancellation).ConfigureAwait(false))
+        {
+            chunk.ForEach(NoteResult);
+            return;
+        }
+        foreach (var item in chunk.Where(item => item.State.Receipt is null || item.State.Error is not null))
+        {
+            await SendAloneAsync(item, cancellation).ConfigureAwait(false);
+            NoteResult(item);
+        }
+    }
+
+    private async Task<bool> TrySendWholeAsync(List<Item> chunk, CancellationToken cancellation) =>
+        outage is null && !connection.Link.IsOld && chunk[0].JsonBytesMax <= ItemBytesMax
+        && await TrySendChunkAsync(chunk, cancellation).ConfigureAwait(false);
 
     private void NoteResult(Item item)
     {
@@ -157,6 +203,14 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
     /// <summary>Returns the submissions to send again. If that is all of them, it throws, so that the connection pauses or fails over.</summary>
     private async Task<List<Item>> AttemptAsync(List<Item> items, TimeSpan wait, CancellationToken cancellation)
     {
+        if (await submitter.AskHoldersAsync(items.ConvertAll(item => item.State), wait, cancellation).ConfigureAwait(false) is { } counted)
+        {
+            foreach (var (item, answer) in items.Zip(counted))
+            {
+                submitter.Record(item.State, answer);
+            }
+            return [];
+        }
         var request = new Request(HttpMethod.Post, $"{Submitter.BulkRoute}?{submitter.FormatAck(wait)}", wait, Encode(items));
         var results = await CallAsync(items, request, cancellation).ConfigureAwait(false);
         if (results?.Length != items.Count || results.Any(result => result is null or { Status: < 400, Id: null }))

@@ -51,7 +51,7 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
         return item.ToResult().EnsureSuccess();
     }
 
-    /// <summary>A long wait for holders would hide a silent peer. Each repetition sends the body again, so a MiB adds a second.</summary>
+    /// <summary>A long wait for holders would hide a silent peer. An older peer may need the body each time, so a MiB adds a second.</summary>
     public IEnumerable<TimeSpan> SplitWait(long? bodyBytes)
     {
         var longest = connection.Endpoint.IsSecure && bodyBytes is { } size ? Route.FailoverWait + TimeSpan.FromSeconds(size >> 20) : Wait;
@@ -70,6 +70,10 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
         0 => "&ack=local",
         var holders => $"&ack={holders}",
     };
+
+    /// <summary>See <see cref="HolderQuery.AskAsync"/>.</summary>
+    public Task<Submitted[]?> AskHoldersAsync(List<SubmissionState> items, TimeSpan wait, CancellationToken cancellation) =>
+        new HolderQuery(connection, options, FormatAck(wait), wait).AskAsync(items, cancellation);
 
     public void Record(SubmissionState item, Submitted answer)
     {
@@ -96,6 +100,10 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
 
     private async Task<Submitted> AttemptAsync(SubmissionState item, Request request, CancellationToken cancellation)
     {
+        if (item.Receipt is not null && await AskHoldersAsync([item], request.Wait, cancellation).ConfigureAwait(false) is [var counted])
+        {
+            return counted;
+        }
         try
         {
             return await connection.CallAsync(request, Answers.Default.Submitted, cancellation).ConfigureAwait(false);

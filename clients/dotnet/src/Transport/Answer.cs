@@ -1,7 +1,7 @@
 namespace Sorcha.PeerNetwork;
 
 /// <summary>The body of an answer, which fails when the peer is silent for too long. The time between two reads does not count.</summary>
-internal sealed class Answer(Stream content, TimeSpan silence) : Stream
+internal sealed class Answer(Stream content, Watchdog watchdog) : Stream
 {
     private long received;
 
@@ -10,6 +10,9 @@ internal sealed class Answer(Stream content, TimeSpan silence) : Stream
 
     /// <summary>Is disposed with this stream.</summary>
     public IDisposable? Owner { get; set; }
+
+    /// <summary>Sees the body arrive.</summary>
+    public Action<ReadOnlyMemory<byte>>? OnPart { get; set; }
 
     public override bool CanRead => true;
 
@@ -23,12 +26,12 @@ internal sealed class Answer(Stream content, TimeSpan silence) : Stream
 
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        using var watchdog = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        watchdog.CancelAfter(silence);
+        using var ended = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, watchdog.Token);
+        watchdog.Resume();
         int count;
         try
         {
-            count = await content.ReadAsync(buffer, watchdog.Token).ConfigureAwait(false);
+            count = await content.ReadAsync(buffer, ended.Token).ConfigureAwait(false);
         }
         catch (Exception error) when (error is IOException or OperationCanceledException)
         {
@@ -36,6 +39,11 @@ internal sealed class Answer(Stream content, TimeSpan silence) : Stream
             var cause = error as IOException ?? new IOException("it is silent for too long", error);
             throw Size is { } wanted ? new IncompleteException(received, wanted, cause) : cause;
         }
+        finally
+        {
+            watchdog.Pause();
+        }
+        OnPart?.Invoke(buffer[..count]);
         received += count;
         return count == 0 && !buffer.IsEmpty && Size is { } size && received != size ? throw new IncompleteException(received, size) : count;
     }
@@ -60,6 +68,7 @@ internal sealed class Answer(Stream content, TimeSpan silence) : Stream
     {
         if (disposing)
         {
+            watchdog.Dispose();
             content.Dispose();
             Owner?.Dispose();
         }

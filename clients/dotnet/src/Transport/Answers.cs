@@ -19,6 +19,10 @@ internal sealed record SubmittedItem(
 
 internal sealed record SubmittedItems([property: JsonRequired] SubmittedItem[] Results);
 
+internal sealed record HolderCount([property: JsonRequired] int Holders, bool Pending);
+
+internal sealed record HolderCounts([property: JsonRequired] HolderCount[] Results);
+
 internal sealed record CursorState(
     [property: JsonRequired] string Name, ulong Position, long Behind, int Retrying, int Parked, bool Gap, bool Subscribed, string? ServedBy,
     string? Stuck);
@@ -41,6 +45,7 @@ internal sealed record TakenEvent(
 [JsonSerializable(typeof(Extension))]
 [JsonSerializable(typeof(Submitted))]
 [JsonSerializable(typeof(SubmittedItems))]
+[JsonSerializable(typeof(HolderCounts))]
 [JsonSerializable(typeof(CursorState))]
 [JsonSerializable(typeof(Taken))]
 internal sealed partial class Answers : JsonSerializerContext;

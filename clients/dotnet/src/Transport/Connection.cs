@@ -8,6 +8,7 @@ namespace Sorcha.PeerNetwork;
 internal sealed class Connection(Endpoint endpoint, string? address = null) : IDisposable
 {
     private PeerLink? link;
+    private PeerLink? lastSuccessful;
     private Task<PeerLink?>? search;
     private long? leftLonePeer;
 
@@ -20,6 +21,9 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
 
     /// <summary>A peer has served this consumer, so its settings are right, and it waits for such a peer to return.</summary>
     public bool IsEstablished { get; set; }
+
+    /// <summary>Runs before an attempt that may reach another peer than the last successful one did.</summary>
+    public Func<Task>? AfterMove { get; set; }
 
     public PeerLink Link => link ??= new PeerLink(endpoint, Route.Address);
 
@@ -36,9 +40,10 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
         Link.SendAsync(request, token = endpoint.ReadToken(), Route.Silence + request.Wait, cancellation);
 
     /// <summary>Like <see cref="SendAsync"/>, and parses the answer. One that ends early or is not a peer's counts as no answer.</summary>
-    public async Task<T> CallAsync<T>(Request request, JsonTypeInfo<T> type, CancellationToken cancellation)
+    public async Task<T> CallAsync<T>(Request request, JsonTypeInfo<T> type, CancellationToken cancellation, Action<ReadOnlyMemory<byte>>? onPart = null)
     {
         using var answer = await SendAsync(request, cancellation).ConfigureAwait(false);
+        answer.OnPart = onPart;
         try
         {
             return await JsonSerializer.DeserializeAsync(answer, type, cancellation).ConfigureAwait(false) ?? throw new JsonException();
@@ -70,9 +75,16 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
         var unfit = new UnfitPeers(endpoint, IsEstablished, reportsLostAnswers: patience != TimeSpan.MaxValue);
         for (var first = Stopwatch.GetTimestamp(); ; cancellation.ThrowIfCancellationRequested())
         {
+            if (AfterMove is { } afterMove && link != lastSuccessful)
+            {
+                AfterMove = null;
+                await afterMove().ConfigureAwait(false);
+                AfterMove = afterMove;
+            }
             try
             {
                 var result = await attempt().ConfigureAwait(false);
+                lastSuccessful = link;
                 Route.EndOutage();
                 return result;
             }

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
@@ -53,6 +54,9 @@ internal sealed class Endpoint
     public long FailedAt { get; set; }
 
     public ConnectTimeout ConnectTimeout { get; } = new(TimeProvider.System);
+
+    /// <summary>By address.</summary>
+    public ConcurrentDictionary<string, Line> Lines { get; } = new();
 
     public LinkedPeerFinder Finder { get; }
 

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
 using System.Text.Json;
@@ -17,8 +18,12 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
     /// <summary>How long a peer counts as old, because it may be upgraded. Guess.</summary>
     private static readonly TimeSpan OldPeriod = TimeSpan.FromMinutes(1);
 
+    private readonly Line line = endpoint.Lines.GetOrAdd(address, _ => new Line());
     private HttpMessageInvoker? http;
-    private TimeSpan connectTimeout;
+    private Socket? socket;
+
+    /// <summary>That of the last request.</summary>
+    private Watchdog? current;
     private long began;
     private long? foundOld;
 
@@ -36,6 +41,9 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
     public void Dispose()
     {
         http?.Dispose();
+        // The handler would let an attempt to connect go on.
+        socket?.Dispose();
+        current?.Dispose();
         (http, IsAlone) = (null, false);
     }
 
@@ -43,10 +51,11 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
     public async Task<Answer> SendAsync(Request request, string token, TimeSpan silence, CancellationToken cancellation)
     {
         began = Stopwatch.GetTimestamp();
-        using var watchdog = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
-        watchdog.CancelAfter(silence);
+        current?.Dispose();
+        var watchdog = current = new Watchdog(silence, line, socket);
+        using var ended = CancellationTokenSource.CreateLinkedTokenSource(cancellation, watchdog.Token);
         using var message = new HttpRequestMessage(request.Method, address + request.Path);
-        message.Content = request.Body?.ToContent(watchdog, silence);
+        message.Content = request.Body?.ToContent(watchdog);
         if (token.Length > 0)
         {
             message.Headers.TryAddWithoutValidation("Authorization", $"Bearer {token}");
@@ -63,16 +72,17 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         HttpResponseMessage response;
         try
         {
-            response = await (http ??= CreateHttp()).SendAsync(message, watchdog.Token).ConfigureAwait(false);
+            response = await (http ??= CreateHttp()).SendAsync(message, ended.Token).ConfigureAwait(false);
         }
         catch (Exception error) when (error is HttpRequestException or IOException or OperationCanceledException)
         {
             Dispose();
             cancellation.ThrowIfCancellationRequested();
             request.Body?.ThrowIfUnreadable();
-            throw Explain(error, watchdog.IsCancellationRequested);
+            throw Explain(error, watchdog);
         }
-        var answer = new Answer(await response.Content.ReadAsStreamAsync(CancellationToken.None).ConfigureAwait(false), silence);
+        watchdog.Pause();
+        var answer = new Answer(await response.Content.ReadAsStreamAsync(CancellationToken.None).ConfigureAwait(false), watchdog);
         IsAlone = endpoint.IsSecure && response.Headers.TryGetValues("Sorcha-Alone", out var values) && values.Contains("true");
         var status = (int)response.StatusCode;
         if (status < 400)
@@ -102,7 +112,7 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         }
     }
 
-    private PeerException Explain(Exception error, bool isSilent)
+    private PeerException Explain(Exception error, Watchdog watchdog)
     {
         if (error.InnerException is AuthenticationException { InnerException: null } untrusted)
         {
@@ -112,26 +122,42 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         {
             HttpRequestError: HttpRequestError.NameResolutionError or HttpRequestError.ConnectionError or HttpRequestError.SecureConnectionError,
         };
-        if (!isSilent && error is OperationCanceledException)
-        {
-            isUnsent = true;
-            endpoint.ConnectTimeout.NoteTimeout(connectTimeout);
-        }
+        var isSilent = watchdog.Token.IsCancellationRequested;
         var problem = isSilent ? "it is silent for too long" : error.GetBaseException().Message;
+        if (isSilent && watchdog.ConnectTimeout is { } timeout)
+        {
+            endpoint.ConnectTimeout.NoteTimeout(timeout);
+            return new UnavailableException($"the peer does not answer: {address}: no connection within {timeout.TotalMilliseconds:F0} ms", error);
+        }
         return new UnavailableException($"the peer does not answer: {address}: {problem}", error) { IsSilent = isSilent, IsAnswerLost = !isUnsent };
+    }
+
+    private async ValueTask<Stream> ConnectAsync(SocketsHttpConnectionContext context, CancellationToken cancellation)
+    {
+        var opened = socket = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
+        // Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network.
+        current?.NoteSocket(opened, endpoint.IsSecure ? endpoint.ConnectTimeout.BeginAttempt() : null);
+        try
+        {
+            await opened.ConnectAsync(context.DnsEndPoint, cancellation).ConfigureAwait(false);
+            return new NetworkStream(opened, ownsSocket: true);
+        }
+        catch
+        {
+            opened.Dispose();
+            throw;
+        }
     }
 
     private HttpMessageInvoker CreateHttp()
     {
-        var handler = new SocketsHttpHandler { AllowAutoRedirect = false, UseCookies = false, UseProxy = false };
+        var handler = new SocketsHttpHandler { AllowAutoRedirect = false, UseCookies = false, UseProxy = false, ConnectCallback = ConnectAsync };
         if (endpoint.IsSecure)
         {
-            // Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network.
-            connectTimeout = endpoint.ConnectTimeout.BeginAttempt();
-            handler.ConnectTimeout = connectTimeout;
             handler.PlaintextStreamFilter = (connected, _) =>
             {
                 endpoint.ConnectTimeout.NoteSuccess(Stopwatch.GetElapsedTime(began));
+                current?.NoteSocket(socket, connectTimeout: null);
                 return ValueTask.FromResult(connected.PlaintextStream);
             };
         }

@@ -43,11 +43,11 @@ internal sealed class Source(Stream body, string contentType = "application/octe
     /// <summary>Throws the error of the caller's stream, which is no outage of the peer.</summary>
     public void ThrowIfUnreadable() => unreadable?.Throw();
 
-    public HttpContent ToContent(CancellationTokenSource watchdog, TimeSpan silence) =>
-        new Content(this, watchdog, silence) { Headers = { ContentType = new(contentType) } };
+    public HttpContent ToContent(Watchdog watchdog) =>
+        new Content(this, watchdog) { Headers = { ContentType = new(contentType) } };
 
     /// <summary>The time that the stream takes to give a part does not count as silence.</summary>
-    private async Task CopyAsync(Stream socket, CancellationTokenSource watchdog, TimeSpan silence, CancellationToken cancellation)
+    private async Task CopyAsync(Stream socket, Watchdog watchdog, CancellationToken cancellation)
     {
         isBegun = true;
         if (body.CanSeek)
@@ -55,9 +55,10 @@ internal sealed class Source(Stream body, string contentType = "application/octe
             body.Position = begin;
         }
         var part = ArrayPool<byte>.Shared.Rent(PartBytes);
+        var written = 0L;
         for (var count = -1; count != 0;)
         {
-            watchdog.CancelAfter(Timeout.InfiniteTimeSpan);
+            watchdog.Pause();
             try
             {
                 count = await body.ReadAsync(part, cancellation).ConfigureAwait(false);
@@ -67,19 +68,19 @@ internal sealed class Source(Stream body, string contentType = "application/octe
                 unreadable = ExceptionDispatchInfo.Capture(error);
                 throw;
             }
-            watchdog.CancelAfter(silence);
+            watchdog.Resume(written += count);
             await socket.WriteAsync(part.AsMemory(0, count), cancellation).ConfigureAwait(false);
         }
         ArrayPool<byte>.Shared.Return(part);
     }
 
-    private sealed class Content(Source source, CancellationTokenSource watchdog, TimeSpan silence) : HttpContent
+    private sealed class Content(Source source, Watchdog watchdog) : HttpContent
     {
         protected override Task SerializeToStreamAsync(Stream stream, TransportContext? context) =>
             SerializeToStreamAsync(stream, context, CancellationToken.None);
 
         protected override Task SerializeToStreamAsync(Stream stream, TransportContext? context, CancellationToken cancellationToken) =>
-            source.CopyAsync(stream, watchdog, silence, cancellationToken);
+            source.CopyAsync(stream, watchdog, cancellationToken);
 
         protected override bool TryComputeLength(out long length)
         {

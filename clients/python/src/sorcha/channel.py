@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 import ssl
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
+from sorcha.endpoint import Endpoint
 from sorcha.errors import Closed, WrongPort
+from sorcha.progress import QUEUE_DELAY_MAX, Line, Progress
 from sorcha.runtime import TICK, Runtime, Stop, Stream
 
 # Bytes that are sent at a time.
@@ -32,7 +34,8 @@ _TLS_ALERT = b"\x15\x03"
 class Channel:
     """Carries one request at a time. A broken or malformed answer raises an `OSError`."""
 
-    def __init__(self, stream: Stream, host: str) -> None:
+    def __init__(self, stream: Stream, host: str, line: Line) -> None:
+        self._line, self._progress = line, Progress(line)
         self._stream, self.host = stream, host
         #: Of the last answer. `fields` has only those that the client uses, in lower case.
         self.status, self.head = 0, b""
@@ -44,7 +47,8 @@ class Channel:
         self._stop, self._silence, self._stopped_at = Stop(), 0.0, 0.0
 
     @classmethod
-    async def open(cls, runtime: Runtime, host: str, tls: ssl.SSLContext | None, timeout: float, stop: Stop) -> Channel:
+    async def open(cls, runtime: Runtime, host: str, endpoint: Endpoint, timeout: float, stop: Stop) -> Channel:
+        tls, line = endpoint.tls, endpoint.lines[host]
         began = 0.0
 
         def on_tick() -> None:
@@ -53,13 +57,13 @@ class Channel:
             began = began or time.monotonic() - TICK
             if stop.is_set():
                 raise Closed
-            if time.monotonic() - began >= timeout:
+            if time.monotonic() - began >= (QUEUE_DELAY_MAX if line.is_busy() else timeout):
                 raise TimeoutError
 
         if not (match := _HOST.fullmatch(host)) or (port := int(match[2] or (443 if tls else 80))) > 0xFFFF:
             raise ConnectionError("the port is not valid")
         stream = await runtime.connect(match[1], port, tls, on_tick)
-        return cls(stream, host)
+        return cls(stream, host, line)
 
     @property
     def is_alone(self) -> bool:
@@ -77,6 +81,7 @@ class Channel:
     def set_limits(self, silence: float, stop: Stop, is_long_poll: bool = False) -> None:
         """Says when the waits of the next request end. `silence` is in seconds without progress."""
         self._silence, self._stop, self._is_long_poll, self._stopped_at = silence, stop, is_long_poll, 0.0
+        self._progress = Progress(self._line)
 
     async def request(self, target: str, token: str, headers: str = "", body: bytes | Iterator[bytes] = b"") -> None:
         """Sends `METHOD /path`, and reads the head of the answer. Each line of `headers` ends with CRLF."""
@@ -91,10 +96,13 @@ class Channel:
                     while not (count := await self._stream.send(part)):
                         self._check_limits(since)
                     part = part[count:]
+                    self._progress.unanswered_bytes += count
+                    self._progress.check(self._stream.get_socket())
         except (ConnectionError, ssl.SSLEOFError):
             # The peer may refuse before it has read the whole body.
             self._keeps_alive = False
         self._buffer = await self._receive()
+        self._progress.unanswered_bytes = 0
         if self._buffer.startswith(_TLS_ALERT):
             advice = f"write https://{self.host} if it is the port for applications, or use the port of listen.api"
             raise WrongPort(400, f"{self.host} expects TLS: {advice}")
@@ -104,14 +112,16 @@ class Channel:
                 return
         raise ConnectionError("the server sends only interim answers")
 
-    async def read(self) -> bytes:
-        """The rest of the body."""
+    async def read(self, on_part: Callable[[bytes], None] | None = None) -> bytes:
+        """The rest of the body. Unless it has arrived already, `on_part` sees it arrive."""
         if self._left == len(self._buffer) and not self._has_chunks:
             body, self._buffer, self._left = self._buffer, b"", 0
             return body
         parts = []
         while part := await self.read_part():
             parts.append(part)
+            if on_part is not None:
+                on_part(part)
         return b"".join(parts)
 
     async def read_part(self) -> bytes:
@@ -179,6 +189,7 @@ class Channel:
         since = time.monotonic()
         while (part := await self._stream.receive()) is None:
             self._check_limits(since)
+        self._progress.check(self._stream.get_socket())
         return part
 
     def _check_limits(self, silent_since: float) -> None:
@@ -192,7 +203,8 @@ class Channel:
                 # returned instead of staying leased.
                 self._is_long_poll = self._keeps_alive = False
                 self._stream.end_sending()
-        if now - silent_since > self._silence:
+        self._progress.check(self._stream.get_socket())
+        if self._progress.measure_silence(silent_since) > self._silence:
             raise TimeoutError("timed out")
 
 

@@ -24,6 +24,9 @@ SILENCE_MIN, SILENCE_MAX = 3.0, 30.0
 # The longest time for which a peer is asked to wait if another one could take its place.
 FAILOVER_WAIT = 2.0
 
+# A body that arrives in one packet with the head of its request.
+SMALL_BODY_BYTES = 1024
+
 # The peer is busy, stops, or has no room at the moment: a later try may succeed.
 TEMPORARY = frozenset({408, 429, 502, 503, 504, 507})
 # The request may have taken effect: a proxy has lost the answer, or the peer has failed or stopped during a write.
@@ -44,6 +47,8 @@ class Connection:
         self.is_alone = False
         #: The last request may have reached the peer, and was not refused.
         self.may_have_arrived = False
+        #: Runs as the first part of each attempt that may reach another peer than the last request did.
+        self.after_move: Callable[[], Awaitable[None]] | None = None
         self._channel: Channel | None = None
         # Of the last request.
         self._token = ""
@@ -56,6 +61,10 @@ class Connection:
         channel, self._channel = self._channel, None
         if channel is not None:
             channel.close()
+
+    def duplicate(self, stop: Stop) -> Connection:
+        """Another connection to the same address."""
+        return Connection(self.endpoint, self.runtime, self._prober, stop, self.route.host)
 
     async def send(
         self,
@@ -86,7 +95,8 @@ class Connection:
         except BaseException:
             self.close()
             raise
-        if body:
+        # The peer may not have read a large body. Behind a Service, a new socket may reach another peer.
+        if not isinstance(body, bytes) or len(body) > SMALL_BODY_BYTES:
             self.close()
         seconds = channel.fields.get(b"retry-after", b"")
         raise self.convert_problem(channel.status, problem, float(seconds) if seconds.isdigit() else 0)
@@ -99,11 +109,12 @@ class Connection:
         body: bytes | Iterator[bytes] = b"",
         wait: float = 0,
         is_long_poll: bool = False,
+        on_part: Callable[[bytes], None] | None = None,
     ) -> dict[str, Any]:
         """Like `send`, and parses the answer. One that ends early or lacks `field` counts as no answer."""
         channel = await self.send(target, headers, body, wait, is_long_poll)
         try:
-            parsed = json.loads((await channel.read()).decode())
+            parsed = json.loads((await channel.read(on_part)).decode())
         except (OSError, ValueError) as error:
             self.close()
             raise Unavailable(f"the peer's answer cannot be read: {error}") from error
@@ -136,10 +147,14 @@ class Connection:
         It leaves a peer that is unfit or alone, unless the request `stays` because it concerns a batch of that peer.
         """
         until, route = time.monotonic() + patience, self.route
+        known_channel = self._channel
         while True:
             if self.is_alone and not stays:
                 await self._leave_lone_peer()
             try:
+                if self.after_move is not None and self.endpoint.tls and not self._still_uses(known_channel):
+                    await self.after_move()
+                    known_channel = self._channel
                 result = await attempt()
             except Closed:
                 raise
@@ -152,6 +167,9 @@ class Connection:
                 self._timeouts = 0
                 route.note_success()
                 return result
+
+    def _still_uses(self, channel: Channel | None) -> bool:
+        return channel is not None and channel is self._channel and channel.is_reusable()
 
     def _plan_retry(self, error: Refused | CertificateError | Unavailable, stays: bool) -> float:
         """Returns the pause before the next attempt, or raises the final error."""
@@ -187,7 +205,7 @@ class Connection:
         shortest = 0 if self.route.refusal is None or self.route.failing_since else SILENCE_MIN
         timeout = max(estimate, shortest) if endpoint.tls else SILENCE_MAX
         try:
-            self._channel = await Channel.open(self.runtime, self.route.host, endpoint.tls, timeout, self.stop)
+            self._channel = await Channel.open(self.runtime, self.route.host, endpoint, timeout, self.stop)
         except TimeoutError:
             endpoint.connect_timeout.note_timeout(estimate)
             raise ConnectionError(f"no connection within {timeout:.1f} s") from None

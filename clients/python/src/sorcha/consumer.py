@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import math
 import time
@@ -10,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
+from sorcha.arriving_batch import ArrivingBatch
 from sorcha.connection import FAILOVER_WAIT, Connection
 from sorcha.cursor import cursor_path
 from sorcha.errors import REQUEST_ERRORS, CertificateError, Closed, Refused, Unavailable, is_unknown_parameter
@@ -211,7 +213,10 @@ class Consumer:
         if size and self.connection.route.takes_over:
             target += "&takeOver=true"
         try:
-            return await self.connection.json(target, "events", wait=wait, is_long_poll=size > 0)
+            with contextlib.closing(ArrivingBatch(self.connection, self.options.cursor, self.options.lease)) as batch:
+                return await self.connection.json(
+                    target, "events", wait=wait, is_long_poll=size > 0, on_part=batch.note_part
+                )
         except Refused as refused:
             if self._note_unsupported(refused, target):
                 return await self._attempt(lease, size, wait)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import collections
 import logging
 import os
 import re
@@ -10,6 +11,7 @@ import time
 from dataclasses import dataclass
 
 from sorcha.connect_timeout import ConnectTimeout
+from sorcha.progress import Line
 
 _log = logging.getLogger("sorcha")
 
@@ -53,6 +55,8 @@ class Endpoint:
         #: When a peer failed last. Connections that were idle then probably lead to it.
         self.failed_at = 0.0
         self.connect_timeout = ConnectTimeout()
+        #: By host.
+        self.lines: dict[str, Line] = collections.defaultdict(Line)
         self.read_token()
 
     def read_token(self) -> str:

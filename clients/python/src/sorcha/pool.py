@@ -53,6 +53,7 @@ class Pool:
         return self.connect()
 
     def release(self, connection: Connection, cursor: str = "") -> None:
+        connection.after_move = None
         if connection.stop not in (self.stop, self.consumer_stop) or len(self._idle.get(cursor, ())) >= IDLE_MAX:
             connection.close()
             return

@@ -78,7 +78,7 @@ class Prober:
         channel = None
         try:
             with contextlib.suppress(OSError, ValueError, *REQUEST_ERRORS):
-                channel = await Channel.open(self._runtime, host, self._endpoint.tls, PROBE_TIMEOUT, stop)
+                channel = await Channel.open(self._runtime, host, self._endpoint, PROBE_TIMEOUT, stop)
                 channel.set_limits(PROBE_TIMEOUT, stop)
                 await channel.request("GET /v1/status", self._endpoint.read_token())
                 await channel.read()

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import time
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
-from urllib.parse import quote_plus
 
 from sorcha.connection import FAILOVER_WAIT, UNCERTAIN, Connection
 from sorcha.errors import (
@@ -19,10 +19,11 @@ from sorcha.errors import (
     is_unknown_parameter,
     is_unknown_route,
 )
+from sorcha.holders import ask_holders, encode_ack
 from sorcha.pool import Pool
 from sorcha.receipt import Pending, Receipt
 from sorcha.route import is_unfit
-from sorcha.submission import Content, Submission, Upload
+from sorcha.submission import CancelledUpload, Content, Submission, Upload
 
 _log = logging.getLogger("sorcha")
 
@@ -31,6 +32,10 @@ PRIVATE_ROUTE = "/v1/private-transactions"
 SHARED_ROUTE = "/v1/submissions"
 # The peer accepts 1,000 submissions and 4 MiB in one request.
 GROUP_MAX, GROUP_BYTES_MAX = 1000, 3 * 1024 * 1024
+# Seconds for which each further group waits for holders once the wait of one group has run out. Guess.
+BRIEF_WAIT = 0.25
+# The longest wait for holders that begins after a close. Guess: a round trip between two continents.
+CLOSING_WAIT = 0.5
 _NO_PRIVACY = "this peer is older than 0.2.0 and cannot promise that a submission stays private: upgrade it"
 _NO_HEADERS = "this peer is older than 0.3.0 and cannot publish headers: upgrade the peer"
 
@@ -79,16 +84,18 @@ class Publisher:
         self._refusals: dict[Upload, Refused] = {}
         self._may_share = True
 
-    async def finish(self) -> None:
-        # A long wait would hide a peer that is silent or alone.
-        longest = FAILOVER_WAIT if self.connection.endpoint.tls else self._options.wait
+    async def finish(self, wait_max: float = math.inf) -> None:
+        self._wait_left = min(self._wait_left, wait_max)
         while self.unfinished:
-            await self.send_round(longest)
+            # A long wait would hide a peer that is silent or alone. An older peer may need the body in each round, so
+            # a MiB adds a second.
+            await self.send_round(
+                FAILOVER_WAIT + (self.unfinished[0].size >> 20) if self.connection.endpoint.tls else math.inf
+            )
 
     async def send_round(self, longest_wait: float) -> None:
         """Submits the unfinished uploads. Those that are still unfinished afterwards are stored, and lack holders."""
-        # Each round sends the body again, so a MiB adds a second.
-        self._wait = min(self._wait_left, longest_wait + (self.unfinished[0].size >> 20))
+        self._wait = min(self._wait_left, longest_wait)
         self._wait_left -= self._wait
         self._unanswered = self.unfinished
         while count := len(self._unanswered):
@@ -102,6 +109,13 @@ class Publisher:
                 if type(error) is not Unavailable or len(self._unanswered) == count:
                     self._give_up(error)
         self.unfinished = [each for each in self.unfinished if each.result is None]
+
+    async def store_again(self) -> None:
+        """Makes one attempt to have the pending uploads at the current peer. A refusal is left to their next round."""
+        self._wait, self._unanswered = 0, self.unfinished
+        with contextlib.suppress(Refused, ValueError, CancelledUpload):
+            while self._unanswered:
+                await self._attempt()
 
     def _give_up(self, error: Exception) -> None:
         if isinstance(error, Unavailable):
@@ -133,9 +147,11 @@ class Publisher:
         if not self._unanswered:
             return
         connection, ack = self.connection, self._options.ack
-        if self._unanswered[0].pending is not None and connection.stop.is_set():
+        if self._unanswered[0].pending is not None and connection.stop.is_set() and self._wait > CLOSING_WAIT:
             raise Closed
-        query = f"wait={max(round(self._wait * 1000), 1)}" + ("" if ack is None else f"&ack={quote_plus(str(ack))}")
+        if await self._ask_holders():
+            return
+        query = encode_ack(ack, self._wait)
         wait = 0 if ack == "local" else self._wait
         if self._shares_request() and await self._send_together(query, wait):
             return
@@ -144,6 +160,19 @@ class Publisher:
         upload = self._unanswered[0]
         self._accept(upload, await self._send_alone(upload, query, wait))
         self._unanswered = self._unanswered[1:]
+
+    async def _ask_holders(self) -> bool:
+        """Returns false if the uploads must be sent."""
+        receipts = [each.pending for each in self._unanswered if each.pending is not None]
+        if len(receipts) < len(self._unanswered):
+            return False
+        results = await ask_holders(self.connection, [each.id for each in receipts], self._options.ack, self._wait)
+        if results is None:
+            return False
+        for upload, receipt, result in zip(self._unanswered, receipts, results, strict=True):
+            self._accept(upload, {**result, "id": receipt.id, "private": receipt.private})
+        self._unanswered = []
+        return True
 
     async def _send_together(self, query: str, wait: float) -> bool:
         """Returns false if the uploads must be sent one by one."""
@@ -264,23 +293,45 @@ def _is_result(result: object) -> bool:
 
 
 async def send_uploads(pool: Pool, uploads: list[Upload], options: SubmitOptions) -> None:
-    """Gives each upload its result. After an outage the later ones are not sent, so that a retry keeps the order."""
+    """Gives each upload its result. After an outage the later ones are not sent, so that a retry keeps the order.
+
+    All groups are stored before the first one waits for holders.
+    """
     connection, begin = pool.acquire(), 0
     outage: Unavailable | None = None
+    stored: list[Publisher] = []
+
+    async def store_again() -> None:
+        for earlier in stored:
+            await earlier.store_again()
+
     try:
         while begin < len(uploads) and outage is None:
             group = take_group(uploads[begin : begin + GROUP_MAX]) if len(uploads) > 1 else uploads
             publisher = Publisher(connection, group, options)
-            await publisher.finish()
             begin += len(group)
+            # Another peer must get the earlier groups first.
+            connection.after_move = store_again if stored else None
+            await (publisher.send_round(0) if stored or begin < len(uploads) else publisher.finish())
+            if publisher.unfinished:
+                stored.append(publisher)
             outage = Closed() if connection.stop.is_set() else publisher.outage
+        connection.after_move, wait_max = None, math.inf
+        while stored and outage is None:
+            publisher = stored.pop(0)
+            group = publisher.unfinished
+            await publisher.finish(wait_max)
+            outage = Closed() if connection.stop.is_set() else publisher.outage
+            if any(isinstance(each.result, Pending) for each in group):
+                wait_max = BRIEF_WAIT
     except BaseException:
         connection.close()
         raise
     finally:
         pool.release(connection)
-        for upload in uploads[begin:]:
-            fail_upload(upload, outage or Closed())
+        for upload in uploads:
+            if upload.result is None:
+                fail_upload(upload, outage or Closed())
 
 
 async def submit_many(

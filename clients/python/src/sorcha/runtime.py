@@ -7,6 +7,7 @@ suspending, so `run_blocking` completes such a coroutine without an event loop.
 from __future__ import annotations
 
 import math
+import socket
 import ssl
 import threading
 import time
@@ -63,6 +64,9 @@ class Stream(Protocol):
 
     def is_reusable(self) -> bool:
         """False if there is something to read between two requests, which means that the peer has closed it."""
+
+    def get_socket(self) -> socket.socket | None:
+        """Only for reading its options."""
 
     def end_sending(self) -> None: ...
 

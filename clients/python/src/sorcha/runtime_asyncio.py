@@ -128,6 +128,9 @@ class _TransportStream(asyncio.Protocol):
     def is_reusable(self) -> bool:
         return not self._parts and not self._has_ended and self._loop is asyncio.get_running_loop()
 
+    def get_socket(self) -> socket.socket | None:
+        return None if self._has_ended else self._transport.get_extra_info("socket")
+
     def end_sending(self) -> None:
         # Transports with TLS have no `write_eof`.
         if (own := self._transport.get_extra_info("socket")) is not None:

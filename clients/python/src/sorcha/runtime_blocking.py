@@ -127,6 +127,9 @@ class _SocketStream:
     def is_reusable(self) -> bool:
         return not _select([self._socket], 0, for_writing=False)
 
+    def get_socket(self) -> socket.socket | None:
+        return self._socket
+
     def end_sending(self) -> None:
         # The method of `SSLSocket` would also stop decrypting what arrives.
         socket.socket.shutdown(self._socket, socket.SHUT_WR)

@@ -5,33 +5,54 @@ from __future__ import annotations
 import asyncio
 import collections
 import itertools
+import math
 import time
-from typing import NamedTuple
+from dataclasses import dataclass
 
+from sorcha.connection import FAILOVER_WAIT, Connection
 from sorcha.errors import Closed, Unavailable
 from sorcha.pool import Pool
-from sorcha.publisher import Publisher, SubmitOptions, fail_upload, take_group
+from sorcha.publisher import CLOSING_WAIT, Publisher, SubmitOptions, fail_upload, take_group
+from sorcha.receipt import Pending
+from sorcha.runtime import TICK
 from sorcha.submission import Upload
 
-# Seconds for which a wait for holders may delay later submissions. Guess: a round trip between two continents.
-FIRST_WAIT = 0.5
+# Seconds for which the peer waits for holders while no submission is queued. Guess: a round trip and a disk write.
+IDLE_WAIT = 0.05
+# The same for a question between queued submissions: enough for the peer to ask the other peers.
+BUSY_WAIT = 0.005
+# The pause before the next question about a submission, as a part of the time for which it has waited. Guess.
+PAUSE_SHARE = 0.25
 # Seconds between two checks for queued submissions whose patience has ended.
 EXPIRY_INTERVAL = 0.5
 
 
-class _Entry(NamedTuple):
+@dataclass(slots=True)
+class _Entry:
     upload: Upload
     options: SubmitOptions
     queued_at: float
     finished: asyncio.Future[None]
+    #: Once it lacks holders: since when, and the time of the next question.
+    stored_at: float = 0
+    ask_at: float = 0
 
 
 class SubmitQueue:
-    """Has one request in flight, because a second could overtake it. What gathers meanwhile shares the next request."""
+    """Has one request in flight, because a second could overtake it. What gathers meanwhile shares the next request.
+
+    No request waits long for holders. The queue asks for them between its submissions, and on the same connection,
+    because behind a Service another one may lead to another peer.
+    """
 
     def __init__(self, pool: Pool) -> None:
         self._pool, self._stop, self._loop = pool, pool.stop, asyncio.get_running_loop()
         self._entries: collections.deque[_Entry] = collections.deque()
+        #: The submissions that are stored and lack holders, in order.
+        self._stored: list[_Entry] = []
+        #: Until then queued submissions go before questions about holders.
+        self._submits_until = 0.0
+        self._added = pool.runtime.create_signal()
         self._sending: Publisher | None = None
         self._is_draining = self._has_timer = False
         #: Patience counts from here at the earliest, so that a long queue at a healthy peer does not use it up.
@@ -45,6 +66,7 @@ class SubmitQueue:
         """The future is done when the upload has its result."""
         finished = self._loop.create_future()
         self._entries.append(_Entry(upload, options, time.monotonic(), finished))
+        self._added.notify()
         if not self._is_draining:
             self._is_draining = True
             self._pool.runtime.spawn("sorcha-submit", self._drain())
@@ -54,58 +76,104 @@ class SubmitQueue:
         return finished
 
     async def _drain(self) -> None:
+        connection = self._pool.acquire()
+        connection.stop = self._stop
         try:
-            while self._entries:
-                # After a close there is one more request, for the handlers that are finishing.
-                is_last = self._stop.is_set()
-                await self._send_next()
-                if is_last:
+            while self._entries or self._stored:
+                if self._stop.is_set():
+                    # After a close there is one more request, for the handlers that are finishing.
+                    if self._entries:
+                        await self._send_next(connection)
+                    if self._stored:
+                        for entry in self._stored:
+                            entry.ask_at = 0
+                        await self._ask_next(connection, CLOSING_WAIT)
                     break
+                await self._take_turn(connection)
                 if not self._entries:
                     # A caller that submits in a loop adds its next one now, which saves starting another task.
                     await asyncio.sleep(0)
         finally:
             self._is_draining, self._sending = False, None
-            while self._entries:
-                _wake([self._entries.popleft()], Closed())
+            self._pool.release(connection)
+            _wake([*self._stored, *self._entries], Closed())
+            self._stored.clear()
+            self._entries.clear()
 
-    async def _send_next(self) -> None:
+    async def _take_turn(self, connection: Connection) -> None:
+        # Another peer must get the earlier submissions first.
+        connection.after_move = (lambda: self._store_again(connection)) if self._stored else None
+        now, due_at = time.monotonic(), math.inf
+        if not self._entries or now >= self._submits_until:
+            self._stored = [each for each in self._stored if not each.finished.done()]
+            due_at = min((each.ask_at for each in self._stored), default=math.inf)
+        if due_at <= now:
+            await self._ask_next(connection, BUSY_WAIT if self._entries else IDLE_WAIT)
+            self._submits_until = time.monotonic() + max(time.monotonic() - now, IDLE_WAIT)
+        elif self._entries:
+            await self._send_next(connection)
+        elif self._stored:
+            await self._added.wait(min(due_at - now, TICK))
+
+    async def _send_next(self, connection: Connection) -> None:
         options = self._entries[0].options
         alike = itertools.takewhile(lambda each: each.options == options, self._entries)
-        uploads = take_group(each.upload for each in alike)
-        entries = [self._entries.popleft() for _ in uploads]
+        entries = [self._entries.popleft() for _ in take_group(each.upload for each in alike)]
+        patience = self._find_deadline(entries[-1]) - time.monotonic()
+        await self._publish(connection, entries, patience, 0 if self._entries else min(IDLE_WAIT, options.wait))
+        for entry in entries:
+            if not entry.finished.done():
+                entry.stored_at = entry.ask_at = time.monotonic()
+                self._stored.append(entry)
+
+    async def _ask_next(self, connection: Connection, wait: float) -> None:
+        """Asks for the holders of the submission that is most overdue, and of those that can share its request."""
+        began = time.monotonic()
+        due = sorted((each for each in self._stored if each.ask_at <= began + IDLE_WAIT), key=lambda each: each.ask_at)
+        alike = [each for each in due if each.options.ack == due[0].options.ack]
+        entries = sorted(alike[: len(take_group(each.upload for each in alike))], key=lambda each: each.queued_at)
+        await self._publish(connection, entries, max(each.options.patience for each in entries), wait)
+        now = time.monotonic()
+        for entry in entries:
+            upload, pause = entry.upload, min(PAUSE_SHARE * (began - entry.stored_at), FAILOVER_WAIT)
+            if now - began < wait / 2:
+                # The peer does not wait if no other peer can meet the level. That counts as a whole round.
+                entry.stored_at -= FAILOVER_WAIT
+                pause = 0
+            until = entry.stored_at + entry.options.wait
+            entry.ask_at = min(now + pause, until)
+            if now >= until and upload.result is None and upload.pending is not None:
+                upload.fail(Pending(upload.pending, entry.options.ack or 1, upload.key))
+        _wake(entries, None)
+
+    async def _store_again(self, connection: Connection) -> None:
+        for ack, alike in itertools.groupby(self._stored, lambda each: each.options.ack):
+            uploads = [each.upload for each in alike]
+            while group := take_group(uploads):
+                await Publisher(connection, group, SubmitOptions(ack, 0, math.inf)).store_again()
+                del uploads[: len(group)]
+        _wake(self._stored, None)
+
+    async def _publish(self, connection: Connection, entries: list[_Entry], patience: float, wait: float) -> None:
+        """Makes one round, and wakes the callers that have a result after it."""
         # A cancelled caller may not have run yet to withdraw its upload.
-        if not (uploads := [each.upload for each in entries if not each.finished.cancelled()]):
+        if not (uploads := [each.upload for each in entries if not each.finished.done()]):
             return
-        connection = self._pool.acquire()
-        connection.stop = self._stop
-        options = SubmitOptions(options.ack, self._find_deadline(entries[-1]) - time.monotonic(), options.wait)
+        options = SubmitOptions(entries[0].options.ack, patience, math.inf)
         self._sending = publisher = Publisher(connection, uploads, options)
-        if await self._publish(publisher, entries, is_first_round=True):
-            # They are stored, so later submissions cannot overtake them any more.
-            self._pool.runtime.spawn("sorcha-submit", self._await_holders(publisher, entries))
-        if publisher.outage is None:
-            self._answered_at = time.monotonic()
-        else:
-            self._expire(publisher.outage)
-
-    async def _await_holders(self, publisher: Publisher, entries: list[_Entry]) -> None:
-        await self._publish(publisher, entries, is_first_round=False)
-
-    async def _publish(self, publisher: Publisher, entries: list[_Entry], is_first_round: bool) -> bool:
-        """Returns whether some still lack holders."""
         try:
-            await (publisher.send_round(FIRST_WAIT) if is_first_round else publisher.finish())
+            await publisher.send_round(wait)
         except BaseException as error:
-            publisher.connection.close()
+            connection.close()
             _wake(entries, error if isinstance(error, Exception) else Closed())
             if not isinstance(error, Exception):
                 raise
-            return False
         _wake(entries, None)
-        if not publisher.unfinished:
-            self._pool.release(publisher.connection)
-        return bool(publisher.unfinished)
+        if publisher.outage is None:
+            self._answered_at = time.monotonic()
+        else:
+            connection.route.end_outage()
+            self._expire(publisher.outage)
 
     def _find_deadline(self, entry: _Entry) -> float:
         return max(entry.queued_at, self._answered_at) + entry.options.patience
@@ -120,13 +188,15 @@ class SubmitQueue:
 
     def _expire(self, error: Unavailable) -> None:
         now = time.monotonic()
-        _wake([each for each in self._entries if isinstance(error, Closed) or self._find_deadline(each) <= now], error)
+        unfinished = [*self._stored, *self._entries]
+        _wake([each for each in unfinished if isinstance(error, Closed) or self._find_deadline(each) <= now], error)
         self._entries = collections.deque(each for each in self._entries if not each.finished.done())
 
 
 def _wake(entries: list[_Entry], error: Exception | None) -> None:
     """Wakes the callers that have a result. With an `error`, that is the result of all others."""
-    for upload, _, _, finished in entries:
+    for entry in entries:
+        upload, finished = entry.upload, entry.finished
         if upload.result is None and error is not None:
             fail_upload(upload, error)
         if upload.result is not None and not finished.done():

@@ -1,16 +1,21 @@
 //! `submit_many` publishes in order, and gives each submission its own result.
 
 use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::ensure;
 use serde_json::{Value, json};
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::bootstrap;
 use sorcha_e2e::released::Release;
 use sorcha_e2e::released_programs;
 
-use crate::consumers::client::Client;
+use crate::consumers::STEP_MAX;
+use crate::consumers::client::{Client, await_while};
 use crate::consumers::forwarding::lose_first_answer;
 use crate::consumers::mock::{Mock, answer};
+use crate::consumers::pool::Pool;
+use crate::consumers::tls_mock::{TlsMock, reply};
 
 /// Returns what the worker prints for each submission.
 pub(crate) fn submit_many(
@@ -71,6 +76,64 @@ pub(crate) fn many_submissions_are_stored_once_and_in_order_although_an_answer_i
 
     let results = submit_many(client, &peer.api(), &json!({"ack": 1, "wait": 0.1}), &make_orders(2))?;
     ensure!(results.iter().all(|result| result["error"] == "Pending"), "{results:?}");
+    Ok(())
+}
+
+pub(crate) fn many_submissions_are_stored_before_the_first_waits_for_holders(
+    client: &Client,
+) -> anyhow::Result<()> {
+    let shop = Solo::prepare("shop")?;
+    let _shop = shop.start()?;
+    let mut orders = make_orders(1_010);
+    orders[1_005]["body"] = "x".repeat(300_000).into();
+    let file = shop.path().join("orders.json").display().to_string();
+    std::fs::write(&file, serde_json::to_vec(&orders)?)?;
+    let mut workers = [client.start(["many", &shop.api(), r#"{"ack": 1, "wait": 3000}"#, &file])?];
+    await_while(&mut workers, "all are stored", |_| {
+        shop.status().is_ok_and(|status| status["transactions"] == 1_010)
+    })?;
+
+    let office = shop.beside("office")?;
+    office.configure(&bootstrap([&shop]))?;
+    let _office = office.start()?;
+    let [worker] = workers;
+    let results: Vec<Value> = serde_json::from_value(worker.finish(STEP_MAX)?.ok()?.json()?)?;
+    assert_eq!(
+        results.iter().find(|result| !result["error"].is_null() || result["duplicate"] != false),
+        None
+    );
+    check_order(&shop, &orders)
+}
+
+pub(crate) fn the_next_peer_gets_the_submissions_without_holders_first(
+    client: &Client,
+) -> anyhow::Result<()> {
+    let pool = Pool::prepare(1)?;
+    let _running = pool.start()?;
+    let has_answered = AtomicBool::new(false);
+    let stopping = TlsMock::start(&pool.root, move |_, socket| {
+        if has_answered.swap(true, Ordering::Relaxed) {
+            return reply(socket, "503 Stopping", "{}");
+        }
+        let pending =
+            json!({"status": 202, "id": "9f".repeat(32), "duplicate": false, "holders": 0, "pending": true});
+        reply(socket, "200 OK", &json!({"results": vec![pending; 1_000]}).to_string())
+    })?;
+    let addresses = format!("https://{},https://{}", stopping.address, pool.address(0));
+    let orders = make_orders(1_002);
+    submit_many(
+        &pool.connect(client, 0).with("SORCHA_API", &addresses),
+        "env",
+        &json!({"ack": 1, "wait": 0.1}),
+        &orders,
+    )?;
+    check_order(&pool.peers[0], &orders)
+}
+
+fn check_order(peer: &Solo, orders: &[Value]) -> anyhow::Result<()> {
+    let wanted: String = orders.iter().filter_map(|order| order["body"].as_str()).collect();
+    let stored = peer.cli(&["tail", "--from", "earliest", "--no-follow", "--raw"])?.ok()?.text();
+    ensure!(stored == wanted, "{} bytes instead of {}: {stored:.200}", stored.len(), wanted.len());
     Ok(())
 }
 

@@ -27,6 +27,7 @@ mod postgres;
 mod reading;
 mod released;
 mod routing;
+mod slow_lines;
 mod submitting;
 mod tls;
 mod tls_mock;
@@ -140,6 +141,7 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     tls::submissions_share_a_connection_and_follow_the_token_file,
     failover::only_the_port_for_applications_moves_a_client,
     released::programs_of_0_2_0_work_with_both_libraries,
+    released::programs_of_0_3_0_work_with_both_libraries,
     handlers::consume_retries_a_failed_transaction_before_later_ones,
     handlers::consume_loses_nothing_at_a_released_peer,
     handlers::stopping_consume_finishes_running_handlers_and_returns_the_rest,
@@ -167,6 +169,9 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
 
 // Python's `AsyncPeer`, which shares everything but its I/O with the blocking client.
 suite! { [asyncio: Python] {
+    slow_lines::a_slow_upload_that_waits_for_holders_is_sent_once,
+    slow_lines::a_peer_that_dies_during_a_slow_upload_is_noticed,
+    slow_lines::a_batch_whose_download_outlasts_its_lease_comes_once,
     handlers::consume_retries_a_failed_transaction_before_later_ones,
     handlers::consume_loses_nothing_at_a_released_peer,
     handlers::stopping_consume_finishes_running_handlers_and_returns_the_rest,
@@ -217,6 +222,11 @@ suite! { [readme: Go] {
 }}
 
 side_by_side! {
+    slow_lines::a_slow_upload_that_waits_for_holders_is_sent_once,
+    slow_lines::a_peer_that_dies_during_a_slow_upload_is_noticed,
+    slow_lines::a_batch_whose_download_outlasts_its_lease_comes_once,
+    many::many_submissions_are_stored_before_the_first_waits_for_holders,
+    many::the_next_peer_gets_the_submissions_without_holders_first,
     submitting::a_slow_pipe_is_submitted_whole,
     submitting::a_frozen_peer_ends_a_submission_after_its_patience,
     submitting::a_long_wait_for_holders_is_made_of_short_ones,

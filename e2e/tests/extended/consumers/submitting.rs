@@ -20,7 +20,7 @@ use crate::consumers::pool::Pool;
 const ORDERS: &str = "solo.test/orders";
 
 /// Submits a body, and returns what the worker prints, with its standard error as `log`.
-fn submit_body(client: &Client, api: &str, options: &Value, body: &[u8]) -> anyhow::Result<Value> {
+pub(crate) fn submit_body(client: &Client, api: &str, options: &Value, body: &[u8]) -> anyhow::Result<Value> {
     let mut file = tempfile::NamedTempFile::new()?;
     file.write_all(body)?;
     let output =

@@ -1,0 +1,49 @@
+using System.Text;
+
+namespace Sorcha.PeerNetwork;
+
+/// <summary>Extends the lease of a batch during its download, which on a slow line can take longer than the lease.</summary>
+internal sealed class ArrivingBatch(Connection connection, string cursor, TimeSpan lease) : IDisposable
+{
+    /// <summary>The peer names the batch within these bytes.</summary>
+    private const int HeadBytes = 64;
+
+    /// <summary>Extensions in the time of one lease. Each may wait in the buffers that the download fills. Guess.</summary>
+    private const int ExtensionsPerLease = 10;
+
+    private readonly CancellationTokenSource ended = new();
+    private string head = "";
+
+    public void NotePart(ReadOnlyMemory<byte> part)
+    {
+        if (head.Length < HeadBytes)
+        {
+            head += Encoding.Latin1.GetString(part.Span[..Math.Min(part.Length, HeadBytes)]);
+            if (head.Length >= HeadBytes && head.Split('"') is ["{", "batch", ":", { Length: > 0 } batch, _, ..])
+            {
+                _ = ExtendAsync(batch, ended.Token);
+            }
+        }
+    }
+
+    public void Dispose() => ended.Cancel();
+
+    /// <summary>Uses a second connection, because the download occupies that of the consumer.</summary>
+    private async Task ExtendAsync(string batch, CancellationToken cancellation)
+    {
+        var query = $"batch={Uri.EscapeDataString(batch)}&lease={(long)lease.TotalMilliseconds}";
+        var request = new Request(HttpMethod.Post, $"{CursorCalls.FormatPath(cursor)}/extend?{query}");
+        using var second = new Connection(connection.Endpoint, connection.Route.Address);
+        while (true)
+        {
+            await Task.Delay(lease / ExtensionsPerLease, cancellation).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (cancellation.IsCancellationRequested)
+            {
+                return;
+            }
+            // The consumer learns of a lost lease with its own next request.
+            Task extending = second.RetryAsync(lease, () => second.CallAsync(request, Answers.Default.Extension, cancellation), cancellation);
+            await extending.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+}

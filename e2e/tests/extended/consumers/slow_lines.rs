@@ -1,0 +1,113 @@
+//! While a transfer makes progress, nothing times out and nothing is sent twice.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use serde_json::json;
+use sorcha_e2e::lab::{self, Host, Lab};
+use sorcha_e2e::{skip, wait};
+use sorcha_stopwatch::Stopwatch;
+
+use crate::consumers::STEP_MAX;
+use crate::consumers::client::{Client, await_while, printed};
+use crate::consumers::once::administer;
+use crate::consumers::pool::Pool;
+use crate::consumers::submitting::submit_body;
+
+/// Runs a case with one peer on a host of its own, whose loopback is the line.
+fn run_on_host(
+    test: &str,
+    case: impl FnOnce(&Host, &Pool) -> anyhow::Result<()> + Send,
+) -> anyhow::Result<()> {
+    if let Some(reason) = lab::lacks(&["tc"]) {
+        skip!(test, reason);
+    }
+    let lab = Lab::new()?;
+    let host = lab.public.host()?;
+    host.script(
+        "ip link set lo mtu 1500 gso_max_segs 1; echo 4096 1000000 4000000 >/proc/sys/net/ipv4/tcp_wmem",
+    )?;
+    host.enter(|| {
+        let pool = Pool::prepare(1)?;
+        let _running = pool.start()?;
+        case(&host, &pool)
+    })?
+}
+
+fn throttle(host: &Host, kbit: u32) -> anyhow::Result<()> {
+    host.script(&format!("tc qdisc add dev lo root tbf rate {kbit}kbit burst 8k latency 500ms"))
+}
+
+/// The bytes that the loopback of this thread's host has carried.
+fn count_bytes() -> anyhow::Result<usize> {
+    let table = std::fs::read_to_string("/proc/thread-self/net/dev")?;
+    let bytes = table.split_once("lo:").and_then(|(_, row)| row.split_whitespace().next());
+    Ok(bytes.context("the host has no loopback")?.parse()?)
+}
+
+pub(crate) fn a_slow_upload_that_waits_for_holders_is_sent_once(client: &Client) -> anyhow::Result<()> {
+    run_on_host(client.test, |host, pool| {
+        throttle(host, 256)?;
+        let body = vec![b'x'; 250_000];
+        let before = count_bytes()?;
+        let options = json!({"register": "events", "ack": 1, "wait": 2.5, "patience": 20});
+        let result = submit_body(&pool.connect(client, 0), "env", &options, &body)?;
+        let carried = count_bytes()? - before;
+        ensure!(result["error"] == "Pending" && carried < body.len() * 3 / 2, "{carried} bytes: {result}");
+        Ok(())
+    })
+}
+
+pub(crate) fn a_peer_that_dies_during_a_slow_upload_is_noticed(client: &Client) -> anyhow::Result<()> {
+    run_on_host(client.test, |host, pool| {
+        throttle(host, 256)?;
+        let file = pool.peers[0].path().join("film");
+        std::fs::write(&file, vec![b'x'; 2_000_000])?;
+        let before = count_bytes()?;
+        let options = json!({"register": "events", "patience": 10}).to_string();
+        let worker =
+            pool.connect(client, 0).start(["submit", "env", &options, &file.display().to_string()])?;
+        wait::until("the upload runs", STEP_MAX, || {
+            count_bytes().ok().filter(|bytes| *bytes > before + 80_000)
+        })?;
+        host.fall_silent()?;
+        let stopwatch = Stopwatch::start();
+        assert_eq!(worker.finish(STEP_MAX)?.ok()?.json()?["error"], "Unavailable");
+        ensure!(stopwatch.elapsed_without_load() < Duration::from_secs(15), "{:?}", stopwatch.elapsed());
+        Ok(())
+    })
+}
+
+pub(crate) fn a_batch_whose_download_outlasts_its_lease_comes_once(client: &Client) -> anyhow::Result<()> {
+    run_on_host(client.test, |host, pool| {
+        let peer = &pool.peers[0];
+        // 26 s of this line, because the peer notices the end of a lease only with its next periodic check.
+        for _ in 0..13 {
+            administer(peer, "POST", "/v1/transactions?register=events", &"x".repeat(45_000))?;
+        }
+        throttle(host, 256)?;
+        let mut workers = [pool.connect(client, 0).handle("env", &json!({"lease": 12}))?];
+        await_while(&mut workers, "the batch has arrived", |workers| !printed(workers, "done").is_empty())?;
+        await_while(&mut workers, "the batch is acknowledged or lost", |workers| {
+            workers[0].errors().contains("is lost")
+                || administer(peer, "GET", "/v1/cursors", "")
+                    .is_ok_and(|listed| listed.json()["cursors"][0]["behind"] == 0)
+        })?;
+        ensure!(!workers[0].errors().contains("is lost"), "{}", workers[0].errors());
+        assert_eq!(printed(&workers, "done").len(), 13);
+        Ok(())
+    })
+}
+
+#[test]
+fn commands_transfer_a_body_for_longer_than_their_timeout() -> anyhow::Result<()> {
+    run_on_host("commands_transfer_a_body_for_longer_than_their_timeout", |host, pool| {
+        let peer = &pool.peers[0];
+        let file = peer.path().join("film").display().to_string();
+        std::fs::write(&file, vec![b'x'; 250_000])?;
+        throttle(host, 256)?;
+        let id = peer.cli(&["--timeout", "5s", "submit", "--ack", "local", &file])?.ok()?.text();
+        assert_eq!(peer.cli(&["--timeout", "5s", "get", id.trim()])?.ok()?.text().len(), 250_000);
+        Ok(())
+    })
+}
