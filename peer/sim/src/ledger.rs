@@ -178,6 +178,8 @@ pub struct Ledger {
     pub traffic: Option<BTreeMap<usize, u64>>,
     /// Body bytes that went from one region to another, of any transaction.
     pub payload_between_regions: u64,
+    /// Transactions that subscribers got after a later one of the same origin.
+    pub late_deliveries: u64,
     /// Chunks that arrived at each peer.
     pub chunks: BTreeMap<usize, u64>,
     /// Beacons that each peer sent.

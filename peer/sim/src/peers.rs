@@ -19,6 +19,7 @@ use crate::clique::Clique;
 use crate::disk::Disk;
 use crate::injected_fault::InjectedFault;
 use crate::network::egress::Egress;
+use crate::network::line::Line;
 use crate::probe::Journal;
 use crate::queue::Micros;
 use crate::seal;
@@ -144,6 +145,8 @@ pub struct Machine {
     pub epoch: u32,
     /// Its disk; survives the peer.
     pub disk: Disk,
+    /// Replaces the bandwidths of the network's conditions. Once set, it must stay set, or frames would overtake each other.
+    pub line: Option<Line>,
     /// Its uplink.
     pub egress: Egress,
     /// Its downlink is busy until then.

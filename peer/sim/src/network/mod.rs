@@ -6,6 +6,7 @@ pub mod delay;
 pub mod egress;
 pub mod geography;
 pub mod lans;
+pub mod line;
 pub mod loss;
 pub mod partition;
 mod slow_start;

@@ -19,10 +19,14 @@ use crate::trace::Mark;
 pub(super) fn arrive(state: &mut State, sent_at: LinkId) {
     let Some(item) = state.network.arrive(sent_at) else { return };
     let bytes = if let Item::Frame(_, bytes) = &item { u64::from(*bytes) } else { 0 };
-    let Some(takes) = (bytes * 8 * 1_000_000).checked_div(state.network.conditions.download_bps) else {
+    let receiver = state.network.other(sent_at);
+    let is_local = || state.network.lans.are_neighbours(receiver, state.network.other(opposite(sent_at)));
+    let line = state.machines[receiver].line.filter(|_| !is_local());
+    let download_bps = line.map_or(state.network.conditions.download_bps, |line| line.down_bps);
+    let Some(takes) = (bytes * 8 * 1_000_000).checked_div(download_bps) else {
         return receive(state, sent_at, item);
     };
-    let busy_until = &mut state.machines[state.network.other(sent_at)].downloading_until;
+    let busy_until = &mut state.machines[receiver].downloading_until;
     *busy_until = state.now.max(*busy_until) + takes;
     state.queue.push(*busy_until, Happening::Downloaded(sent_at, Box::new(item)));
 }

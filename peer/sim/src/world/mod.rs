@@ -60,6 +60,7 @@ use crate::disk::Trouble;
 use crate::injected_fault::InjectedFault;
 use crate::ledger::Submission;
 use crate::network::lans::Router;
+use crate::network::line::Line;
 use crate::network::partition::Partition;
 use crate::network::{Conditions, Item};
 use crate::peers::{Machine, Moment, Withholding};
@@ -242,6 +243,12 @@ impl World {
     pub fn set_conditions(&mut self, conditions: Conditions) {
         self.state.trace.add(self.state.now, Mark::Weather, 0, 2);
         self.state.network.conditions = conditions;
+    }
+
+    /// Puts a machine behind a line, or changes the rates of its line.
+    pub fn set_line(&mut self, peer: usize, line: Line) {
+        self.state.trace.add(self.state.now, Mark::Weather, peer, 0xe | line.up_bps << 8);
+        self.state.machines[peer].line = Some(line);
     }
 
     /// Sets or clears the faults of a peer's disk.

@@ -47,6 +47,8 @@ pub(super) fn deliver(state: &mut State, peer: usize) {
         _ => {}
     }
     for event in events {
+        state.ledger.late_deliveries +=
+            u64::from(matches!(event, SubscriberEvent::Delivered { late: true, .. }));
         checker.on_subscriber_event(state.now, peer, event, &disk.store);
     }
     let until = subscriber.waits_until.filter(|until| before != Some(*until));

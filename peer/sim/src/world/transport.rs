@@ -29,17 +29,20 @@ pub(super) fn write(state: &mut State, peer: usize, link: LinkId, urgency: Urgen
 /// Queues an item on a machine's uplink, or sends it at once if bandwidth is unlimited.
 pub(super) fn put_on_uplink(state: &mut State, peer: usize, urgency: Urgency, departure: Departure) {
     let conditions = &state.network.conditions;
-    if conditions.bandwidth_bps == 0 {
+    let has_line = state.machines[peer].line.is_some();
+    let uses_line = has_line && !state.network.lans.are_neighbours(peer, state.network.other(departure.end));
+    if conditions.bandwidth_bps == 0 && !uses_line {
         return transmit(state, departure.end, departure.item);
     }
-    let urgency = if conditions.buffered { Urgency::Close } else { urgency };
+    let urgency = if conditions.buffered || has_line { Urgency::Close } else { urgency };
     if state.machines[peer].egress.queue(urgency, departure) {
         depart(state, peer);
     }
 }
 
 pub(super) fn depart(state: &mut State, peer: usize) {
-    let bandwidth_bps = state.network.conditions.bandwidth_bps;
+    let line = state.machines[peer].line;
+    let bandwidth_bps = line.map_or(state.network.conditions.bandwidth_bps, |line| line.up_bps);
     let Some((departure, taken)) = state.machines[peer].egress.depart(bandwidth_bps) else { return };
     let left = state.now + taken;
     state.schedule(left, peer, LifeEvent::LineFree);

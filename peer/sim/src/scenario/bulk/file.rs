@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CatchUp, Figures, NewSite, Outcome, SlowLine};
+use super::{Backlog, CatchUp, Figures, NewSite, Outcome, SlowLine};
 use crate::network::geography::{Geography, REGIONS_MAX};
 use crate::report::verdict;
 use crate::scenario::files::{self, BadInput, default, within};
@@ -20,6 +20,9 @@ pub struct BulkFile {
     /// Number of 1 KiB transactions that one peer must catch up on; 0: instead, all peers fetch large bodies from one.
     #[serde(default)]
     pub away: usize,
+    /// If set, `others` shops exchange a backlog with an office, each over its own line.
+    #[serde(default)]
+    pub backlog: Option<Backlog>,
     /// Number of peers besides the observed one, 1 to 1,000.
     pub others: usize,
     /// Number of 1 MiB bodies that these peers fetch, 1 to 1,000.
@@ -69,6 +72,7 @@ pub fn read(paths: &[PathBuf]) -> Result<Vec<BulkFile>, BadInput> {
         within("delayMs", file.delay_ms, 0.1, 10_000.0)?;
         within("mbps", file.mbps as f64, 0.0, 1_000_000.0)?;
         within("watchedS", file.watched_s as f64, 1.0, 3_600.0)?;
+        file.backlog.iter().try_for_each(Backlog::check)?;
         Ok(vec![file])
     })
 }
@@ -78,7 +82,9 @@ impl BulkFile {
     pub fn run(&self) -> Report {
         let (delay_ms, through_wire) = (self.delay_ms, false);
         let (bandwidth_bps, lasts) = (self.mbps * 1_000_000, self.watched_s * 1_000_000);
-        let Outcome { figures, trace } = if self.away > 0 && self.geography.regions > 1 {
+        let Outcome { figures, trace } = if let Some(backlog) = &self.backlog {
+            backlog.run(self.others, delay_ms, lasts)
+        } else if self.away > 0 && self.geography.regions > 1 {
             NewSite { peers: self.others + 1, geography: self.geography, history: self.away, most: lasts }
                 .run()
         } else if self.away > 0 {

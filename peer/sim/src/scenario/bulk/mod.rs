@@ -2,6 +2,7 @@
 //!
 //! Both also measure concurrent live traffic, which must not be starved.
 
+mod backlog;
 pub mod file;
 mod new_site;
 
@@ -15,6 +16,7 @@ use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{OpId, TxId, WallTime};
 
+pub use self::backlog::Backlog;
 pub use self::new_site::NewSite;
 use crate::disk::Write;
 use crate::network::Conditions;

@@ -38,6 +38,9 @@ pub struct Mix {
     pub drop_every_seconds: f64,
     /// TCP segments are lost.
     pub loss_every_seconds: f64,
+    /// A machine's line is throttled for a while, each direction to between 32 kbit/s and 10 Mbit/s. Half of these machines first
+    /// collect a backlog while they are cut off.
+    pub throttle_every_seconds: f64,
     /// A disk is full for a while.
     pub full_every_seconds: f64,
     /// A disk is 10 to 200 times as slow for a while.
@@ -184,6 +187,10 @@ impl Mix {
             let number = rng.random_range(1..=(peers / 6).max(1));
             mix.malicious = (0..number).map(|_| Malice::some(rng)).collect();
         }
+        let lines = &mut random::child(seed, "soak lines", 0);
+        if lines.random_bool(0.5) {
+            mix.throttle_every_seconds = lines.random_range(10.0..40.0);
+        }
         if random::child(seed, "soak forgets", 0).random_bool(0.1) {
             mix.forget(seed);
         }
@@ -263,6 +270,7 @@ impl Mix {
             &mut self.crash_every_seconds,
             &mut self.moment_every_seconds,
             &mut self.full_every_seconds,
+            &mut self.throttle_every_seconds,
             &mut self.wipe_every_seconds,
             &mut self.restore_every_seconds,
         ] {

@@ -14,6 +14,7 @@ use super::mix::Mix;
 use super::{erasures, registers};
 use crate::disk::Trouble;
 use crate::network::Conditions;
+use crate::network::line::Line;
 use crate::network::partition::Partition;
 use crate::peers::{Moment, address_of};
 use crate::queue::Micros;
@@ -29,6 +30,8 @@ pub(super) const STOP_AFTER: Micros = 500_000;
 /// Bodies in runs with private registers have at most five chunks, which keeps a run short.
 const BYTES_WITH_REGISTERS_MAX: usize = 80_000;
 
+/// The transactions of backlogs are numbered from here, far above all other submissions.
+const FIRST_BACKLOG_NUMBER: u64 = 1 << 32;
 /// An old version is upgraded, if the random peer is one.
 const UPGRADE_EVERY_SECONDS: f64 = 20.0;
 
@@ -72,6 +75,7 @@ pub(super) fn plan(seed: u64, mix: &Mix) -> Vec<Act> {
     plan.sites(mix);
     plan.erasures(mix);
     plan.routers(mix);
+    plan.lines(mix);
     plan.acts.sort_by_key(|act| act.at);
     plan.acts
 }
@@ -260,6 +264,35 @@ impl Plan {
             let end = at + rng.random_range(1_000_000..10_000_000);
             plan.set_network(at, Some("times of TCP loss"), move |network| network.tcp_loss = share);
             plan.set_network(end, None, |network| network.tcp_loss = 0.0);
+        });
+    }
+
+    fn lines(&mut self, mix: &Mix) {
+        // Evenly spread on a logarithmic scale.
+        let draw_rate = |rng: &mut ChaCha8Rng| (32e3 * (10e6_f64 / 32e3).powf(rng.random())) as u64;
+        let mut number = FIRST_BACKLOG_NUMBER;
+        self.each("soak throttle", mix.throttle_every_seconds, |plan, rng, mut at, peer| {
+            if rng.random_bool(0.5) {
+                plan.act(at, Some("backlogs"), move |world, _| world.cut_off(peer));
+                plan.act(at, None, move |world, _| {
+                    world.reset_links(|(one, other)| one == peer || other == peer)
+                });
+                let register = if mix.registers.is_some() { registers::choose_register(rng) } else { "sim" };
+                for _ in 0..rng.random_range(100..300) {
+                    number += 1;
+                    at += rng.random_range(0..10_000);
+                    let draft =
+                        Draft { peer, number, bytes: rng.random_range(8..400), keyed: false, register };
+                    plan.act(at, None, move |world, client| client.submit(world, draft));
+                }
+                plan.act(at, None, |world, _| world.set_partition(Partition::none()));
+            }
+            for _ in 0..rng.random_range(1..=3) {
+                let line = Line { up_bps: draw_rate(rng), down_bps: draw_rate(rng) };
+                plan.act(at, Some("throttled lines"), move |world, _| world.set_line(peer, line));
+                at += rng.random_range(2_000_000..15_000_000);
+            }
+            plan.act(at, None, move |world, _| world.set_line(peer, Line::FAST));
         });
     }
 
