@@ -52,6 +52,7 @@ const JSON_MESSAGES: &[(&str, &str)] = &[
     ("SetAside", "SetAside"),
     ("Status", "Status"),
     ("StoreRoom", "StoreRoom"),
+    ("OutgoingBacklog", "OutgoingBacklog"),
     ("SubmitResponse", "Submitted"),
     ("Trace", "Trace"),
     ("Transaction", "Transaction"),

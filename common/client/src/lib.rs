@@ -3,6 +3,7 @@
 //! `sorcha-peer` connects to the peer, `kubectl sorcha` goes through the API server of the cluster. Both implement [`Ask`].
 
 pub mod admin;
+pub mod backlog;
 pub mod bans;
 pub mod bundle;
 pub mod client;

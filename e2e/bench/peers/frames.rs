@@ -78,6 +78,7 @@ pub(crate) fn hello() -> v1::Frame {
             offers: false,
             witnesses: false,
             removal_reports: false,
+            backlog_pages: false,
             traversal: false,
             erasures: false,
             holds: None,

@@ -120,7 +120,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 25] = [
+const BENCHES: [Bench; 26] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -145,6 +145,11 @@ const BENCHES: [Bench; 25] = [
         name: "bulk",
         about: "peers catch up over long lines, and large bodies delay no others on slow ones (simulated; a minute)",
         kind: Kind::Scenarios("bulk", "bulk"),
+    },
+    Bench {
+        name: "lines-simulated",
+        about: "backlogs drain over slow, unequal and failing lines (simulated; a minute)",
+        kind: Kind::Scenarios("bulk", "lines"),
     },
     Bench {
         name: "submit",

@@ -127,6 +127,8 @@ pub(crate) enum Signal {
     Untrusted { push: Push, from: PeerId, reason: String },
     /// Rounds of reconciliation are due: they confirm a changed outbox with fewer queries, and bring restored transactions to other peers.
     Compare,
+    /// Pushes to `peer` were dropped because its line had no room, so reconciliation has to bring their transactions.
+    PushesDropped { peer: PeerId },
     /// An erasure was admitted.
     Erased(Arc<SignedErasure>),
     /// The members, writers or retention of a private register have changed, or it is new or gone. `removed`: the peers that a

@@ -177,6 +177,8 @@ pub enum Message {
     },
     /// A step of set reconciliation.
     Sync(Sync),
+    /// A step of the download of a backlog.
+    Backlog(BacklogMessage),
     /// Asks the receiver to compare the declarations of the private registers that both are members of.
     RegisterDigest {
         /// The sum of the registers' digests in each of some equal parts of the id space: a power of two up to `REGISTER_SUMS_MAX`.
@@ -273,6 +275,8 @@ pub struct Hello {
     pub witnesses: bool,
     /// The sender reports what it holds of a removed writer, and reads such reports.
     pub removal_reports: bool,
+    /// The sender reads [`Message::Backlog`].
+    pub backlog_pages: bool,
     /// The sender reads [`Message::Traversal`].
     pub traversal: bool,
     /// The sender reads erasures, and stores the headers of erased transactions.
@@ -421,6 +425,43 @@ pub struct Sync {
     pub partial: bool,
     /// In a request: how many more frames of id lists the sender accepts. In a response: how many more may follow this one.
     pub lists: u32,
+}
+
+/// A step of a download: the transfer of all transactions that a peer lacks from some point on, without an exchange of their ids.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BacklogMessage {
+    Request(Box<BacklogRequest>),
+    Page(BacklogPage),
+    /// The sender no longer wants the pages that it has requested in this scope.
+    Cancel(Scope),
+}
+
+/// Asks for the first transactions of a range, except those that the sender has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BacklogRequest {
+    /// The number of the download, which its pages repeat.
+    pub download: u64,
+    pub scope: Scope,
+    /// As [`Sync::floor`].
+    pub floor: WallTime,
+    /// Inclusive.
+    pub lower: SyncBound,
+    /// Exclusive.
+    pub upper: SyncBound,
+    /// The [prefixes](TxId::prefix) of the transactions to leave out; at most `BACKLOG_HELD_MAX`.
+    pub held: Vec<u64>,
+    /// How many transactions the sender holds from `upper` on.
+    pub held_later: u64,
+}
+
+/// Precedes the transactions that answer a [`BacklogRequest`], and follows all those of earlier pages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BacklogPage {
+    pub download: u64,
+    /// The exclusive end of the part of the range that the page covers.
+    pub until: SyncBound,
+    /// At most this many transactions follow.
+    pub count: u32,
 }
 
 /// One range and the sender's summary of it.

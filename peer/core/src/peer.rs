@@ -297,6 +297,14 @@ impl Peer {
             Input::LookedUp { op, held } => {
                 dissemination.looked_up(op, &held, &mut membership.network(links, ctx));
             }
+            Input::RangesSummarized { op, views } if sync.pages.operations.contains(op) => {
+                if let Some(link) = sync.pages.queue_page(op, views, links) {
+                    dissemination.send_bulk(link, &mut membership.network(links, ctx));
+                }
+            }
+            Input::RangesSummarized { op, views } if sync.downloads.operations.contains(op) => {
+                sync.downloads.request_page(op, views, &mut sync.schedule, links, ctx);
+            }
             Input::RangesSummarized { op, views } => sync.inspected(op, views, dissemination, links, ctx),
             Input::Expired { op, result } => durability.retention.expired(op, result, ctx),
             Input::LastNumbersRead { op, numbers } => registers.report_last_numbers(op, numbers, links, ctx),

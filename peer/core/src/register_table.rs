@@ -94,6 +94,8 @@ pub(crate) struct Register {
     /// See [`Declarations::lacks_proof`].
     pub(crate) lacks_proof: bool,
     pub(crate) digest: u64,
+    /// The intervals of reconciliation since anything happened that another member may have missed.
+    pub(crate) quiet_intervals: u32,
     pub(crate) members: HolderSet,
     /// See [`RegisterUpdate::last_valid`].
     last_valid: Arc<[(PeerId, TransactionNumber)]>,
@@ -332,6 +334,17 @@ impl RegisterTable {
     pub(crate) fn note_stored(&mut self, private: Option<RegisterId>) {
         if let Some(register) = private.and_then(|id| self.get_mut(&id)) {
             register.has_transactions = true;
+            // With two members, the other one has sent the transaction, or the outbox keeps it until that one has it.
+            if register.members.len() > 2 {
+                register.quiet_intervals = 0;
+            }
+        }
+    }
+
+    /// Counts an interval of reconciliation.
+    pub(crate) fn note_interval(&mut self) {
+        for register in self.by_id.values_mut() {
+            register.quiet_intervals = register.quiet_intervals.saturating_add(1);
         }
     }
 
@@ -538,6 +551,7 @@ impl RegisterTable {
             is_member,
             reports: PendingRemovals::default().carried_over(declaration).encode(declaration),
             was_writer: false,
+            quiet_intervals: 0,
             has_transactions: false,
             is_caught_up: false,
             conflict: None,

@@ -28,6 +28,11 @@ impl Time {
         Self(self.0 - self.0 % step.as_micros() as u64)
     }
 
+    /// The point that is this much earlier, or the clock's start.
+    pub(crate) const fn before(self, earlier: Duration) -> Self {
+        Self(self.0.saturating_sub(earlier.as_micros() as u64))
+    }
+
     /// How long after `earlier` this is; zero if it is not later.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
@@ -325,6 +330,8 @@ pub mod bounds {
     /// Frames of id lists requested at once, and the most that answer one `Sync`. Four list as many transactions as arrive in half
     /// a second with a fast disk.
     pub const SYNC_LISTS_MAX: u32 = 4;
+    /// Transactions that one request for a page of a backlog leaves out.
+    pub const BACKLOG_HELD_MAX: usize = 6144;
     /// Registers in one `RegisterList` or `RegisterDeclarations`, and open registers that a partial peer holds.
     pub const REGISTERS_PER_FRAME_MAX: usize = 1024;
     /// Sums in one `RegisterDigest`: one for each value of an id's first byte.

@@ -65,6 +65,8 @@ pub struct StatusView {
     pub outbox: u64,
     /// The part of `outbox` that is in open registers, as far as it is tracked in memory.
     pub outbox_open: u64,
+    /// The backlogs that this peer is sending.
+    pub backlogs: Vec<BacklogView>,
     /// Since this start one round of reconciliation has ended with nothing missing here, or no other peer is known.
     pub caught_up: bool,
     /// The drain that was asked for.
@@ -86,6 +88,22 @@ pub struct StatusView {
     pub registers: RegisterCounts,
     /// The private registers whose declarations this peer refuses.
     pub refused_registers: Vec<RefusedRegister>,
+}
+
+/// Transactions that wait for the line to one peer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BacklogView {
+    pub link: LinkId,
+    /// SPIFFE URI of the receiver.
+    pub uri: String,
+    /// About how many are left.
+    pub transactions: u64,
+    /// At the present rate.
+    pub time_left: Duration,
+    /// The receiver has confirmed a part of it lately.
+    pub is_moving: bool,
+    /// The bytes on the wire, which only the driver can fill in.
+    pub bytes_per_second: u64,
 }
 
 /// A private register whose declarations other peers offer and this peer refuses.
@@ -234,6 +252,8 @@ pub struct OutboxView {
     pub undeliverable: String,
     /// The transaction is back in the outbox because this peer was removed as a writer. Discarding it deletes it.
     pub is_returned: bool,
+    /// A backlog is moving to a peer that may store the transaction, and nothing else is known to stop it.
+    pub is_on_its_way: bool,
     /// The full name of its register, if that is private.
     pub private: Option<String>,
 }

@@ -232,6 +232,7 @@ impl Reader {
             return Some(ReaderOutput::Deliver(Event::Erasure(erasure)));
         }
         self.replica = self.cursor.as_ref().and_then(|name| store.replica(name));
+        self.feed.hold(|origin| store.awaits_backlog(origin), now);
         Some(match self.feed.next_step(head, now) {
             FeedStep::CaughtUp(position) => ReaderOutput::Deliver(Event::CaughtUp(position)),
             FeedStep::Wait(until) => ReaderOutput::Wait(until),

@@ -12,7 +12,7 @@ use sorcha_peer_core::failover::{
     CursorChange, CursorReplica, Numbered, Replicas, ReplicatedCursor, Selection,
 };
 use sorcha_peer_core::register::RegisterId;
-use sorcha_peer_core::types::{TxId, WallTime};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
 use crate::removed_ranges::RemovedRanges;
 
@@ -22,6 +22,10 @@ pub trait StoreView {
     fn head(&self) -> u64;
     /// Whether the peer holds only some open registers, so that it never sees all numbers of an origin.
     fn is_partial(&self) -> bool;
+    /// Whether earlier transactions of an origin are on their way to the store.
+    fn awaits_backlog(&self, _origin: &PeerId) -> bool {
+        false
+    }
     /// How many cursors the store can have.
     fn cursors_max(&self) -> usize;
     fn cursor_names(&self) -> Result<Vec<String>, StoreFault>;

@@ -22,6 +22,7 @@
 pub mod absences;
 pub mod admin_log;
 pub mod assembly;
+pub mod awaited_origins;
 pub mod bans;
 pub mod certificates;
 pub mod driver;

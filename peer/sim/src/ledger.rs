@@ -59,7 +59,9 @@ impl Kind {
             Message::RecordsRequest { .. } | Message::Records { .. } | Message::Missed { .. } => {
                 Self::Records
             }
-            Message::Sync(_) | Message::HoldsRequest { .. } | Message::Holds { .. } => Self::Sync,
+            Message::Sync(_) | Message::Backlog(_) | Message::HoldsRequest { .. } | Message::Holds { .. } => {
+                Self::Sync
+            }
             Message::RegisterDigest { .. }
             | Message::RegisterList { .. }
             | Message::RegisterDeclarations { .. }

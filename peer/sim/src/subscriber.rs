@@ -127,6 +127,11 @@ impl Subscriber {
         self.waits_until.is_some()
     }
 
+    /// See [`Feed::hold`].
+    pub(crate) fn hold(&mut self, is_awaited: impl Fn(&PeerId) -> bool, now: Now) {
+        self.feed.hold(is_awaited, now.time);
+    }
+
     /// Returns all events that are due now.
     pub(crate) fn read_events(&mut self, store: &Store, now: Now) -> Vec<SubscriberEvent> {
         let ignores_order = self.injected == Some(InjectedFault::OrderIgnored);

@@ -82,6 +82,9 @@ async fn show_peer(options: &GlobalOptions, check: bool, console: &mut Console<'
         } else {
             problems::print_unknown(console, &status.name, "because this peer does not report problems")?;
         }
+        for backlog in &status.backlogs {
+            writeln!(console.out, "  {}", sorcha_client::backlog::describe(backlog))?;
+        }
         writeln!(console.out)?;
         print_details(options, &client, status, console).await?;
     } else {

@@ -12,17 +12,17 @@ use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord
 use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{
-    Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, PingNotice, Push, Sync, SyncBound,
-    SyncContent, SyncRange,
+    BacklogMessage, BacklogPage, BacklogRequest, Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message,
+    Missing, PingNotice, Push, Sync, SyncBound, SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::{Codings, Payload};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::site::{SITES_MAX, SiteId};
 use sorcha_peer_core::types::bounds::{
-    ADDRESS_BYTES_MAX, BODY_BYTES_MAX, CERTIFICATE_BYTES_MAX, CHUNK_BYTES, CHUNKS_PER_REQUEST_MAX,
-    DETAIL_BYTES_MAX, FRAME_BYTES_MAX, HEADER_BYTES_MAX, IDS_PER_FRAME_MAX, LABEL_BYTES_MAX,
-    MISSED_PER_FRAME_MAX, NETWORK_BYTES_MAX, OFFER_BYTES_MAX, PART_BITS_MAX, PROOF_HASHES_MAX,
-    PUSH_BODY_BYTES_MAX, RECORD_ADDRESSES_MAX, RECORD_BYTES_MAX, RECORD_MARKS_MAX,
+    ADDRESS_BYTES_MAX, BACKLOG_HELD_MAX, BODY_BYTES_MAX, CERTIFICATE_BYTES_MAX, CHUNK_BYTES,
+    CHUNKS_PER_REQUEST_MAX, DETAIL_BYTES_MAX, FRAME_BYTES_MAX, HEADER_BYTES_MAX, IDS_PER_FRAME_MAX,
+    LABEL_BYTES_MAX, MISSED_PER_FRAME_MAX, NETWORK_BYTES_MAX, OFFER_BYTES_MAX, PART_BITS_MAX,
+    PROOF_HASHES_MAX, PUSH_BODY_BYTES_MAX, RECORD_ADDRESSES_MAX, RECORD_BYTES_MAX, RECORD_MARKS_MAX,
     RECORD_SIGNATURE_BYTES_MAX, RECORDS_PER_FRAME_MAX, REGISTER_BYTES_MAX, ROWS_MAX, SHORT_IDS_PER_FRAME_MAX,
     SIGNATURE_BYTES_MAX, SYNC_IDS_MAX, SYNC_RANGES_MAX, URI_BYTES_MAX,
 };
@@ -338,6 +338,9 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
             };
             Message::Missed { peers: missed.peers.into_iter().map(missing).collect::<Result<_, _>>()? }
         }
+        Body::Backlog(v1::Backlog { step }) => {
+            step.map(backlog).transpose()?.map_or(Message::Unknown, Message::Backlog)
+        }
         Body::Sync(sync) => Message::Sync(self::sync(sync)?),
         Body::RegisterDigest(digest) => registers::read_digest(digest)?,
         Body::RegisterList(list) => registers::read_list(&list)?,
@@ -389,6 +392,7 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         erasures: Extension::ErasureExchange.is_in(&hello.extensions),
         removal_reports: Extension::RemovalReports.is_in(&hello.extensions),
         traversal: Extension::Traversal.is_in(&hello.extensions),
+        backlog_pages: Extension::Backlog.is_in(&hello.extensions),
         quiet: hello.quiet,
     })
 }
@@ -423,14 +427,46 @@ fn sync(sync: v1::Sync) -> Result<Sync, FrameError> {
     })
 }
 
+fn backlog(step: v1::backlog::Step) -> Result<BacklogMessage, FrameError> {
+    use v1::backlog::Step;
+    Ok(match step {
+        Step::Request(request) => {
+            let lower = bound("backlog.request.lower", request.lower)?;
+            let upper = bound("backlog.request.upper", request.upper)?;
+            check_order("backlog.request", lower, upper)?;
+            let held = list("backlog.request.held", &request.held, BACKLOG_HELD_MAX)?;
+            BacklogMessage::Request(Box::new(BacklogRequest {
+                download: request.download,
+                scope: registers::read_scope(request.scope)?,
+                floor: WallTime::from_unix_ms(request.floor_unix_ms),
+                lower,
+                upper,
+                held: held.into_iter().map(u64::from_be_bytes).collect(),
+                held_later: request.held_later,
+            }))
+        }
+        Step::Page(page) => BacklogMessage::Page(BacklogPage {
+            download: page.download,
+            until: bound("backlog.page.until", page.until)?,
+            count: page.count,
+        }),
+        Step::Cancel(scope) => BacklogMessage::Cancel(registers::read_scope(scope)?),
+    })
+}
+
+fn check_order(field: &'static str, lower: SyncBound, upper: SyncBound) -> Result<(), FrameError> {
+    if lower <= upper {
+        return Ok(());
+    }
+    let actual = format!("{}..{}", lower.published.as_unix_ms(), upper.published.as_unix_ms());
+    Err(FrameError::invalid(field, actual, "lower comes before upper"))
+}
+
 fn range(range: v1::SyncRange) -> Result<SyncRange, FrameError> {
     use v1::sync_range::Content;
     let lower = bound("sync.ranges.lower", range.lower)?;
     let upper = bound("sync.ranges.upper", range.upper)?;
-    if lower > upper {
-        let actual = format!("{}..{}", lower.published.as_unix_ms(), upper.published.as_unix_ms());
-        return Err(FrameError::invalid("sync.ranges", actual, "lower comes before upper"));
-    }
+    check_order("sync.ranges", lower, upper)?;
     let content = match range.content {
         // A content kind of a later version: treat the range as different, so that it is compared by the kinds that this one knows.
         None => SyncContent::Fingerprint(Fingerprint::UNEQUAL),

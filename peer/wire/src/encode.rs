@@ -5,7 +5,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::envelope::{Carried, Header, Record, SignedRecord};
 use sorcha_peer_core::message::{
-    Frame, GoodbyeReason, Message, Missing, PingNotice, Push, Sync, SyncBound, SyncContent, SyncRange,
+    BacklogMessage, Frame, GoodbyeReason, Message, Missing, PingNotice, Push, Sync, SyncBound, SyncContent,
+    SyncRange,
 };
 use sorcha_peer_core::payload::{Coding, Payload};
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
@@ -173,6 +174,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 (Extension::ErasureExchange, hello.erasures),
                 (Extension::RemovalReports, hello.removal_reports),
                 (Extension::Traversal, hello.traversal),
+                (Extension::Backlog, hello.backlog_pages),
             ]),
             chosen: match &hello.holds {
                 Some(OpenRegisters::Chosen(ids)) => Some(v1::ChosenRegisters {
@@ -249,6 +251,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
             };
             Body::Missed(v1::Missed { peers: peers.iter().map(missed).collect() })
         }
+        Message::Backlog(message) => Body::Backlog(backlog(message)),
         Message::Sync(sync) => Body::Sync(sync_body(sync)),
         Message::RegisterDigest { sums } => Body::RegisterDigest(v1::RegisterDigest { sums: sums.clone() }),
         Message::RegisterList { ids, entries } => Body::RegisterList(v1::RegisterList {
@@ -287,6 +290,28 @@ fn sync_body(sync: &Sync) -> v1::Sync {
         opening: sync.opening,
         partial: sync.partial,
     }
+}
+
+fn backlog(message: &BacklogMessage) -> v1::Backlog {
+    use v1::backlog::Step;
+    let step = match message {
+        BacklogMessage::Request(request) => Step::Request(v1::BacklogRequest {
+            download: request.download,
+            scope: registers::scope(request.scope).into(),
+            floor_unix_ms: request.floor.as_unix_ms(),
+            lower: Some(bound(&request.lower)),
+            upper: Some(bound(&request.upper)),
+            held: request.held.iter().flat_map(|prefix| prefix.to_be_bytes()).collect(),
+            held_later: request.held_later,
+        }),
+        BacklogMessage::Page(page) => Step::Page(v1::BacklogPage {
+            download: page.download,
+            until: Some(bound(&page.until)),
+            count: page.count,
+        }),
+        BacklogMessage::Cancel(scope) => Step::Cancel(registers::scope(*scope).into()),
+    };
+    v1::Backlog { step: Some(step) }
 }
 
 fn range(range: &SyncRange) -> v1::SyncRange {

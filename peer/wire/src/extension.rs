@@ -18,6 +18,8 @@ pub enum Extension {
     PushGroup,
     /// The progress of cursors, for failover.
     CursorExchange,
+    /// The download of a backlog by pages.
+    Backlog,
     /// Erasures and their confirmations.
     ErasureExchange,
     /// What a member holds of a removed writer.
@@ -41,6 +43,7 @@ impl Extension {
             Self::WitnessedDeclarations => &[40],
             Self::PushGroup => &[41],
             Self::CursorExchange => &[42],
+            Self::Backlog => &[48],
             Self::ErasureExchange => &[43],
             Self::RemovalReports => &[44],
             Self::Traversal => &[45],

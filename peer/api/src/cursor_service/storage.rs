@@ -198,6 +198,10 @@ fn after(position: u64) -> CursorState {
 }
 
 impl StoreView for CursorStorage {
+    fn awaits_backlog(&self, origin: &PeerId) -> bool {
+        self.0.awaited_origins.contains(origin)
+    }
+
     fn head(&self) -> u64 {
         *self.0.store().head().borrow()
     }

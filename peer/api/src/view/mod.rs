@@ -110,6 +110,17 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         store_fault: view.store_fault.clone().unwrap_or_default(),
         position: *node.store().head().borrow(),
         outbox: view.outbox,
+        backlogs: view
+            .backlogs
+            .iter()
+            .map(|backlog| v1::OutgoingBacklog {
+                peer: sorcha_text::peer_name(&backlog.uri, &identity.uri).to_owned(),
+                transactions: backlog.transactions,
+                bits_per_second: 8 * backlog.bytes_per_second,
+                time_left_ms: backlog.time_left.as_millis() as u64,
+                moving: backlog.is_moving,
+            })
+            .collect(),
         caught_up: view.caught_up,
         store_live_bytes: stats.live_bytes,
         room: Some(v1::StoreRoom {

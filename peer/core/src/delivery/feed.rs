@@ -120,6 +120,11 @@ impl Feed {
         self.window_begin = if self.read_to == 0 { WallTime::default() } else { earliest.unwrap_or(now) };
     }
 
+    /// Prolongs the waits for the origins in [`awaited_origins`](crate::peer::Views::awaited_origins). Call it before each step.
+    pub fn hold(&mut self, is_awaited: impl Fn(&PeerId) -> bool, now: Time) {
+        self.order.hold(is_awaited, now);
+    }
+
     /// The next step, given that the store holds transactions up to `head`.
     pub fn next_step(&mut self, head: u64, now: Time) -> FeedStep {
         let is_waiting = self.order.lowest_waiting().is_some_and(|lowest| lowest <= self.held_at_start);

@@ -16,6 +16,8 @@
 //! brings older ones. When the wait ends, the missing sequences are reported as a gap. Those that still arrive are delivered and marked as
 //! late, so nothing is lost.
 //!
+//! A transaction that has overtaken its origin's backlog waits for as long as that backlog is on its way.
+//!
 //! The next sequence of a stream is unknown before its first transaction, and after positions that retention has removed. The stream
 //! then begins with the lowest sequence at hand.
 
@@ -29,6 +31,10 @@ use crate::types::{PeerId, Time};
 
 /// How long a transaction waits for its predecessors after its arrival. Reconciliation runs every 10 s.
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(10);
+/// How long the first transaction of an incarnation waits for a sign that the previous one has a backlog. Guess.
+const INCARNATION_WAIT: Duration = Duration::from_millis(500);
+/// How often a waiting stream asks whether its backlog is still on its way. Guess.
+const HOLD_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Positions read after a waiting transaction before its predecessors are given up. Guess: reordering in the store is local.
 pub(super) const READ_AHEAD_MAX: u64 = 4096;
 /// The same during reconciliation: after an outage several peers each send their own transactions first. Guess.
@@ -109,6 +115,8 @@ struct Waiting {
     /// `READ_AHEAD_MAX` counts from here: the position, plus later positions that the log skipped at a restart.
     counted_from: u64,
     until: Time,
+    /// It begins an incarnation, and may have overtaken the backlog of the previous one.
+    has_overtaken: bool,
 }
 
 /// One stream.
@@ -122,6 +130,13 @@ struct StreamQueue {
     /// Position from which `next` was learned; 0 if it is unknown.
     learned_at: u64,
     waiting: BTreeMap<Number, Waiting>,
+    /// The last position that continued the stream while later transactions waited, and until when those wait for the next one.
+    advanced_at: u64,
+    advances_until: Time,
+    /// Until then, the peer says that earlier transactions of the origin are on their way.
+    held_until: Time,
+    /// The last transaction in order came by reconciliation, so the end of its incarnation may still follow.
+    is_catching_up: bool,
 }
 
 impl StreamQueue {
@@ -150,7 +165,7 @@ impl StreamQueue {
         while let Some(first) = self.waiting.first_entry() {
             let (incarnation, sequence) = *first.key();
             let is_next = (incarnation, sequence) <= (self.incarnation, self.next)
-                || incarnation > self.incarnation && sequence == 1;
+                || incarnation > self.incarnation && sequence == 1 && !first.get().has_overtaken;
             if !is_next {
                 break;
             }
@@ -237,15 +252,33 @@ impl StreamOrder {
         self.reconciles_until = self.reconciles_until.max(until);
     }
 
+    /// Keeps the streams of the origins waiting whose earlier transactions are on their way.
+    pub(super) fn hold(&mut self, is_awaited: impl Fn(&PeerId) -> bool, now: Time) {
+        if self.waiting == 0 {
+            return;
+        }
+        for ((origin, _), queue) in &mut self.streams {
+            if !queue.waiting.is_empty() && is_awaited(origin) {
+                queue.held_until = now + HOLD_CHECK_INTERVAL;
+            }
+        }
+    }
+
     /// Until when a transaction waits for its predecessors.
-    fn end_of_wait(&self, waiting: &Waiting) -> Time {
-        waiting.until.max(self.reconciles_until.min(waiting.until + CATCHING_UP_WAIT_MAX))
+    fn end_of_wait(&self, queue: &StreamQueue, waiting: &Waiting) -> Time {
+        let own = waiting.until.max(queue.held_until);
+        // No number shows that anything is missing before a new incarnation.
+        if waiting.has_overtaken {
+            return own;
+        }
+        own.max(queue.advances_until).max(self.reconciles_until.min(waiting.until + CATCHING_UP_WAIT_MAX))
     }
 
     /// Whether so many positions were read after it that its predecessors are not expected any more.
-    fn is_far_behind(&self, waiting: &Waiting, read_to: u64) -> bool {
-        let last = self.reconciled_to.max(waiting.counted_from);
-        last + READ_AHEAD_MAX <= read_to || waiting.counted_from + READ_AHEAD_CATCHING_UP_MAX <= read_to
+    fn is_far_behind(&self, queue: &StreamQueue, waiting: &Waiting, read_to: u64) -> bool {
+        let from = waiting.counted_from.max(queue.advanced_at);
+        self.reconciled_to.max(from) + READ_AHEAD_MAX <= read_to
+            || from + READ_AHEAD_CATCHING_UP_MAX <= read_to
     }
 
     /// The next `count` positions were never assigned.
@@ -274,6 +307,8 @@ impl StreamOrder {
         let Some((stream, number)) = locate(header, is_by_register) else {
             return vec![FeedItem::Transaction { position, late: false }];
         };
+        let is_reconciled = self.reconciled_to == position;
+        let is_in_backlog = until <= self.reconciles_until + CATCHING_UP_WAIT_MAX;
         let upcoming = self.upcoming.remove(&stream);
         let expects_sequence_one = is_from_first && removed_to == 0 && !self.has_evicted;
         let queue = self.queue(stream, &header.register);
@@ -294,12 +329,25 @@ impl StreamOrder {
             }
             queue.learned_at = position;
         }
-        let waiting = Waiting { position, skipped_to: None, counted_from: position, until };
+        let has_overtaken = queue.is_catching_up
+            && is_in_backlog
+            && !is_reconciled
+            && number.0 > queue.incarnation
+            && number.1 == 1;
+        let own_until =
+            if has_overtaken { (until + INCARNATION_WAIT).before(PREDECESSOR_WAIT) } else { until };
+        let waiting =
+            Waiting { position, skipped_to: None, counted_from: position, until: own_until, has_overtaken };
         let replaced = queue.waiting.insert(number, waiting);
         // Only a faulty origin gives two transactions one number. The first is delivered at once, so that neither is lost.
         let first = replaced.as_ref().filter(|first| first.skipped_to.is_none());
         items.extend(first.map(|first| FeedItem::Transaction { position: first.position, late: false }));
         let released = queue.release(&mut items);
+        if released > 0 {
+            queue.advanced_at = position;
+            queue.advances_until = until;
+            queue.is_catching_up = is_reconciled;
+        }
         self.waiting = self.waiting + usize::from(replaced.is_none()) - released;
         while self.waiting > WAITING_MAX {
             self.skip_missing_of_oldest(&mut items);
@@ -329,9 +377,16 @@ impl StreamOrder {
             items.extend(queue.continue_at_lowest(run.origin, at_hand));
             queue.learned_at = from;
         }
-        queue
-            .waiting
-            .insert(number, Waiting { position: to, skipped_to: Some(run.to), counted_from: to, until: now });
+        queue.waiting.insert(
+            number,
+            Waiting {
+                position: to,
+                skipped_to: Some(run.to),
+                counted_from: to,
+                until: now,
+                has_overtaken: false,
+            },
+        );
         let released = queue.release(&mut items);
         self.waiting = self.waiting + 1 - released;
         while self.waiting > WAITING_MAX {
@@ -344,10 +399,15 @@ impl StreamOrder {
     pub(super) fn take_overdue(&mut self, read_to: u64, is_read: bool, now: Time) -> Vec<FeedItem> {
         let mut items = Vec::new();
         while self.waiting > 0 {
-            let is_due = |waiting: &Waiting| {
-                self.is_far_behind(waiting, read_to) || is_read && self.end_of_wait(waiting) <= now
+            let is_due = |queue: &StreamQueue| {
+                queue.held_until <= now
+                    && (is_read || queue.advanced_at < read_to)
+                    && queue.waiting.values().any(|waiting| {
+                        self.is_far_behind(queue, waiting, read_to)
+                            || is_read && self.end_of_wait(queue, waiting) <= now
+                    })
             };
-            let found = self.streams.iter().find(|(_, queue)| queue.waiting.values().any(is_due));
+            let found = self.streams.iter().find(|(_, queue)| is_due(queue));
             let Some(stream) = found.map(|(stream, _)| *stream) else { break };
             self.skip_missing(stream, &mut items);
         }
@@ -356,18 +416,21 @@ impl StreamOrder {
 
     /// When the first waiting transaction has waited long enough.
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.all_waiting().map(|waiting| self.end_of_wait(waiting)).min()
+        self.all_waiting().map(|(queue, waiting)| self.end_of_wait(queue, waiting)).min()
     }
 
     /// The lowest position that waits.
     pub(super) fn lowest_waiting(&self) -> Option<u64> {
-        self.all_waiting().map(|waiting| waiting.position).min()
+        self.all_waiting().map(|(_, waiting)| waiting.position).min()
     }
 
-    fn all_waiting(&self) -> impl Iterator<Item = &Waiting> {
+    fn all_waiting(&self) -> impl Iterator<Item = (&StreamQueue, &Waiting)> {
         // Most of the time nothing waits, and there may be many streams.
         let streams = if self.waiting == 0 { None } else { Some(self.streams.values()) };
-        streams.into_iter().flatten().flat_map(|queue| queue.waiting.values())
+        streams
+            .into_iter()
+            .flatten()
+            .flat_map(|queue| queue.waiting.values().map(move |waiting| (queue, waiting)))
     }
 
     fn queue(&mut self, stream: Stream, register: &str) -> &mut StreamQueue {

@@ -126,10 +126,16 @@ impl Dissemination {
         self.receiver.record_own_sequence(envelope);
     }
 
-    /// Pushes a transaction of this peer.
-    pub(crate) fn publish(&mut self, envelope: &Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
+    /// Pushes a transaction of this peer. `is_awaited`: its submitter waits for other peers to store it.
+    pub(crate) fn publish(
+        &mut self,
+        envelope: &Arc<Envelope>,
+        body: Option<Payload>,
+        is_awaited: bool,
+        net: &mut Network<'_>,
+    ) {
         let (tables, sender, _) = &mut self.split();
-        let went_to_all = sender.publish(Arc::clone(envelope), body, tables, net);
+        let went_to_all = sender.publish(Arc::clone(envelope), body, is_awaited, tables, net);
         self.announcer.announce_own(envelope, net);
         if went_to_all {
             self.announcer.send_early_if_many(net.ctx);

@@ -334,6 +334,16 @@ impl Holders {
         })
     }
 
+    /// The transactions that callers wait for, beginning with the latest caller.
+    pub(crate) fn newest_awaited(&self) -> impl Iterator<Item = TxId> {
+        self.waits.values().rev().map(|wait| wait.id)
+    }
+
+    /// Whether the question that is due about a transaction is not the first.
+    pub(crate) fn is_asked_again(&self, id: &TxId) -> bool {
+        self.known.get(id).is_some_and(|entry| entry.asked > 1)
+    }
+
     /// Whether `peer` is known to hold the transaction.
     pub(crate) fn is_held_by(&self, id: &TxId, peer: &PeerId) -> bool {
         self.known.get(id).is_some_and(|entry| entry.peers.contains(&peer.prefix()))

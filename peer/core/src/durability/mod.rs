@@ -7,10 +7,12 @@
 //! A floor is the publication time before which a peer keeps and accepts nothing. Outbox transactions older than that are republished:
 //! signed again with a new time. A round is one reconciliation, in which two peers compare their stores.
 
+mod backlogs;
 mod coverage;
 mod drain;
 mod hand_over;
 mod holders;
+mod obstacle;
 mod outbox;
 mod overload;
 mod partners;
@@ -23,6 +25,7 @@ use std::time::Duration;
 
 use rand::seq::SliceRandom;
 
+pub(crate) use self::backlogs::view_backlog;
 pub(crate) use self::coverage::Coverage;
 use self::drain::Drain;
 use self::hand_over::HandOver;
@@ -51,6 +54,9 @@ const OUTBOX_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// If at least this many small transactions are accepted together, and at least as many as there are linked peers, each link is asked
 /// only about the last one pushed to it. Guess: with fewer, nothing is saved.
 const LARGE_GROUP_MIN: usize = 8;
+
+/// Awaited transactions that overtake the backlog on a new link. Guess: the sales of a few tills during a short outage.
+const AWAITED_PUSHED_MAX: usize = 16;
 
 /// Why a pending request to the driver (a store access or a signature) was made.
 #[derive(Debug)]
@@ -131,8 +137,35 @@ impl Durability {
             .filter(|_| submit.holders_wanted > 0)
     }
 
+    /// Handles a new link. If it is the first to a holder of a register, the start of that register's backlog is pushed at once. A
+    /// subscriber that gets a new transaction first would not know that it has to wait for earlier ones. The transactions that
+    /// callers wait for are pushed too, because they may have been lost with the last link.
+    pub(crate) fn link_ready(&mut self, link: LinkId, links: &Links, ctx: &mut Context) {
+        self.wake_for_outbox(ctx);
+        let floors = |private| {
+            let holders =
+                links.active().filter(|session| session.capabilities.keeps && session.may_know(private, ctx));
+            let is_first = holders.map(|session| session.link).eq([link]);
+            floor_at(private, retention::coming_floor(ctx.now.wall, ctx), ctx.now.wall, ctx)
+                .filter(|_| is_first)
+        };
+        for id in self
+            .outbox
+            .first_to_push(self.holders.newest_awaited().take(AWAITED_PUSHED_MAX), floors)
+            .into_iter()
+            .take(IDS_PER_FRAME_MAX)
+        {
+            self.load_to_push(id, ctx);
+        }
+    }
+
+    fn load_to_push(&mut self, id: TxId, ctx: &mut Context) {
+        let op = self.operations.begin(DurabilityOperation::Retry, ctx);
+        ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
+    }
+
     /// Sets when to ask about the outbox next.
-    pub(crate) fn wake_for_outbox(&self, ctx: &mut Context) {
+    fn wake_for_outbox(&self, ctx: &mut Context) {
         ctx.wake_at(Timer::Outbox, self.outbox.next());
     }
 
@@ -342,6 +375,7 @@ impl Durability {
             }
         }
         for (id, more) in self.holders.due(round_trip, ctx.now.time) {
+            let is_repeat = self.holders.is_asked_again(&id);
             let private = match self.holders.presence(&id) {
                 Some(StoredAs::Open) => None,
                 Some(StoredAs::Private(register)) => Some(register),
@@ -351,6 +385,7 @@ impl Durability {
                 session.capabilities.keeps
                     && session.may_know(private, ctx)
                     && !self.holders.is_held_by(&id, &session.peer.id)
+                    && !(is_repeat && session.line.is_slow() && session.is_under_way(&id))
             };
             let open = links.active().filter(open);
             let mut open: Vec<(bool, LinkId, FailureDomains)> =
@@ -388,6 +423,7 @@ impl Durability {
         }
         let due = self.outbox.due(ctx.now.time);
         let mut questions: BTreeMap<PeerId, Vec<TxId>> = BTreeMap::new();
+        let mut is_any_draining = false;
         let has_full_holder =
             links.active().any(|session| session.capabilities.keeps && holds_all_open(session, ctx));
         for (private, ids) in due.iter().filter(|(_, ids)| !ids.is_empty()) {
@@ -395,18 +431,29 @@ impl Durability {
                 None => session.capabilities.keeps && (!has_full_holder || holds_all_open(session, ctx)),
                 Some(_) => session.capabilities.keeps && session.may_know(*private, ctx),
             };
-            if let Some(session) = choose_link(may_hold, links, ctx) {
+            // What is merely queued is not asked about. Its acknowledgement will take it out of the outbox.
+            let is_idle = |session: &Session, ctx: &Context| {
+                !session.is_sending_backlog(ctx.now.time) && !session.is_queueing(ctx.now.time)
+            };
+            let is_draining = links.active().any(|session| may_hold(session, ctx) && !is_idle(session, ctx));
+            if let Some(session) =
+                choose_link(|session, ctx| may_hold(session, ctx) && is_idle(session, ctx), links, ctx)
+            {
                 let asked = questions.entry(session.peer.id).or_default();
-                asked.extend(ids.iter().take(IDS_PER_FRAME_MAX - asked.len()));
+                asked.extend(ids.iter().take(session.line.list_ids(IDS_PER_FRAME_MAX) - asked.len()));
             }
+            is_any_draining |= is_draining;
         }
         for (peer, ids) in &questions {
             if let Some(link) = links.active_link_to(peer).map(|session| session.link) {
-                links.send(link, SendPriority::Bulk, Message::HoldsRequest { ids: ids.clone() }, ctx);
+                links.send_list(link, Message::HoldsRequest { ids: ids.clone() }, ids.len(), ctx);
             }
         }
         self.hasten_republishing(&questions, members, links, ctx);
-        if !questions.is_empty() || due.iter().any(|(private, _)| private.is_some()) {
+        if is_any_draining {
+            // Other peers cannot have yet what is still queued, so their answers are no denials.
+            self.outbox.asked(BTreeMap::new(), ctx.now.time);
+        } else if !questions.is_empty() || due.iter().any(|(private, _)| private.is_some()) {
             self.outbox.asked(questions, ctx.now.time);
         } else if !due.is_empty() {
             // The timer is set when the next link is established.
@@ -481,8 +528,7 @@ impl Durability {
     pub(crate) fn retry_outbox(&mut self, ids: &[TxId], ctx: &mut Context) {
         for id in ids.iter().take(IDS_PER_FRAME_MAX) {
             if self.outbox.retry(id) {
-                let op = self.operations.begin(DurabilityOperation::Retry, ctx);
-                ctx.output(Output::Load { op, id: *id, what: LoadWhat::Envelope });
+                self.load_to_push(*id, ctx);
             }
         }
     }

@@ -12,11 +12,12 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::obstacle::Obstacle;
 use crate::context::Context;
 use crate::envelope::SyncKey;
 use crate::event::{OutboxItem, OutboxList};
-use crate::register::{RegisterId, Role};
-use crate::register_table::Register;
+use crate::register::RegisterId;
+
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUBLISHED_AHEAD_MS_MAX};
 use crate::types::{Now, PeerId, Time, TxId, WallTime};
 use crate::view::{OutboxView, Size};
@@ -43,6 +44,8 @@ const UNDELIVERABLE_AFTER: Duration = Duration::from_secs(60);
 struct OutboxEntry {
     at: Time,
     published: WallTime,
+    /// `published` before any republishing, which gives its place in the order.
+    first_published: WallTime,
     /// See [`OutboxItem`].
     private: Option<RegisterId>,
     is_returned: bool,
@@ -70,9 +73,8 @@ enum StopStage {
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     followed: BTreeMap<TxId, OutboxEntry>,
-    by_age: BTreeSet<(Time, TxId)>,
-    /// As `by_age`, for each private register; `None`: all open registers.
-    by_register: BTreeMap<Option<RegisterId>, BTreeSet<(Time, TxId)>>,
+    /// The entries of each private register, oldest first; `None`: all open registers.
+    by_register: BTreeMap<Option<RegisterId>, BTreeSet<(Time, SyncKey)>>,
     /// Entries in the store's list that are not tracked in memory.
     beyond: u64,
     /// A request for the store's list is pending.
@@ -107,47 +109,15 @@ impl OutboxEntry {
         floors(self.private).filter(|_| !self.is_returned).map(|floor| self.published >= floor)
     }
 
-    /// Why no other peer will take it; empty while it waits for links or is in flight.
-    fn problem(&self, now: Now, ctx: &Context) -> String {
-        let register = self.private.map(|id| ctx.registers.get(&id));
-
-        let is_cut_off = self.is_returned || register.flatten().is_some_and(|register| !register.is_member);
-        let declaration = register.flatten().filter(|_| is_cut_off).map(Register::declaration);
-        if let Some(declaration) = &declaration
-            && let Some(removal) = declaration.writer_removal(&ctx.uri)
-        {
-            let advice = if declaration.pending_removal(&ctx.uri).is_some() {
-                "and it stays valid only if a member had stored it: if `sorcha-peer get` finds it at no member, have the peer added again, or submit it elsewhere and discard it here"
-            } else if self.is_returned {
-                "before the members had accepted it: have the peer added again, or submit it elsewhere and discard it here"
-            } else {
-                "before a member had confirmed it: if no member holds it, have the peer added again or submit it elsewhere"
-            };
-            let (by, name, number) = (&removal.by, &declaration.name, removal.number);
-            format!(
-                "{by} removed this peer as a writer of register {name} in version {number} of its member list, {advice}"
-            )
-        } else if let Some(declaration) = declaration.filter(|it| !it.has(&ctx.uri, Role::Writer)) {
-            format!(
-                "the owner that made this peer a writer of register {} was removed at the same time, which removed this peer as a writer: have the peer added again, or submit it elsewhere and discard it here",
-                declaration.name
-            )
-        } else if register.is_some_and(|register| register.is_none()) {
-            "its register was replaced by another of the same name: submit it again, and discard it here"
-                .to_owned()
-        } else if register.flatten().is_some_and(|register| register.members.len() == 1) {
-            "its register has no other member: add one".to_owned()
-        } else if self.is_stuck(now.time) && !self.held_back_for(now.wall).is_zero() {
-            "it is dated more than 5 minutes ahead of this clock: other peers take it 5 minutes before that date".to_owned()
-        } else if self.is_stuck(now.time) {
-            format!(
-                "linked peers have said {} times that they do not hold it: look there for quarantine, a full store, \
-                 or a clock that is behind",
-                self.denied
-            )
+    /// Why no other peer will take it; `None` while it waits for links or is in flight.
+    fn obstacle(&self, now: Now, ctx: &Context) -> Option<Obstacle> {
+        let refusal = if self.held_back_for(now.wall).is_zero() {
+            Obstacle::Denied { times: self.denied }
         } else {
-            String::new()
-        }
+            Obstacle::DatedAhead
+        };
+        let of_register = self.private.and_then(|id| Obstacle::of_register(id, self.is_returned, ctx));
+        of_register.or(self.is_stuck(now.time).then_some(refusal))
     }
 
     /// How long peers with the same clock still hold it back. Republishing cannot give it an earlier date.
@@ -173,10 +143,9 @@ impl OutboxEntry {
 
 impl Outbox {
     /// Current sizes and limits.
-    pub(crate) fn sizes(&self) -> [Size; 3] {
+    pub(crate) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "ids followed in the outbox", len: self.followed.len(), max: TRACKED_MAX },
-            Size { name: "ids of the outbox by age", len: self.by_age.len(), max: TRACKED_MAX },
             Size {
                 name: "ids that have left the outbox",
                 len: self.delivered.len(),
@@ -202,7 +171,7 @@ impl Outbox {
 
     /// The tracked transactions of a private register.
     pub(crate) fn ids_in(&self, register: RegisterId) -> Vec<TxId> {
-        self.by_register.get(&Some(register)).into_iter().flatten().map(|(_, id)| *id).collect()
+        self.by_register.get(&Some(register)).into_iter().flatten().map(|(_, key)| key.id).collect()
     }
 
     /// Adds a transaction of this peer that is durable and in the store's list.
@@ -222,12 +191,13 @@ impl Outbox {
             entry.insert(OutboxEntry {
                 at: now,
                 published: key.published,
+                first_published: key.published,
                 private,
                 is_returned,
                 ..OutboxEntry::default()
             });
-            self.by_age.insert((now, key.id));
-            self.by_register.entry(private).or_default().insert((now, key.id));
+
+            self.by_register.entry(private).or_default().insert((now, key));
         }
         true
     }
@@ -261,7 +231,7 @@ impl Outbox {
         let mut followed = self.by_register.get(&Some(register)).into_iter().flatten();
         self.stopped.contains_key(&register)
             || self.is_listing
-            || followed.any(|(_, id)| self.is_returned(id))
+            || followed.any(|(_, key)| self.is_returned(&key.id))
     }
 
     /// Requests a new list, because the store may have set transactions of this register aside, or restored them.
@@ -312,9 +282,9 @@ impl Outbox {
         if let Some(followed) = self.followed.get_mut(id).filter(|followed| followed.is_renewed) {
             followed.is_held = true;
         } else if let Some(followed) = self.followed.remove(id) {
-            self.by_age.remove(&(followed.at, *id));
             if let Entry::Occupied(mut ids) = self.by_register.entry(followed.private) {
-                ids.get_mut().remove(&(followed.at, *id));
+                ids.get_mut()
+                    .remove(&(followed.at, SyncKey { published: followed.first_published, id: *id }));
                 if ids.get().is_empty() {
                     ids.remove();
                 }
@@ -332,12 +302,15 @@ impl Outbox {
     /// before their floor.
     pub(crate) fn covered(&mut self, began: Time, floors: impl Floors, uncovered: &[TxId]) {
         let kept: BTreeSet<&TxId> = uncovered.iter().collect();
-        let old: Vec<TxId> =
-            self.by_age.iter().take_while(|(at, _)| *at < began).map(|(_, id)| *id).collect();
+        let old = self
+            .by_register
+            .values()
+            .flat_map(|keys| keys.iter().take_while(|(at, _)| *at < began))
+            .map(|(_, key)| key.id);
         let compared = |id: &TxId| {
             self.followed.get(id).is_some_and(|followed| followed.is_above(&floors) == Some(true))
         };
-        let held: Vec<TxId> = old.into_iter().filter(|id| !kept.contains(id) && compared(id)).collect();
+        let held: Vec<TxId> = old.filter(|id| !kept.contains(id) && compared(id)).collect();
         for id in held {
             self.discarded(&id);
         }
@@ -348,11 +321,29 @@ impl Outbox {
         if self.next().is_none_or(|next| next > now) {
             return Vec::new();
         }
-        let due = |ids: &BTreeSet<(Time, TxId)>| -> Vec<TxId> {
+        let due = |ids: &BTreeSet<(Time, SyncKey)>| -> Vec<TxId> {
             let old = ids.iter().take_while(|(at, _)| *at + ASK_AFTER <= now).take(IDS_PER_FRAME_MAX);
-            old.map(|(_, id)| *id).filter(|id| !self.is_returned(id)).collect()
+            old.map(|(_, key)| key.id).filter(|id| !self.is_returned(id)).collect()
         };
         self.by_register.iter().map(|(private, ids)| (*private, due(ids))).collect()
+    }
+
+    /// The transactions of the earliest millisecond in each register, and then those of `awaited` that are in the outbox.
+    pub(super) fn first_to_push(
+        &self,
+        awaited: impl Iterator<Item = TxId>,
+        floors: impl Floors,
+    ) -> Vec<TxId> {
+        let firsts = self.by_register.values().flat_map(|keys| {
+            let first = keys.first().map(|(_, key)| key.published);
+            keys.iter().map(|(_, key)| key).take_while(move |key| Some(key.published) == first)
+        });
+        let mut seen = BTreeSet::new();
+        let is_due = |id: &TxId| {
+            self.followed.get(id).is_some_and(|entry| entry.is_above(&floors) == Some(true))
+                && seen.insert(*id)
+        };
+        firsts.map(|key| key.id).chain(awaited).filter(is_due).collect()
     }
 
     pub(super) fn is_tracked(&self, id: &TxId) -> bool {
@@ -364,11 +355,18 @@ impl Outbox {
         self.followed.get(id).is_some_and(|followed| followed.is_returned)
     }
 
+    /// How many tracked transactions `peer` may take.
+    pub(crate) fn count_for(&self, peer: &PeerId, ctx: &Context) -> u64 {
+        let shared =
+            self.by_register.iter().filter(|(private, _)| ctx.registers.may_disclose(**private, peer));
+        shared.map(|(_, keys)| keys.len() as u64).sum()
+    }
+
     /// Whether there is a transaction that `peer` may take.
     pub(crate) fn has_any_for(&self, peer: &PeerId, ctx: &Context) -> bool {
         let mut shared =
             self.by_register.iter().filter(|(private, _)| ctx.registers.may_disclose(**private, peer));
-        self.beyond > 0 || shared.any(|(_, ids)| ids.iter().any(|(_, id)| !self.is_returned(id)))
+        self.beyond > 0 || shared.any(|(_, ids)| ids.iter().any(|(_, key)| !self.is_returned(&key.id)))
     }
 
     /// Records which peers were asked about which ids.
@@ -413,7 +411,8 @@ impl Outbox {
         let old = |followed: &OutboxEntry| {
             followed.is_above(&floors).is_some_and(|is_above| !is_above || followed.may_be_taken_now(now))
         };
-        let ids = self.followed.iter().filter(|(_, followed)| old(followed)).map(|(id, _)| *id);
+        let ids =
+            self.by_register.values().flatten().map(|(_, key)| key.id).filter(|id| old(&self.followed[id]));
         let ids: Vec<TxId> = ids.take(IDS_PER_FRAME_MAX).collect();
         for id in &ids {
             if let Some(followed) = self.followed.get_mut(id) {
@@ -457,14 +456,21 @@ impl Outbox {
         true
     }
 
-    /// The oldest entries, for display.
-    pub(crate) fn views(&self, limit: usize, now: Now, ctx: &Context) -> Vec<OutboxView> {
-        let view = |(at, id): &(Time, TxId)| {
+    /// The oldest entries, for display. `receivers`: the peers to which a backlog is moving.
+    pub(crate) fn views(
+        &self,
+        limit: usize,
+        receivers: &[PeerId],
+        now: Now,
+        ctx: &Context,
+    ) -> Vec<OutboxView> {
+        let view = |(at, SyncKey { id, .. }): &(Time, SyncKey)| {
             let followed = self.followed.get(id);
             let (denied, since) =
                 followed.map_or((0, now.wall), |followed| (followed.denied, followed.published));
             let in_run = now.time.since(*at);
-            let undeliverable = followed.map(|followed| followed.problem(now, ctx)).unwrap_or_default();
+            let obstacle = followed.and_then(|followed| followed.obstacle(now, ctx));
+            let undeliverable = obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default();
             let register = followed.and_then(|followed| ctx.registers.get(&followed.private?));
             let private = register.map(|register| register.name.to_string());
             let age = Duration::from_millis(now.wall.as_unix_ms().saturating_sub(since.as_unix_ms()));
@@ -473,17 +479,23 @@ impl Outbox {
                 age: age.max(in_run),
                 held_back_for: followed.map(|followed| followed.held_back_for(now.wall)).unwrap_or_default(),
                 denied,
+                is_on_its_way: undeliverable.is_empty()
+                    && followed.is_some_and(|followed| {
+                        receivers.iter().any(|peer| ctx.registers.may_disclose(followed.private, peer))
+                    }),
                 undeliverable,
                 is_returned: self.is_returned(id),
                 private,
             }
         };
-        self.by_age.iter().take(limit).map(view).collect()
+        let mut oldest: Vec<_> = self.by_register.values().flat_map(|keys| keys.iter().take(limit)).collect();
+        oldest.sort();
+        oldest.into_iter().take(limit).map(view).collect()
     }
 
     /// When a peer is to be asked next.
     pub(crate) fn next(&self) -> Option<Time> {
-        let (oldest, _) = self.by_age.first()?;
+        let (oldest, _) = self.by_register.values().filter_map(BTreeSet::first).min()?;
         let again = self.asked.map_or(Time::ZERO, |asked| asked + ASK_AGAIN_AFTER);
         Some((*oldest + ASK_AFTER).max(again))
     }

@@ -32,6 +32,8 @@ pub enum Output {
         /// To be encoded.
         frame: Frame,
     },
+    /// Start or stop packing the transactions of a link, which saves bytes and costs processor time; not answered.
+    SetPacking { link: LinkId, is_on: bool },
     /// Open a link.
     Dial {
         /// Answered by `LinkUp` or `DialFailed`.

@@ -2,27 +2,41 @@
 //! queue. An item is loaded from the store and sent only while the unacknowledged bytes fit the link's window. `bulk_scheduler.rs` applies a second
 //! window to all links together. Pings sent beside the data (*probes*) measure the queueing delay and resize both windows.
 //!
+//! A link's window never falls below what `LineEstimate` needs to keep the line busy. On a slow line, that is the limit that applies.
+//!
 //! *Live* items go first on their link and are exempt from the total limit. They are chunks that follow their header, and transactions
 //! fetched after an announcement.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use super::backlog_queue::{BacklogQueue, DeferredPush};
 use super::black_holes::LARGE_BYTES;
-use super::window::{BulkWindow, RecentMinimum, WindowSample};
-use crate::types::{Time, TxId, WallTime};
+use super::line::{LineEstimate, WINDOW_BYTES_MAX, WINDOW_BYTES_MIN};
+use super::window::{BulkWindow, QUEUE_DELAY_TARGET, WindowSample};
+use crate::event::Loaded;
+use crate::message::BacklogPage;
+use crate::register::RegisterId;
+use crate::types::bounds::CHUNKS_PUSHED_MAX;
+use crate::types::{Time, TxId};
 
-/// Unacknowledged bulk bytes on one link; more waits in the queue. Starts at the amount of a large body that is requested at once
-/// (`WINDOW_CHUNKS`). The maximum fills 200 Mbit/s at a round-trip time of 160 ms.
-const WINDOW: BulkWindow = BulkWindow::new(64 * 1024, 1024 * 1024, 4 * 1024 * 1024);
-/// Unacknowledged bulk frames on one link; fewer than a session can track (`WATCHED_MAX`).
-const FRAMES_MAX: u16 = 3072;
+/// Unacknowledged bulk bytes on one link, as far as the probes allow them; more waits in the queue.
+const WINDOW: BulkWindow = BulkWindow::new(WINDOW_BYTES_MIN, WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
+/// Until the line is measured, as many chunks leave at once as may follow a header.
+const FIRST_CHUNKS_BYTES: u32 = CHUNKS_PUSHED_MAX * CHUNK_BYTES;
+/// For this long after an offer of chunks, the receiver's own window for this neighbour limits them, up to these bytes (`swarm.rs`).
+/// A second window that starts small would cost an exchange its first round trips. Guess.
+const SWARM_TIME: Duration = Duration::from_secs(2);
+const SWARM_WINDOW_BYTES: u32 = 32 * CHUNK_BYTES;
+/// Bounds on unacknowledged bulk frames on one link. The maximum is less than the remote peer admits (`PENDING_MAX`).
+const FRAMES_MIN: u32 = 768;
+const FRAMES_MAX: u32 = 6144;
 /// Concurrent store loads for one link: enough to keep a disk busy, few enough to be fair.
 pub(crate) const LOADS_MAX: u16 = 64;
 /// Assumed size of a pending chunk load, including its proof.
 const CHUNK_BYTES: u32 = 17 * 1024;
-/// Assumed size of a pending envelope load, including the largest inline body.
-const ENVELOPE_BYTES: u32 = 5 * 1024;
+/// Assumed size of a transaction until the first is sent. Guess.
+const ENVELOPE_BYTES: u32 = 2 * 1024;
 /// Maximum number of items queued for one link. Further ones are dropped, and the remote peer requests them again.
 pub(super) const QUEUE_ITEMS_MAX: usize = 4096;
 /// Minimum interval between probes: pings that measure the delay added by bulk data. Guess: a few bytes per many kilobytes.
@@ -32,7 +46,7 @@ const PROBE_LATE_AFTER: Duration = Duration::from_millis(100);
 /// Bytes in flight on a link from which a probe is useful: 50 ms at 10 Mbit/s.
 const PROBE_BYTES_MIN: u32 = 64 * 1024;
 /// A probe unanswered for this long is replaced: it was lost, or has already shown the delay.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The window of one link.
 impl Default for BulkWindow {
@@ -42,7 +56,7 @@ impl Default for BulkWindow {
 }
 
 /// One thing to be sent in bulk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
     /// An envelope, with its body if that is small.
     Envelope(TxId),
@@ -52,12 +66,31 @@ pub(crate) enum Item {
     Announced(TxId),
     /// An envelope with its full certificate, because the remote peer could not resolve the reference.
     Whole(TxId),
+    /// An envelope of a page of the backlog. The remote peer does not know its id.
+    Paged(TxId),
+    Deferred(DeferredPush),
     Chunk(TxId, u32),
 }
 
+/// What a frame carries: a transaction, or the chunk with this index of its body.
+pub(crate) type Content = (TxId, Option<u32>);
+
 impl Item {
-    fn bytes(self) -> u32 {
-        if matches!(self, Self::Chunk(..)) { CHUNK_BYTES } else { ENVELOPE_BYTES }
+    pub(crate) fn content(self) -> Content {
+        match self {
+            Self::Envelope(id)
+            | Self::Fetched(id)
+            | Self::Announced(id)
+            | Self::Whole(id)
+            | Self::Paged(id)
+            | Self::Deferred(DeferredPush { id, .. }) => (id, None),
+            Self::Chunk(id, index) => (id, Some(index)),
+        }
+    }
+
+    /// Whether it is a transaction that urgent frames may overtake.
+    pub(crate) fn is_backlog(self) -> bool {
+        matches!(self, Self::Envelope(_) | Self::Paged(_) | Self::Deferred(_))
     }
 }
 
@@ -75,26 +108,36 @@ struct Probe {
 pub(crate) struct Bulk {
     live: VecDeque<Item>,
     queue: VecDeque<Item>,
-    /// Queued chunks, for deduplication: a peer that waits long repeats its request.
-    chunks: BTreeSet<(TxId, u32)>,
+    pub(crate) backlog: BacklogQueue,
+    /// The items in `live` and `queue`, for deduplication: a peer that waits long repeats its request.
+    queued: BTreeSet<Item>,
+    /// Items that are being loaded, or wait in `group`; and the chunks among them.
     loading: u16,
-    /// Assumed bytes of the pending loads.
-    expected: u32,
+    loading_chunks: u16,
+    /// Loaded transactions that wait for the rest of their group.
+    group: Vec<(Item, Option<Loaded>)>,
+    /// The mean size of the recent frames with a transaction, and of those transactions with their chunks.
+    envelope_bytes: Option<u32>,
+    pub(crate) transaction_bytes: u64,
+    /// The large bodies whose headers were sent, less the chunks that were sent since. Pages pause while this exceeds the window.
+    promised_bytes: u64,
     /// Bytes sent and not acknowledged.
     pub(super) in_flight_bytes: u32,
     /// Frames sent and not acknowledged.
     pub(super) frames: u16,
+    /// When the remote peer last acknowledged a bulk frame.
+    pub(crate) confirmed_at: Option<Time>,
+    /// When this peer last offered chunks on the link.
+    pub(super) offered_at: Option<Time>,
     window: BulkWindow,
-    least: RecentMinimum,
-    /// The least difference between the time in a pong and that of its ping: the delay on the way out, plus the offset of the clocks.
-    least_outward: RecentMinimum,
+
     probe: Option<Probe>,
     probed: Option<Time>,
     /// Set if large data broke the last link to this peer. Chunks wait until this time, and then the first is a trial. While it is
     /// set, at most one frame is in flight.
     pub(super) small_frames_until: Option<Time>,
-    /// Whether the last large frame was acknowledged; `None`: no large frame has been acknowledged or has timed out yet.
-    pub(super) large_passed: Option<bool>,
+    /// A large frame was acknowledged.
+    pub(super) has_passed_large: bool,
     /// This link's share of the total bytes in flight.
     pub(super) counted: u32,
     /// Whether the link is in the round-robin queue.
@@ -107,71 +150,169 @@ impl Bulk {
         self.live.len() + self.queue.len()
     }
 
+    /// Whether anything waits for the window.
+    pub(crate) fn has_more(&self) -> bool {
+        self.len() > 0 || !self.backlog.is_empty()
+    }
+
+    /// The unacknowledged bulk frames.
+    pub(crate) fn count_in_flight(&self) -> usize {
+        self.frames.into()
+    }
+
+    /// What the queued items will carry, without the backlog.
+    pub(super) fn contents(&self) -> impl Iterator<Item = Content> {
+        self.queued.iter().map(|item| item.content())
+    }
+
     /// Queues an item. Returns `false` if the queue is full.
     pub(crate) fn push(&mut self, item: Item, live: bool) -> bool {
         if self.len() >= QUEUE_ITEMS_MAX {
             return false;
         }
-        if let Item::Chunk(id, index) = item
-            && !self.chunks.insert((id, index))
-        {
-            return true;
+        if self.queued.insert(item) {
+            if live { &mut self.live } else { &mut self.queue }.push_back(item);
         }
-        if live { &mut self.live } else { &mut self.queue }.push_back(item);
         true
     }
 
-    /// The next item to load from the live or the normal queue, if the window has room.
-    pub(super) fn next(&mut self, live: bool, now: Time) -> Option<Item> {
-        if !self.has_room(now) {
+    /// The next item to load from the live queue, or from the others, if the window has room.
+    pub(super) fn next(&mut self, live: bool, line: &LineEstimate, now: Time) -> Option<Item> {
+        if !self.has_more() || !self.has_room(live, line, now) {
             return None;
         }
         let items = if live { &mut self.live } else { &mut self.queue };
         let first = match self.small_frames_until {
-            None => 0,
+            None => Some(0),
             // Chunks wait until `small_frames_until`, and go after all other items.
             Some(until) => {
                 let small = items.iter().position(|item| !matches!(item, Item::Chunk(..)));
-                small.or((now >= until).then_some(0))?
+                small.or((now >= until).then_some(0))
             }
         };
-        let item = items.remove(first)?;
-        if let Item::Chunk(id, index) = item {
-            self.chunks.remove(&(id, index));
-        }
+        let item = match first.and_then(|first| items.remove(first)) {
+            Some(item) => item,
+            None if live => return None,
+            None => self.next_of_backlog(line)?,
+        };
+        self.queued.remove(&item);
         self.loading += 1;
-        self.expected += item.bytes();
+        self.loading_chunks += u16::from(matches!(item, Item::Chunk(..)));
         Some(item)
+    }
+
+    fn next_of_backlog(&mut self, line: &LineEstimate) -> Option<Item> {
+        if self.loading + self.frames == 0 {
+            // The remote peer gets those bodies elsewhere.
+            self.promised_bytes = 0;
+        }
+        if self.promised_bytes > self.window_bytes(line).into() {
+            return None;
+        }
+        self.backlog.pop_paged().map(Item::Paged).or_else(|| self.backlog.pop_deferred().map(Item::Deferred))
+    }
+
+    /// Takes the start of the next page, once all transactions before it have been sent.
+    pub(crate) fn take_page_start(&mut self, is_member: impl Fn(&RegisterId) -> bool) -> Option<BacklogPage> {
+        if self.loading > 0 { None } else { self.backlog.take_page_start(is_member) }
     }
 
     /// When the chunks held back by `small_frames_until` are tried.
     pub(crate) fn tries_at(&self) -> Option<Time> {
-        self.small_frames_until.filter(|_| !self.chunks.is_empty())
+        self.small_frames_until.filter(|_| self.has_chunks())
     }
 
-    fn has_room(&mut self, now: Time) -> bool {
+    fn has_chunks(&self) -> bool {
+        self.contents().any(|(_, chunk)| chunk.is_some())
+    }
+
+    fn window_bytes(&self, line: &LineEstimate) -> u32 {
+        self.window.bytes.max(line.window_bytes())
+    }
+
+    fn has_room(&mut self, live: bool, line: &LineEstimate, now: Time) -> bool {
         if let Some(until) = self.small_frames_until {
             let is_idle = self.loading + self.frames == 0;
-            if is_idle && now >= until && self.chunks.is_empty() {
+            if is_idle && now >= until && !self.has_chunks() {
                 // There is no chunk to test the path with.
                 self.small_frames_until = None;
             }
             return is_idle;
         }
-        self.loading < LOADS_MAX
-            && self.frames + self.loading < FRAMES_MAX
-            && self.under_way() < self.window.bytes
+        if self.loading >= LOADS_MAX {
+            return false;
+        }
+        let is_chunk = matches!(self.queue.front(), Some(Item::Chunk(..)));
+        let least = if (live || is_chunk) && self.offered_at.is_some_and(|at| now.since(at) < SWARM_TIME) {
+            SWARM_WINDOW_BYTES
+        } else if (live || is_chunk) && !line.is_measured {
+            FIRST_CHUNKS_BYTES
+        } else {
+            0
+        };
+        let window = self.window_bytes(line).max(least);
+        let frames = u32::from(self.frames + self.loading);
+        if live {
+            return self.under_way() < window && frames < FRAMES_MAX;
+        }
+        if !self.group.is_empty() {
+            return false;
+        }
+        if line.is_worth_packing() && self.loading > self.loading_chunks {
+            // A group that has begun is filled, even beyond the window.
+            return self.loading_bytes() < line.group_bytes();
+        }
+        // Probes do not show a queue for the remote peer's processor or disk, which would delay new transactions too.
+        let needed =
+            line.bytes_per_round_trip(line.round_trip() / 4 + QUEUE_DELAY_TARGET) / self.envelope_bytes();
+        self.under_way() < window && frames < needed.clamp(FRAMES_MIN, FRAMES_MAX)
+    }
+
+    fn envelope_bytes(&self) -> u32 {
+        self.envelope_bytes.unwrap_or(ENVELOPE_BYTES)
+    }
+
+    fn loading_bytes(&self) -> u32 {
+        u32::from(self.loading_chunks) * CHUNK_BYTES
+            + u32::from(self.loading - self.loading_chunks) * self.envelope_bytes()
     }
 
     /// Bytes sent and not acknowledged, and those that are being loaded.
     pub(super) fn under_way(&self) -> u32 {
-        self.in_flight_bytes.saturating_add(self.expected)
+        self.in_flight_bytes.saturating_add(self.loading_bytes())
     }
 
-    /// Records a completed load.
+    /// Keeps a loaded transaction until the rest of its group is loaded.
+    pub(crate) fn add_to_group(&mut self, item: Item, found: Option<Loaded>) {
+        self.group.push((item, found));
+    }
+
+    /// Takes the group if it is complete.
+    pub(crate) fn take_group(&mut self) -> Vec<(Item, Option<Loaded>)> {
+        if self.group.len() < usize::from(self.loading - self.loading_chunks) {
+            return Vec::new();
+        }
+        self.backlog.end_turn();
+        std::mem::take(&mut self.group)
+    }
+
+    /// Records that a loaded item is sent or dropped.
     pub(crate) fn loaded(&mut self, item: Item) {
-        self.loading = self.loading.saturating_sub(1);
-        self.expected = self.expected.saturating_sub(item.bytes());
+        self.loading -= 1;
+        if matches!(item, Item::Chunk(..)) {
+            self.loading_chunks -= 1;
+            self.promised_bytes = self.promised_bytes.saturating_sub(CHUNK_BYTES.into());
+        }
+    }
+
+    /// Records the size of a transaction's frame. `chunked_bytes`: its body, if that travels in chunks.
+    pub(crate) fn note_transaction(&mut self, frame_bytes: u32, chunked_bytes: u64) {
+        let weight: u32 = if self.envelope_bytes.is_some() { 8 } else { 1 };
+        self.envelope_bytes = Some(((weight - 1) * self.envelope_bytes() + frame_bytes) / weight);
+        self.transaction_bytes =
+            (u64::from(weight - 1) * self.transaction_bytes + u64::from(frame_bytes) + chunked_bytes)
+                / u64::from(weight);
+        self.promised_bytes += chunked_bytes;
     }
 
     /// A frame of this many bytes went out.
@@ -183,35 +324,40 @@ impl Bulk {
     /// A frame of this many bytes was acknowledged.
     pub(crate) fn acknowledged(&mut self, bytes: u32) {
         if bytes > LARGE_BYTES {
-            (self.large_passed, self.small_frames_until) = (Some(true), None);
+            self.has_passed_large = true;
+            self.small_frames_until = None;
         }
         self.remove_frame(bytes);
     }
 
-    /// Records a frame of this many bytes whose acknowledgement timed out.
-    pub(crate) fn lost(&mut self, bytes: u32) {
-        if bytes > LARGE_BYTES {
-            self.large_passed = Some(false);
-        }
-        self.remove_frame(bytes);
-    }
-
-    fn remove_frame(&mut self, bytes: u32) {
+    /// A frame of this many bytes is no longer in flight.
+    pub(crate) fn remove_frame(&mut self, bytes: u32) {
         self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
         self.frames = self.frames.saturating_sub(1);
     }
 
     /// Whether to send a probe now, to measure the queueing delay. `all`: the bytes under way on all links.
-    pub(super) fn is_probe_due(&mut self, all: u32, window_all: &mut BulkWindow, now: Time) -> bool {
+    pub(super) fn is_probe_due(
+        &mut self,
+        all: u32,
+        window_all: &mut BulkWindow,
+        line: &LineEstimate,
+        now: Time,
+    ) -> bool {
         let is_due = self.probed.is_none_or(|at| now.since(at) >= PROBE_INTERVAL_MIN);
-        if !is_due || self.under_way() < PROBE_BYTES_MIN && all < window_all.bytes / 2 {
+        // The first probes go behind all that the window allows, so that it can grow by much.
+        let is_early = !self.window.settled && self.loading > 0 && all < window_all.bytes / 2;
+        if !is_due
+            || is_early
+            || self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2) && all < window_all.bytes / 2
+        {
             return false;
         }
         if let Some(probe) = &self.probe {
             let waited = now.since(probe.at);
             // The probe is already late, so adjust the windows without waiting for the pong.
-            if self.least.get().is_some_and(|least| waited > least + PROBE_LATE_AFTER) {
-                self.adjust_windows(waited, Duration::ZERO, window_all, now);
+            if line.idle_rtt().is_some() && waited > line.round_trip() + PROBE_LATE_AFTER {
+                self.adjust_windows(waited, line, window_all, now);
             }
             if waited < PROBE_TIMEOUT {
                 return false;
@@ -226,46 +372,27 @@ impl Bulk {
         self.probed = Some(now);
     }
 
-    /// Records a round trip, and returns the shortest recent one.
-    pub(super) fn measured(&mut self, rtt: Duration, now: Time) -> Duration {
-        self.least.measured(rtt, now)
+    /// Whether the pending probe was sent at this time.
+    pub(super) fn is_probe(&self, sent: Time) -> bool {
+        self.probe.as_ref().is_some_and(|probe| probe.at == sent)
     }
 
-    /// Handles the pong for the ping sent at `sent`. `clock`: when the remote peer sent it, by its own clock.
+    /// Handles the pong for the ping sent at `sent`, which `line` has seen already.
     pub(super) fn receive_pong(
         &mut self,
         sent: Time,
-        clock: Option<WallTime>,
+        line: &LineEstimate,
         window_all: &mut BulkWindow,
         now: Time,
     ) {
-        let outward = clock
-            .map(|clock| Duration::from_millis(clock.as_unix_ms()).saturating_sub(sent.since(Time::ZERO)));
-        let queued_outward =
-            outward.map(|outward| outward.saturating_sub(self.least_outward.measured(outward, now)));
-        if self.probe.as_ref().is_some_and(|probe| probe.at == sent) {
-            let rtt = now.since(sent);
-            let queued = rtt.saturating_sub(self.least.measured(rtt, now));
-            self.adjust_windows(
-                rtt,
-                queued.saturating_sub(queued_outward.unwrap_or(queued)),
-                window_all,
-                now,
-            );
+        if self.is_probe(sent) {
+            self.adjust_windows(now.since(sent), line, window_all, now);
             self.probe = None;
         }
     }
 
-    /// Adjusts the windows to a probe. `queued_back`: how long its pong waited on the way back, behind the remote peer's own bulk data.
-    /// Sending less would not shorten that.
-    fn adjust_windows(
-        &mut self,
-        rtt: Duration,
-        queued_back: Duration,
-        window_all: &mut BulkWindow,
-        now: Time,
-    ) {
-        let Some(least) = self.least.get().map(|least| least + queued_back) else { return };
+    fn adjust_windows(&mut self, rtt: Duration, line: &LineEstimate, window_all: &mut BulkWindow, now: Time) {
+        let least = line.round_trip();
         if let Some(Probe { here, all, .. }) = &self.probe {
             self.window.update(WindowSample { bytes: *here, rtt, least });
             window_all.update_shared(WindowSample { bytes: *all, rtt, least }, now);
@@ -276,24 +403,28 @@ impl Bulk {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::WallTime;
 
     const NOW: Time = Time::ZERO;
+    const START_BYTES: u32 = 1 << 20;
 
     #[test]
     fn only_a_queue_on_the_way_out_shrinks_the_window() {
         let window_after = |out_ms: u64, back_ms: u64| {
-            let (mut bulk, mut all) = (Bulk::default(), BulkWindow::default());
+            let mut bulk = Bulk::default();
+            let mut line = LineEstimate::default();
+            let mut all = BulkWindow::new(0, START_BYTES, WINDOW_BYTES_MAX);
             let at = |ms: u64| NOW + Duration::from_millis(ms);
             let clock = |ms: u64| Some(WallTime::from_unix_ms(1_000_000 + ms));
-            bulk.measured(Duration::from_millis(40), at(40));
-            bulk.receive_pong(at(0), clock(20), &mut all, at(40));
+            line.note_pong(at(0), clock(20), at(40));
             bulk.sent(all.bytes);
             bulk.begin_probe(all.bytes, at(1_000));
-            bulk.receive_pong(at(1_000), clock(1_000 + out_ms), &mut all, at(1_000 + out_ms + back_ms));
+            line.note_pong(at(1_000), clock(1_000 + out_ms), at(1_000 + out_ms + back_ms));
+            bulk.receive_pong(at(1_000), &line, &mut all, at(1_000 + out_ms + back_ms));
             all.bytes
         };
-        assert!(window_after(320, 20) < WINDOW.bytes / 2);
-        assert!(window_after(20, 320) >= WINDOW.bytes);
+        assert!(window_after(320, 20) < START_BYTES / 2);
+        assert!(window_after(20, 320) >= START_BYTES);
     }
 
     #[test]
@@ -306,25 +437,41 @@ mod tests {
         assert!(bulk.push(Item::Envelope(id(2)), false) && bulk.push(Item::Envelope(id(3)), false));
         for number in [2, 3] {
             assert_eq!(
-                (bulk.next(true, NOW), bulk.next(false, NOW)),
+                (
+                    bulk.next(true, &LineEstimate::default(), NOW),
+                    bulk.next(false, &LineEstimate::default(), NOW)
+                ),
                 (None, Some(Item::Envelope(id(number))))
             );
-            assert_eq!(bulk.next(false, NOW), None, "one at a time");
+            assert_eq!(bulk.next(false, &LineEstimate::default(), NOW), None, "one at a time");
             bulk.loaded(Item::Envelope(id(number)));
             bulk.sent(900);
-            assert_eq!(bulk.next(false, NOW), None, "it is not acknowledged");
+            assert_eq!(bulk.next(false, &LineEstimate::default(), NOW), None, "it is not acknowledged");
             bulk.acknowledged(900);
         }
-        assert_eq!((bulk.next(false, NOW), bulk.next(true, NOW), bulk.tries_at()), (None, None, Some(until)));
-        assert_eq!(bulk.next(true, until), Some(Item::Chunk(id(1), 0)));
+        assert_eq!(
+            (
+                bulk.next(false, &LineEstimate::default(), NOW),
+                bulk.next(true, &LineEstimate::default(), NOW),
+                bulk.tries_at()
+            ),
+            (None, None, Some(until))
+        );
+        assert_eq!(bulk.next(true, &LineEstimate::default(), until), Some(Item::Chunk(id(1), 0)));
         bulk.loaded(Item::Chunk(id(1), 0));
         bulk.sent(CHUNK_BYTES);
-        assert_eq!((bulk.next(true, until), bulk.large_passed), (None, None), "a trial");
+        assert_eq!(
+            (bulk.next(true, &LineEstimate::default(), until), bulk.has_passed_large),
+            (None, false),
+            "a trial"
+        );
         bulk.acknowledged(CHUNK_BYTES);
-        assert_eq!(bulk.large_passed, Some(true));
-        assert!(bulk.next(true, until).is_some() && bulk.next(false, until).is_some(), "the path is good");
-        bulk.lost(CHUNK_BYTES);
-        assert_eq!(bulk.large_passed, Some(false));
+        assert!(bulk.has_passed_large);
+        assert!(
+            bulk.next(true, &LineEstimate::default(), until).is_some()
+                && bulk.next(false, &LineEstimate::default(), until).is_some(),
+            "the path is good"
+        );
     }
 
     #[test]
@@ -334,14 +481,14 @@ mod tests {
             assert!(bulk.push(Item::Chunk(TxId::from_bytes([1; 32]), index), false));
         }
         let mut started = 0;
-        while let Some(item) = bulk.next(false, NOW) {
+        while let Some(item) = bulk.next(false, &LineEstimate::default(), NOW) {
             bulk.loaded(item);
             bulk.sent(CHUNK_BYTES);
             started += 1;
         }
-        assert_eq!(started, WINDOW.bytes.div_ceil(CHUNK_BYTES));
+        assert_eq!(started, FIRST_CHUNKS_BYTES.div_ceil(CHUNK_BYTES));
         bulk.acknowledged(CHUNK_BYTES);
-        assert!(bulk.next(false, NOW).is_some());
+        assert!(bulk.next(false, &LineEstimate::default(), NOW).is_some());
     }
 
     #[test]
@@ -350,18 +497,22 @@ mod tests {
         let chunk = Item::Chunk(TxId::from_bytes([1; 32]), 0);
         assert!(bulk.push(chunk, false) && bulk.push(chunk, false) && bulk.push(chunk, true));
         assert_eq!(
-            (bulk.next(false, NOW), bulk.next(false, NOW), bulk.next(true, NOW)),
+            (
+                bulk.next(false, &LineEstimate::default(), NOW),
+                bulk.next(false, &LineEstimate::default(), NOW),
+                bulk.next(true, &LineEstimate::default(), NOW)
+            ),
             (Some(chunk), None, None)
         );
         assert!(bulk.push(chunk, false));
-        assert_eq!(bulk.next(false, NOW), Some(chunk), "it may have been lost");
+        assert_eq!(bulk.next(false, &LineEstimate::default(), NOW), Some(chunk), "it may have been lost");
     }
 
     #[test]
     fn a_full_queue_refuses() {
         let mut bulk = Bulk::default();
-        let item = Item::Envelope(TxId::from_bytes([1; 32]));
-        assert!((0..QUEUE_ITEMS_MAX).all(|_| bulk.push(item, false)));
-        assert!(!bulk.push(item, false));
+        let item = |number: usize| Item::Envelope(TxId::of_header(&number.to_le_bytes()));
+        assert!((0..QUEUE_ITEMS_MAX).all(|number| bulk.push(item(number), false)));
+        assert!(!bulk.push(item(QUEUE_ITEMS_MAX), false));
     }
 }

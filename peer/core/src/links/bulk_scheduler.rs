@@ -7,7 +7,7 @@ use super::black_holes::BlackHoles;
 use super::budget::Item;
 use super::session::{Session, Sessions};
 use super::window::BulkWindow;
-use crate::types::{LinkId, Time, WallTime};
+use crate::types::{LinkId, Time};
 
 /// Unacknowledged bulk bytes on all links together. The maximum is half of what the transport queues in total before it closes
 /// links (64 MiB). The first window fills 100 Mbit/s at a round trip of 120 ms. The minimum is 50 ms at 10 Mbit/s.
@@ -49,10 +49,10 @@ impl BulkScheduler {
         if session.bulk.in_turn {
             self.turns.retain(|waiting| *waiting != session.link);
         }
-        match session.bulk.large_passed {
-            Some(true) => self.black_holes.note_passed(&session.peer.id),
-            Some(false) => self.black_holes.note_dropped(session.peer.id),
-            None => {}
+        if session.bulk.has_passed_large {
+            self.black_holes.note_passed(&session.peer.id);
+        } else if session.awaits_large_frame() {
+            self.black_holes.note_dropped(session.peer.id);
         }
     }
 
@@ -65,7 +65,7 @@ impl BulkScheduler {
 
     /// The next urgent ("live") item to load from the store for this link. Such items are exempt from the total window.
     pub(super) fn next_live_bulk(&mut self, session: &mut Session, now: Time) -> Option<Item> {
-        let item = session.bulk.next(true, now)?;
+        let item = session.bulk.next(true, &session.line, now)?;
         self.recount(session);
         Some(item)
     }
@@ -79,10 +79,16 @@ impl BulkScheduler {
 
     /// The next item to load and its link, round-robin over the links, while the total window has room.
     pub(super) fn next_bulk(&mut self, sessions: &mut Sessions, now: Time) -> Option<(LinkId, Item)> {
-        while self.under_way < u64::from(self.window.bytes) {
+        // A link that sends alone is limited by its own window.
+        while self.under_way < u64::from(self.window.bytes)
+            || self.turns.len() == 1
+                && sessions
+                    .get(&self.turns[0])
+                    .is_some_and(|only| u64::from(only.bulk.counted) == self.under_way)
+        {
             let link = self.turns.pop_front()?;
             let Some(session) = sessions.get_mut(&link) else { continue };
-            if let Some(item) = session.bulk.next(false, now) {
+            if let Some(item) = session.bulk.next(false, &session.line, now) {
                 self.turns.push_back(link);
                 self.recount(session);
                 return Some((link, item));
@@ -95,7 +101,9 @@ impl BulkScheduler {
     /// Starts a probe on this link if one is due: a ping that measures the delay that bulk data adds. Returns whether to send that ping.
     pub(super) fn begin_probe(&mut self, link: LinkId, sessions: &mut Sessions, now: Time) -> bool {
         let under_way = u32::try_from(self.under_way).unwrap_or(u32::MAX);
-        let is_due = |session: &mut Box<Session>| session.bulk.is_probe_due(under_way, &mut self.window, now);
+        let is_due = |session: &mut Box<Session>| {
+            session.bulk.is_probe_due(under_way, &mut self.window, &session.line, now)
+        };
         if !sessions.get_mut(&link).is_some_and(is_due) {
             return false;
         }
@@ -107,15 +115,9 @@ impl BulkScheduler {
         true
     }
 
-    /// Adjusts the windows to the pong for the ping sent at `sent`. `clock`: when the remote peer sent it, by its own clock.
-    pub(super) fn receive_pong(
-        &mut self,
-        session: &mut Session,
-        sent: Time,
-        clock: Option<WallTime>,
-        now: Time,
-    ) {
-        session.bulk.receive_pong(sent, clock, &mut self.window, now);
+    /// Adjusts the windows to the pong for the ping sent at `sent`.
+    pub(super) fn receive_pong(&mut self, session: &mut Session, sent: Time, now: Time) {
+        session.bulk.receive_pong(sent, &session.line, &mut self.window, now);
     }
 }
 

@@ -36,6 +36,7 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
         offers: ctx.config.swarm_chunks_min.is_some(),
         witnesses: true,
         removal_reports: true,
+        backlog_pages: true,
         traversal: ctx.config.traversal.is_some(),
         erasures: true,
         holds: Some(ctx.config.holds.clone()),

@@ -187,7 +187,7 @@ impl Heartbeats {
             self.raise_alarm(links, now, ctx.config.heartbeat_interval);
             ctx.wake_at(Timer::Liveness, now);
         }
-        links.record_pong(link, sent, rtt, clock, now);
+        links.record_pong(link, sent, rtt, clock, ctx);
     }
 }
 

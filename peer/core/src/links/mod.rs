@@ -12,12 +12,14 @@
 //! `handshake.rs` has the rules for opening and closing a link, and no state.
 
 mod ack_schedule;
+pub(crate) mod backlog_queue;
 mod black_holes;
 pub(crate) mod budget;
 mod bulk_scheduler;
 mod clock;
 pub(crate) mod handshake;
 mod heartbeats;
+mod line;
 mod pings;
 mod quiet;
 mod rtt;

@@ -6,14 +6,17 @@
 
 mod acks;
 mod capabilities;
+mod downloads;
 mod in_flight;
 mod liveness;
 mod registers;
+mod timeouts;
 mod transactions;
 mod traversal;
 
 use core::net::SocketAddr;
-use std::sync::Arc;
+use std::collections::BTreeSet;
+
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
@@ -23,16 +26,22 @@ use sorcha_registers::trust_domain_of;
 pub(crate) use self::acks::AckTiming;
 use self::acks::Acks;
 pub(crate) use self::capabilities::Capabilities;
-pub(crate) use self::in_flight::{Acknowledged, HEAD_SENDS, SENDS_MAX};
-use self::in_flight::{InFlight, Overdue, WATCHED_MAX, Watched};
+use self::downloads::LinkDownloads;
+pub(crate) use self::downloads::Series;
+pub(crate) use self::in_flight::{Acknowledged, SENDS_MAX, SentFrame};
+use self::in_flight::{InFlight, Overdue, WATCHED_MAX};
 use self::liveness::Liveness;
 pub(super) use self::liveness::{CHECKS_PER_INTERVAL, LivenessVerdict};
 use self::registers::LinkRegisters;
 pub(crate) use self::registers::RemovalNotice;
+use self::timeouts::LinkTimeouts;
 use self::transactions::LinkTransactions;
 use self::traversal::LinkTraversal;
-use super::budget::{self, Bulk};
+use super::backlog_queue;
+use super::black_holes::LARGE_BYTES;
+use super::budget::{self, Bulk, Content};
 use super::clock::peer_fault;
+use super::line::LineEstimate;
 use super::quiet::QuietLink;
 use super::rtt::Rtt;
 use super::window::RequestWindow;
@@ -105,6 +114,10 @@ pub(crate) struct Session {
     /// The number of the remote peer's current start, from its hello.
     pub(crate) incarnation: u64,
     pub(crate) rtt: Rtt,
+    pub(crate) line: LineEstimate,
+    pub(crate) timeouts: LinkTimeouts,
+    /// What the transport was last told with `Output::SetPacking`.
+    pub(super) is_packing: bool,
     pub(crate) liveness: Liveness,
     /// The sequence number of the last numbered frame that was sent.
     sent: u64,
@@ -118,6 +131,7 @@ pub(crate) struct Session {
     /// Whether the remote peer requested anything in its last round of reconciliation.
     fetches: bool,
     pub(crate) bulk: Bulk,
+    pub(crate) downloads: LinkDownloads,
     /// Limit on outstanding bulk requests.
     pub(crate) asks: RequestWindow,
     /// The other side can be dialled, as far as its record says.
@@ -184,9 +198,14 @@ impl Session {
     }
 
     /// Sizes of the bounded collections.
-    pub(crate) fn sizes(&self) -> [Size; 2] {
+    pub(crate) fn sizes(&self) -> [Size; 3] {
         [
-            Size { name: "frames watched on one link", len: self.in_flight.len(), max: WATCHED_MAX },
+            Size { name: "backlog of one link", len: self.bulk.backlog.len(), max: backlog_queue::ITEMS_MAX },
+            Size {
+                name: "frames watched on one link",
+                len: self.count_unacknowledged_pushes(),
+                max: WATCHED_MAX,
+            },
             Size { name: "items waiting on one link", len: self.bulk.len(), max: budget::QUEUE_ITEMS_MAX },
         ]
     }
@@ -288,28 +307,53 @@ impl Session {
         frames
     }
 
-    /// Watches the frame that was numbered last, and returns when to check it; `None` if too many frames are watched. `again`: the push to
-    /// resend if no acknowledgement arrives. `own`: this peer's own transaction, if the frame carries all of it.
-    pub(crate) fn watch(
-        &mut self,
-        now: Time,
-        bulk_bytes: u32,
-        again: Option<(Arc<Push>, u8)>,
-        own: Option<TxId>,
-    ) -> Option<Time> {
-        let frame = Watched { sequence: self.sent, at: now, bulk_bytes, again, own };
-        self.in_flight.watch(frame, &mut self.bulk, self.rtt)
+    /// Watches the frame that was numbered last, and returns when to check it; `None` if too many frames are watched.
+    pub(crate) fn watch(&mut self, frame: SentFrame, now: Time) -> Option<Time> {
+        self.in_flight.watch(self.sent, frame, &mut self.bulk, &mut self.line, self.rtt, now)
+    }
+
+    /// Whether frames of this peer are waiting for the line, as far as that can be told.
+    pub(crate) fn is_queueing(&self, now: Time) -> bool {
+        let Some((oldest, _)) = self.in_flight.frames().next() else { return false };
+        self.line.is_slow() || self.line.has_queued(oldest, now) && !self.timeouts.has_passed(oldest)
+    }
+
+    /// Whether the remote peer has requested more than the line has carried yet.
+    pub(crate) fn is_sending_backlog(&self, now: Time) -> bool {
+        self.bulk.has_more() || self.bulk.count_in_flight() > 0 && self.is_queueing(now)
+    }
+
+    /// What is in flight or about to be sent, without the backlog.
+    pub(crate) fn contents_under_way(&self) -> BTreeSet<Content> {
+        self.in_flight.frames().filter_map(|(_, frame)| frame.content).chain(self.bulk.contents()).collect()
+    }
+
+    /// Whether a transaction, or a chunk of it, is in flight.
+    pub(crate) fn is_under_way(&self, id: &TxId) -> bool {
+        self.in_flight.frames().any(|(_, frame)| frame.content.is_some_and(|(sent, _)| sent == *id))
+    }
+
+    /// Whether a push of this transaction is to wait in the backlog.
+    pub(crate) fn must_defer(&self, header: &Header) -> bool {
+        self.line.is_full(self.bulk.in_flight_bytes)
+            || self.bulk.backlog.has_deferred(|| header.register_id())
+    }
+
+    /// Whether a large frame is unacknowledged, and so is a ping that followed it after its timeout.
+    pub(super) fn awaits_large_frame(&self) -> bool {
+        self.timeouts.awaits_pong()
+            && self.in_flight.frames().any(|(_, frame)| frame.is_bulk && frame.bytes > LARGE_BYTES)
     }
 
     /// Handles the acknowledgement in a received frame, which is a sign of life too.
     pub(super) fn receive_ack(&mut self, ack: u64, bits: u64, now: Now) -> Acknowledged {
         self.liveness.note_received(now);
-        self.in_flight.acknowledge(ack, bits, &mut self.bulk, self.rtt, now.time)
+        self.in_flight.acknowledge(ack, bits, &mut self.bulk, &mut self.line, self.rtt, now.time)
     }
 
     /// See [`InFlight::take_overdue`].
-    pub(crate) fn overdue(&mut self, now: Time, interval: Duration) -> Overdue {
-        self.in_flight.take_overdue(&self.liveness, &mut self.bulk, self.rtt, now, interval)
+    pub(crate) fn overdue(&mut self, now: Time) -> Overdue {
+        self.in_flight.take_overdue(&self.timeouts, &mut self.bulk, &mut self.line, self.rtt, now)
     }
 
     /// See [`InFlight::take_pushes`].

@@ -13,18 +13,27 @@ use litemap::LiteMap;
 use super::ack_schedule::AckSchedule;
 use super::budget::Item;
 use super::bulk_scheduler::BulkScheduler;
+use super::line::LIST_IDS_MIN;
 use super::rtt::MeanRtt;
-use super::session::{AckTiming, Acknowledged, LinkPhase, Session, Sessions};
+use super::session::{AckTiming, Acknowledged, LinkPhase, SentFrame, Session, Sessions};
+use super::window::QUEUE_DELAY_TARGET;
 use crate::clock_trust::LinkedClocks;
 use crate::context::Context;
 use crate::event::{EvidenceKind, Output, SendPriority, TransportKind};
 use crate::message::{Frame, GoodbyeReason, Message};
 use crate::timers::Timer;
-use crate::types::{LinkId, Now, PeerId, Time, WallTime};
+use crate::types::{LinkId, Now, PeerId, Time, TxId, WallTime};
 use crate::view::Size;
 
 /// A replaced link is still read for this long, so that frames in flight are not lost.
 const LINGER: Duration = Duration::from_secs(2);
+
+/// An answer may follow a pong by a write to the disk and the delay of acknowledgements. Guess.
+const ANSWER_AFTER_PONG: Duration = Duration::from_millis(60);
+/// A link that works is silent for no longer while a frame arrives: a chunk takes 4.4 s at 32 kbit/s.
+const FRAME_TIME_MAX: Duration = Duration::from_secs(5);
+/// No queue in the network is longer. Guess.
+const PONG_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Sessions by link, and active links by peer.
 #[derive(Debug, Default)]
@@ -264,8 +273,20 @@ impl Links {
 
     pub(crate) fn send(&mut self, link: LinkId, class: SendPriority, message: Message, ctx: &mut Context) {
         if let Some(session) = self.get_mut(link) {
+            if matches!(message, Message::ChunkOffer { .. }) {
+                session.bulk.offered_at = Some(ctx.now.time);
+            }
             let frame = session.stamp(message);
             ctx.output(Output::Send { link, class, frame });
+        }
+    }
+
+    /// Sends a message with so many ids. A long list counts in the estimate of the line.
+    pub(crate) fn send_list(&mut self, link: LinkId, message: Message, ids: usize, ctx: &mut Context) {
+        self.send(link, SendPriority::Bulk, message, ctx);
+        if let Some(session) = self.get_mut(link).filter(|_| ids >= LIST_IDS_MIN) {
+            let frame = SentFrame { bytes: (ids * size_of::<TxId>()) as u32, ..SentFrame::default() };
+            ctx.wake_at(Timer::Resend, session.watch(frame, ctx.now.time));
         }
     }
 
@@ -312,13 +333,54 @@ impl Links {
         sent: Time,
         rtt: Option<Duration>,
         clock: Option<WallTime>,
-        now: Time,
+        ctx: &mut Context,
     ) {
-        let Some(session) = self.sessions.get_mut(&link) else { return };
-        if let Some(rtt) = rtt {
-            self.mean_rtt.sample(rtt, session.bulk.measured(rtt, now));
+        let now = ctx.now.time;
+        let Some(session) = self.sessions.get_mut(&link).filter(|_| sent <= now) else { return };
+        if rtt.is_some() || session.bulk.is_probe(sent) {
+            session.line.note_pong(sent, clock, now);
         }
-        self.bulk.receive_pong(session, sent, clock, now);
+        let idle_rtt = session.line.idle_rtt().unwrap_or_default();
+        if let Some(rtt) = rtt {
+            self.mean_rtt.sample(rtt, idle_rtt);
+        }
+        self.bulk.receive_pong(session, sent, now);
+        if session.timeouts.note_pong(sent, now.since(sent) > idle_rtt + QUEUE_DELAY_TARGET, now) {
+            for timer in [Timer::Resend, Timer::Bodies, Timer::SyncRound] {
+                ctx.wake_in(timer, ANSWER_AFTER_PONG);
+            }
+        }
+        let is_on = session.line.is_worth_packing();
+        if std::mem::replace(&mut session.is_packing, is_on) != is_on {
+            ctx.output(Output::SetPacking { link, is_on });
+        }
+    }
+
+    /// Sends a ping behind everything that is queued, so that deadlines can pass on the link. Returns when to try again.
+    pub(crate) fn ping_for_timeout(&mut self, link: LinkId, ctx: &mut Context) -> Option<Time> {
+        let now = ctx.now.time;
+        let session = self.get_mut(link).filter(|session| session.phase == LinkPhase::Ready)?;
+        if session.timeouts.ping_at() <= now {
+            session.timeouts.note_ping(now);
+            let ping = session.ping(0, now);
+            ctx.output(Output::Send { link, class: SendPriority::Bulk, frame: session.stamp(ping) });
+        }
+        Some(session.timeouts.ping_at())
+    }
+
+    /// Checks a wait for an answer on this link. Returns when to check again, or `None` if the wait is over.
+    pub(crate) fn check_wait(&mut self, link: LinkId, deadline: Time, ctx: &mut Context) -> Option<Time> {
+        if deadline > ctx.now.time {
+            return Some(deadline);
+        }
+        let session = self.get(link).filter(|session| !session.timeouts.has_passed(deadline))?;
+        // A remote peer that keeps sending, but no pong, cannot prolong the wait without end.
+        let heard_at = session.liveness.last_received.time.clamp(deadline, deadline + PONG_WAIT_MAX);
+        let silent_at = heard_at + FRAME_TIME_MAX;
+        if silent_at <= ctx.now.time {
+            return None;
+        }
+        Some(self.ping_for_timeout(link, ctx)?.min(silent_at))
     }
 
     /// Marks a frame for acknowledgement, and sends the acknowledgements that are due.
@@ -415,6 +477,8 @@ impl Links {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Identity, ProtocolConfig};
+    use crate::context::StoreStatus;
     use crate::event::{LinkOrigin, LinkUp};
     use crate::message::LinkPeer;
     use crate::path::LinkPath;
@@ -439,8 +503,13 @@ mod tests {
     fn queues_lengthen_the_mean_delay_but_not_the_idle_round_trip() {
         let mut links = Links::default();
         open(&mut links, 1, "a", true, 1);
-        for ms in [20, 900, 900] {
-            links.record_pong(LinkId(1), Time::ZERO, Some(Duration::from_millis(ms)), None, Time::ZERO);
+        let store = StoreStatus::new(0, WallTime::default());
+        let mut ctx =
+            Context::new(ProtocolConfig::default(), Identity::default(), 1, 1, store, Now::default());
+        for rtt in [20, 900, 900].map(Duration::from_millis) {
+            let sent = ctx.now.time;
+            ctx.now.time = sent + rtt;
+            links.record_pong(LinkId(1), sent, Some(rtt), None, &mut ctx);
         }
         assert!(links.mean_delay() > Duration::from_millis(50));
         assert_eq!(links.idle_round_trip(), Duration::from_millis(20));

@@ -10,7 +10,7 @@ use crate::types::Time;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 
 /// Queueing delay that bulk data may add. RFC 6817 § 2.5 allows 100 ms; half still fills a path, because windows adjust at once.
-const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
+pub(super) const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
 /// Length of one period of `RecentMinimum`. A minimum expires after two periods, because a path may get longer (RFC 6817 § 4.2, ten
 /// minutes).
 const MINIMUM_PERIOD: Duration = Duration::from_secs(300);
@@ -40,9 +40,9 @@ impl RecentMinimum {
         self.now.into_iter().chain(self.before).min()
     }
 
-    /// Adds a measurement and returns the minimum.
-    pub(crate) fn measured(&mut self, delay: Duration, now: Time) -> Duration {
-        if now.since(self.since) > MINIMUM_PERIOD {
+    /// Adds a measurement and returns the minimum. `may_expire`: whether it may replace lower measurements that are old.
+    pub(crate) fn measured(&mut self, delay: Duration, may_expire: bool, now: Time) -> Duration {
+        if may_expire && now.since(self.since) > MINIMUM_PERIOD {
             (self.before, self.now, self.since) = (self.now, None, now);
         }
         let least = self.now.map_or(delay, |least| least.min(delay));
@@ -85,7 +85,7 @@ pub(crate) struct BulkWindow {
     least: u32,
     most: u32,
     /// A ping has been late, so the path's capacity is known.
-    settled: bool,
+    pub(super) settled: bool,
     /// The last ping met hardly any queue.
     was_prompt: bool,
     /// For a shared window: when a ping on any link last returned in time.
@@ -162,7 +162,7 @@ impl RequestWindow {
 
     /// The first response to a request arrived after `took`. `outstanding` transactions were outstanding when the request was sent.
     pub(crate) fn note_response(&mut self, outstanding: usize, took: Duration, now: Time) {
-        let least = self.least.measured(took, now);
+        let least = self.least.measured(took, true, now);
         self.window.update(WindowSample { bytes: outstanding as u32, rtt: took, least });
     }
 }
@@ -231,9 +231,9 @@ mod tests {
         let mut least = RecentMinimum::default();
         let at = |minutes: u64| Time::ZERO + Duration::from_secs(60 * minutes);
         let (short, long) = (Duration::from_millis(10), Duration::from_millis(90));
-        assert_eq!(least.measured(short, at(0)), short);
-        assert_eq!(least.measured(long, at(4)), short);
-        assert_eq!(least.measured(long, at(6)), short);
-        assert_eq!(least.measured(long, at(12)), long);
+        assert_eq!(least.measured(short, true, at(0)), short);
+        assert_eq!(least.measured(long, true, at(4)), short);
+        assert_eq!(least.measured(long, true, at(6)), short);
+        assert_eq!(least.measured(long, true, at(12)), long);
     }
 }

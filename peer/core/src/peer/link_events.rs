@@ -66,7 +66,7 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
         dissemination.seen.end_refusal(&id);
     }
     sync.link_ready(peer, links, ctx);
-    durability.wake_for_outbox(ctx);
+    durability.link_ready(link, links, ctx);
     dissemination.link_ready(ctx);
 }
 
@@ -81,7 +81,7 @@ pub(super) fn end_link(local: &mut Peer, link: LinkId, reason: String) {
     local.pings.link_ended(link, ctx);
     local.heartbeats.link_ended(&session, links, ctx);
     membership.duplicates.link_ended(&session, &membership.directory, links, ctx);
-    sync.link_ended(link, ctx);
+    sync.link_ended(link, links, ctx);
     if !links.is_linked(&session.peer.id) {
         dissemination.bodies.unlinked(&session.peer.id);
         dissemination.misses.disturb(ctx.now.time);

@@ -7,6 +7,7 @@ use crate::links::handshake;
 use crate::membership::{ReceivedRecord, RecordSource, RecordsRequest};
 use crate::message::{Frame, Message, Sync};
 use crate::register::Scope;
+use crate::sync::note_served;
 use crate::traversal::Topology;
 use crate::types::{LinkId, PeerId, Time};
 use crate::{erasures, registers};
@@ -85,6 +86,9 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         }
 
         Message::Push(push) => {
+            if push.hops == 0 {
+                note_served(link, &push.envelope, &mut sync.schedule, dissemination, links, ctx.now.time);
+            }
             let network = &mut membership.network(links, ctx);
             dissemination.receive(link, sequence, push, |id| sync.schedule.is_wanted(id), network);
         }
@@ -100,6 +104,9 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
             dissemination.serve_chunks(link, id, asked, false, &mut membership.network(links, ctx));
         }
         Message::Chunk { id, index, data, proof } => {
+            if let Some(session) = links.get_mut(link) {
+                session.downloads.served_at = ctx.now.time;
+            }
             let chunk = VerifiedChunk { data, proof };
             dissemination.receive_chunk(peer, id, index, chunk, &mut membership.network(links, ctx));
         }
@@ -129,6 +136,7 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
                 }
             }
         }
+        Message::Backlog(message) => sync.receive_backlog(link, message, links, ctx),
         Message::RegisterDigest { sums } => {
             registers::answer_digest(link, &sums, links, ctx);
             registers::send_reports(link, links, ctx);

@@ -77,6 +77,7 @@ fn hello(network: &str) -> Message {
         offers: false,
         witnesses: false,
         removal_reports: false,
+        backlog_pages: false,
         traversal: false,
         erasures: false,
         holds: None,

@@ -40,8 +40,15 @@ impl<'a> Rounds<'a> {
             sync.enqueue_random(links, ctx);
         }
         sync.enqueue_awaited(links, ctx);
-        for peer in sync.enqueue_co_members(links, ctx) {
-            registers::send_digest(&peer, links, ctx);
+        let may_skip = durability.outbox.len() == 0
+            && ctx.store.fault.is_none()
+            && !dissemination.misses.is_lossy()
+            && !dissemination.seen.has_refused();
+        for (peer, is_skipped) in sync.enqueue_periodic_private(may_skip, links, ctx) {
+            // A digest also starts the comparison of erasures and their confirmations.
+            if !is_skipped || ctx.erasures.iter().next().is_some() {
+                registers::send_digest(&peer, links, ctx);
+            }
         }
         ctx.registers.expire_conflicts(ctx.now.time);
         // Frame loss leaves more to repair, and may hit a round too.
@@ -52,7 +59,7 @@ impl<'a> Rounds<'a> {
     /// Ends rounds of reconciliation that are over, and opens the next.
     pub(super) fn advance(&mut self) {
         self.sync.fill_gap(self.dissemination, self.links, self.ctx);
-        for (side, round) in self.sync.end_rounds(self.dissemination, self.ctx) {
+        for (side, round) in self.sync.end_rounds(self.dissemination, self.links, self.ctx) {
             self.apply_result(side, &round);
             let has_outbox = self.durability.outbox.len() > 0;
             let Self { ctx, links, dissemination, sync, .. } = self;
@@ -69,6 +76,13 @@ impl<'a> Rounds<'a> {
     fn apply_result(&mut self, side: Side, round: &Round) {
         let Self { ctx, links, sync, durability, membership, .. } = self;
         sync::report_ended(round, ctx);
+        if round.is_private() && (!round.is_caught_up() || round.sent > 0) {
+            for id in &round.registers {
+                if let Some(register) = ctx.registers.get_mut(id) {
+                    register.quiet_intervals = 0;
+                }
+            }
+        }
         if side == Side::Own {
             if round.is_complete() {
                 let Round { peer, began, floor, scope, .. } = *round;

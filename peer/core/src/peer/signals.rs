@@ -27,6 +27,11 @@ pub(super) fn deliver(peer: &mut Peer) {
             }
             Signal::Untrusted { push, from, reason } => trust.quarantine(push, from, reason, ctx),
             Signal::Erased(signed) => dissemination.erase(&signed, ctx),
+            Signal::PushesDropped { peer } => {
+                sync.schedule.enqueue_first(peer, false);
+                sync.enqueue_private(peer, ctx);
+                ctx.wake_at(Timer::SyncRound, ctx.now.time);
+            }
             Signal::Compare => {
                 sync.enqueue_random(links, ctx);
                 sync.enqueue_co_members(links, ctx);

@@ -9,6 +9,7 @@ use super::register_views::RegisterViews;
 use crate::ban::Ban;
 use crate::clock_trust::TimeBounds;
 use crate::dissemination::PENDING_MAX;
+use crate::durability::view_backlog;
 use crate::erasure::ErasuresView;
 use crate::event::TransportKind;
 use crate::failover::{Numbered, SILENCE_MAX};
@@ -55,6 +56,10 @@ impl Views<'_> {
             unfetched_body_bytes: ctx.store.unfetched_bytes,
             outbox: durability.outbox.len(),
             outbox_open: durability.outbox.len_open(),
+            backlogs: links
+                .active()
+                .filter_map(|session| view_backlog(session, &durability.outbox, ctx))
+                .collect(),
             caught_up: sync.catch_up.is_caught_up || is_alone,
             drain: durability.drain_view(links, ctx),
             quarantined: trust.quarantine.len(),
@@ -75,6 +80,15 @@ impl Views<'_> {
             registers: self.register_views().counts(),
             refused_registers: ctx.refusals.views(&ctx.registers, ctx.now.time),
         }
+    }
+
+    /// The origins of which earlier transactions are on their way, so that subscribers keep waiting for them.
+    pub fn awaited_origins(&self, now: Now) -> BTreeSet<PeerId> {
+        self.peer
+            .sync
+            .awaited_origins(now.time)
+            .chain(self.peer.dissemination.bodies.arriving_origins())
+            .collect()
     }
 
     /// What time it may really be.
@@ -162,7 +176,13 @@ impl Views<'_> {
 
     /// Transactions that no other peer is known to hold, oldest first, at most `limit`.
     pub fn outbox(&self, now: Now, limit: usize) -> Vec<OutboxView> {
-        self.peer.durability.outbox.views(limit, now, &self.peer.context)
+        let Peer { context: ctx, links, durability, .. } = self.peer;
+        let receiving = links.active().filter(|session| {
+            session.capabilities.keeps
+                && view_backlog(session, &durability.outbox, ctx).is_some_and(|backlog| backlog.is_moving)
+        });
+        let receivers: Vec<PeerId> = receiving.map(|session| session.peer.id).collect();
+        durability.outbox.views(limit, &receivers, now, ctx)
     }
 
     /// Whether this peer has transactions that no other peer is known to hold, and a link to a peer with durable storage.
@@ -243,6 +263,8 @@ impl Views<'_> {
             + self.peer.durability.retention.acceptances.len()
             + self.peer.dissemination.operations.len()
             + self.peer.sync.operations.len()
+            + self.peer.sync.downloads.operations.len()
+            + self.peer.sync.pages.operations.len()
             + self.peer.durability.operations.len()
             + self.peer.durability.retention.operations.len()
             + self.peer.submissions.waiting.len()

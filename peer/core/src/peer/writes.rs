@@ -59,7 +59,12 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
             durability.accepted(&envelope, submit.holders_wanted, ctx);
             ctx.event(Event::Accepted { id: envelope.id(), body_bytes: envelope.header().body_bytes });
             let network = &mut membership.network(links, ctx);
-            dissemination.publish(&envelope, Some(submit.body.payload().clone()), network);
+            dissemination.publish(
+                &envelope,
+                Some(submit.body.payload().clone()),
+                submit.holders_wanted > 0,
+                network,
+            );
         }
     } else if durability.operations.contains(op) {
         let Some((envelope, body, is_pushed)) = durability.written_again(op) else { return };
@@ -70,7 +75,7 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
             ctx.event(Event::PublishedAgain { id });
             if is_pushed {
                 let network = &mut membership.network(links, ctx);
-                dissemination.publish(&envelope, body, network);
+                dissemination.publish(&envelope, body, false, network);
             }
         }
         durability.renewed(id, result.is_ok().then_some(published), ctx);

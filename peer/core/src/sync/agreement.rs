@@ -8,7 +8,7 @@ use crate::message::Fingerprint;
 use crate::sha256::sha256;
 
 /// Most periodic rounds that are skipped in a row. The next one reads the store again, whatever the digests say. Guess: once a minute.
-const SKIPPED_MAX: u32 = 5;
+pub(super) const SKIPPED_MAX: u32 = 5;
 
 /// The digest of this peer's open registers, and how those of linked peers compare with it.
 #[derive(Debug, Default)]

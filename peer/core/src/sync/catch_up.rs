@@ -228,7 +228,7 @@ impl CatchUp {
     }
 
     /// Whether this peer has yet to catch up on a register of the round.
-    fn lags_in(&self, round: &Round, ctx: &Context) -> bool {
+    pub(super) fn lags_in(&self, round: &Round, ctx: &Context) -> bool {
         if round.is_private() { lags_in_any(&round.registers, ctx) } else { !self.is_caught_up }
     }
 }

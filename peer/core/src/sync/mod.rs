@@ -11,14 +11,17 @@
 mod agreement;
 mod catch_up;
 mod crossing;
+mod downloads;
 mod floor;
 mod gap;
 mod gap_messages;
+mod pages;
 mod ranges;
 mod requests;
 mod round;
 mod schedule;
 mod scope;
+mod sources;
 mod sweeps;
 mod tiles;
 
@@ -27,6 +30,8 @@ use rand::Rng;
 use self::agreement::Agreement;
 use self::catch_up::CatchUp;
 use self::crossing::{LOCAL_ROUND_INTERVAL, Partner, PrivateCrossing, SiteCrossing};
+use self::downloads::Downloads;
+use self::pages::PageServer;
 use self::ranges::{ListedRange, Step};
 use self::requests::send_step;
 use self::schedule::Schedule;
@@ -35,12 +40,13 @@ use crate::context::{Context, Operations, Signal};
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::{Event, Output, RangeQuery, RangeView, SendPriority};
 use crate::links::Links;
-use crate::message::{Message, Sync, SyncBound, SyncRange};
+use crate::message::{BacklogMessage, Message, Sync, SyncBound, SyncRange};
 use crate::register::Scope;
 use crate::timers::Timer;
-use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_LISTS_MAX};
-use crate::types::{LinkId, OpId, PeerId, TxId};
+use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX, SYNC_LISTS_MAX};
+use crate::types::{LinkId, OpId, PeerId, Time, TxId};
 
+pub(crate) use self::downloads::note_served;
 pub(crate) use self::round::{Round, Side};
 
 /// The purpose of a pending store query.
@@ -71,6 +77,8 @@ pub(crate) struct Comparison {
     listed: Vec<ListedRange>,
     /// Frames of lists that may follow the answer.
     lists: u32,
+    /// How many ids the line has room for.
+    list_ids: usize,
 }
 
 /// State of the reconciliation subsystem.
@@ -82,6 +90,8 @@ pub(crate) struct Reconciliation {
     private_crossing: PrivateCrossing,
     pub(crate) catch_up: CatchUp,
     pub(crate) sweeps: Sweeps,
+    pub(crate) downloads: Downloads,
+    pub(crate) pages: PageServer,
     pub(crate) operations: Operations<SyncOperation>,
 }
 
@@ -107,18 +117,39 @@ impl Reconciliation {
         }
     }
 
-    /// Queues rounds with a member of each private register. Returns these peers.
-    pub(crate) fn enqueue_co_members(&mut self, links: &mut Links, ctx: &Context) -> Vec<PeerId> {
-        let peers = scope::next_co_members(links, ctx);
-        for peer in &peers {
-            self.schedule.enqueue(*peer, true);
+    /// Queues rounds with a member of each private register.
+    pub(crate) fn enqueue_co_members(&mut self, links: &mut Links, ctx: &Context) {
+        for peer in scope::next_co_members(links, ctx) {
+            self.schedule.enqueue(peer, true);
         }
-        peers
+    }
+
+    /// Queues the periodic rounds of private registers. Returns their peers, each with whether its round was skipped.
+    pub(crate) fn enqueue_periodic_private(
+        &mut self,
+        may_skip: bool,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) -> Vec<(PeerId, bool)> {
+        ctx.registers.note_interval();
+        let mut turns = Vec::new();
+        for peer in scope::next_co_members(links, ctx) {
+            let is_skipped = may_skip
+                && links.active_link_to(&peer).is_some_and(|session| scope::is_settled(session, ctx));
+            if !is_skipped {
+                self.schedule.enqueue(peer, true);
+            }
+            turns.push((peer, is_skipped));
+        }
+        turns
     }
 
     /// Ends the rounds of a closed link.
-    pub(crate) fn link_ended(&mut self, link: LinkId, ctx: &mut Context) {
-        for round in self.schedule.unlinked(link) {
+    pub(crate) fn link_ended(&mut self, link: LinkId, links: &mut Links, ctx: &mut Context) {
+        for (side, round) in self.schedule.unlinked(link) {
+            if side.is_download() {
+                self.downloads.end(link, &round, links, ctx);
+            }
             if round.is_sweep {
                 self.sweeps.abandon(&round);
             }
@@ -150,19 +181,66 @@ impl Reconciliation {
     pub(crate) fn end_rounds(
         &mut self,
         transactions: &Dissemination,
+        links: &mut Links,
         ctx: &mut Context,
     ) -> Vec<(Side, Round)> {
+        let now = ctx.now.time;
         for round in self.schedule.rounds_mut() {
             self.catch_up.check_backlog(round, transactions.seen.has_refused(), ctx);
         }
-        let mut ended = self.schedule.finished(ctx.now.time);
-        for (side, round) in &mut ended {
-            let has_settled = *side == Side::Own && self.sweeps.round_ended(round, transactions, ctx);
-            if has_settled || round.has_brought_many() || round.has_worked_long() {
-                self.catch_up.note_progress(round, ctx.now.time);
+        self.downloads.advance(&mut self.schedule, links, ctx);
+        for (_, download) in self.schedule.downloads().filter(|(_, download)| download.progress == now) {
+            self.catch_up.note_progress(download, now);
+        }
+        let check_wait = |link, side, round: &Round| {
+            let deadline = round.idle_deadline(side, links.get(link)?.downloads.served_at);
+            links.check_wait(link, deadline, ctx)
+        };
+        let mut ended = Vec::new();
+        for (link, side, mut round) in self.schedule.finished(check_wait, now) {
+            if side.is_download() {
+                self.downloads.end(link, &round, links, ctx);
+            } else if round.is_truncated {
+                sources::review(&mut self.schedule, link, &round, links, now);
             }
+            let may_sweep = !sources::overlaps_download(&self.schedule, &round);
+            let has_settled =
+                side == Side::Own && self.sweeps.round_ended(&mut round, may_sweep, transactions, ctx);
+            if has_settled || round.has_brought_many() || round.has_worked_long() {
+                self.catch_up.note_progress(&round, now);
+            }
+            ended.push((side, round));
         }
         ended
+    }
+
+    /// Handles a step of a download, of this peer or of the remote one.
+    pub(crate) fn receive_backlog(
+        &mut self,
+        link: LinkId,
+        message: BacklogMessage,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        match message {
+            BacklogMessage::Request(request) => self.pages.receive_request(link, request, links, ctx),
+            BacklogMessage::Page(page) => {
+                self.downloads.receive_page(link, page, &mut self.schedule, links, ctx)
+            }
+            BacklogMessage::Cancel(scope) => {
+                if let Some(session) = links.get_mut(link) {
+                    session.bulk.backlog.cancel_pages(scope == Scope::Private);
+                }
+            }
+        }
+    }
+
+    /// The origins of which reconciliation is bringing older transactions, or is about to.
+    pub(crate) fn awaited_origins(&self, now: Time) -> impl Iterator<Item = PeerId> {
+        let rounds = self.schedule.rounds().map(|(.., round)| round);
+        let arriving =
+            rounds.flat_map(|round| round.series.iter().map(|(origin, _)| *origin).chain([round.peer]));
+        arriving.chain(self.schedule.queued_peers()).chain(self.downloads.interrupted_origins(now))
     }
 
     /// Queues rounds with the peers that this peer must compare with before it has caught up.
@@ -200,7 +278,8 @@ impl Reconciliation {
         if !round.is_private() {
             let is_complete = side == Side::Own && (round.is_complete() || round.sweep_result.is_some());
             self.crossing.round_ended(&round.peer, has_brought, is_complete, links, ctx);
-        } else if side == Side::Own
+        } else if side != Side::Answer
+            && !sources::overlaps_download(&self.schedule, round)
             && let Some(foreign) = self.private_crossing.round_ended(&round.peer, has_brought, links, ctx)
         {
             self.enqueue_private(foreign, ctx);
@@ -216,7 +295,10 @@ impl Reconciliation {
             self.enqueue_co_members(links, ctx);
         } else if side == Side::Own && round.has_timed_out() {
             self.enqueue_random(links, ctx);
-        } else if side == Side::Answer && has_fetched(round, links) && has_outbox {
+        } else if side == Side::Answer
+            && has_fetched(round, links)
+            && (has_outbox || self.catch_up.lags_in(round, ctx))
+        {
             // The remote peer has fetched all that it lacked. A round opened by this peer verifies that, and so confirms the outbox.
             self.schedule.enqueue(round.peer, round.is_private());
         }
@@ -233,6 +315,9 @@ impl Reconciliation {
                 self.catch_up.skip(session, is_private, links, ctx);
                 continue;
             };
+            if sources::is_paused(&self.schedule, session, is_private, ctx.now.time) {
+                continue;
+            }
             let (link, number) = (session.link, ctx.rng.random());
             if self.schedule.open(link, peer, number, session.rtt.timeout(), ctx.now.time)
                 && let Some(round) = self.schedule.get_mut(link, Side::Own)
@@ -242,7 +327,7 @@ impl Reconciliation {
             }
         }
         self.sweeps.open_step(&mut self.schedule, links, ctx);
-        ctx.reset_timer(Timer::SyncRound, self.schedule.next_timeout());
+        ctx.reset_timer(Timer::SyncRound, self.schedule.next_timeout(ctx.now.time));
     }
 
     /// Requests the fingerprint of the store, for the first message of a round.
@@ -270,7 +355,7 @@ impl Reconciliation {
     ) {
         let Some(round) = self.schedule.get_mut(link, side) else { return };
         let floor = round.floor.max(scope::floor(round.scope, ctx));
-        let selection = scope::selection(round, floor, ctx);
+        let selection = scope::selection(round.scope, &round.registers, floor, ctx);
         if round.is_private() {
             round.floor = floor;
         }
@@ -340,7 +425,7 @@ impl Reconciliation {
             return Some((sync.want, None));
         }
         self.ask_store(link, side, ctx);
-        ctx.wake_at(Timer::SyncRound, self.schedule.next_timeout());
+        ctx.wake_at(Timer::SyncRound, self.schedule.next_timeout(ctx.now.time));
         // If no range is left above the floor, there is nothing to compare and the answer is empty.
         let ranges = if scope == Scope::Open {
             floor::lift(sync.ranges, ctx.store.floor.max(sync.floor))
@@ -348,7 +433,14 @@ impl Reconciliation {
             sync.ranges
         };
         let lists = sync.lists.min(SYNC_LISTS_MAX - 1);
-        let comparison = Comparison { link, side, round: number, ranges, listed, lists };
+        // A sweep, and an earlier version that fills a gap, ask for whole lists.
+        let line = &links.get(link)?.line;
+        let list_ids = if sync.opening && sync.partial && !line.is_slow() {
+            SYNC_IDS_MAX
+        } else {
+            line.list_ids(SYNC_IDS_MAX)
+        };
+        let comparison = Comparison { link, side, round: number, ranges, listed, lists, list_ids };
         Some((sync.want, Some(comparison)))
     }
 
@@ -357,6 +449,9 @@ impl Reconciliation {
         let Some(session) = links.get(link) else { return false };
         let compared = scope::of(session, opening.scope == Scope::Private, ctx);
         let Some(compared) = compared.filter(|(scope, _)| *scope == opening.scope) else { return false };
+        if sources::is_paused(&self.schedule, session, opening.scope == Scope::Private, ctx.now.time) {
+            return false;
+        }
         let is_started =
             self.schedule.start(link, Side::Answer, session.peer.id, opening.round, ctx.now.time);
         if let Some(round) = self.schedule.get_mut(link, Side::Answer).filter(|_| is_started) {
@@ -367,7 +462,7 @@ impl Reconciliation {
 
     /// Queries the store about these ranges; the result determines the next message.
     pub(crate) fn compare(&mut self, comparison: Comparison, ctx: &mut Context) {
-        let queries = ranges::queries(&comparison.ranges);
+        let queries = ranges::queries(&comparison.ranges, comparison.list_ids);
         self.summarize(comparison.link, comparison.side, queries, SyncOperation::Compare(comparison), ctx);
     }
 
@@ -414,7 +509,7 @@ impl Reconciliation {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let Comparison { link, side, round: number, mut ranges, listed, lists } = comparison;
+        let Comparison { link, side, round: number, mut ranges, listed, lists, list_ids } = comparison;
         let Some((_, round)) = self.schedule.find(link, number) else { return };
         round.asking = false;
         if views.len() != ranges.len() {
@@ -425,11 +520,13 @@ impl Reconciliation {
         }
         if links.get(link).is_some_and(|to| scope::hide_erased(&mut ranges, &mut views, round, to, ctx)) {
             self.ask_store(link, side, ctx);
-            return self.compare(Comparison { link, side, round: number, ranges, listed, lists }, ctx);
+            return self
+                .compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
         }
         let (requested, peer) = (round.asked, round.peer);
         // A gap may consist of refused transactions, which only a sweep remembers.
-        let may_fill_gap = !(transactions.seen.has_refused() && self.sweeps.are_needed_for(round));
+        let may_fill_gap = links.get(link).is_some_and(|session| !session.capabilities.sends_pages)
+            && !(transactions.seen.has_refused() && self.sweeps.are_needed_for(round));
         let (schedule, now, is_held_back) =
             (&self.schedule, ctx.now.time, transactions.intake.held_back(ctx.now.wall));
         let leaves = side == Side::Answer && schedule.fills_gap(now);
@@ -441,14 +538,22 @@ impl Reconciliation {
         };
         let (asked, gap) = (gap::asked(&ranges), gap::begin(&ranges).filter(|_| side == Side::Own));
         let first_list = catch_up::first_list(&ranges);
-        let mut step = ranges::answer(ranges, views, &listed, wants);
+        let mut step = ranges::answer(ranges, views, &listed, list_ids, wants);
         if let Some((round, session)) = self.schedule.get_mut(link, side).zip(links.get(link)) {
             round.is_truncated |= step.partial || gap.is_some() || step.want.len() >= IDS_PER_FRAME_MAX;
+            round.missing_from = round.missing_from.into_iter().chain(step.missing_from).min();
             catch_up::note_missing(round, step.want.len(), first_list, session, ctx);
         }
         let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
         if !step.want.is_empty() && self.leaves_to_own_site(link, side, count, links, ctx) {
             return self.proceed(link, side, Step { partial: true, ..Step::default() }, false, links, ctx);
+        }
+        let is_sample = self.schedule.get(link, side).zip(links.get(link)).is_some_and(|(round, session)| {
+            sources::takes_sample(&self.schedule, round, step.want.len(), session)
+        });
+        if is_sample {
+            // The last one, because the first ones are arriving.
+            step.want = step.want.pop().into_iter().filter(|_| requested == 0).collect();
         }
         let mut missing = ranges::without(std::mem::take(&mut step.missing), &step.want);
         let known = |id: &_| transactions.seen.remembered(id, now);
@@ -456,7 +561,7 @@ impl Reconciliation {
         missing.retain(|id| !is_held_back(id) && (known(id) == TransactionStatus::New || is_arriving(id)));
         ctx.signal(Signal::HeldBy { peer, ids: missing.iter().copied().filter(is_arriving).collect() });
         self.schedule.lack(link, side, &missing, is_arriving);
-        if let Some(from) = gap.filter(|_| may_fill_gap && ctx.store.fault.is_none()) {
+        if let Some(from) = gap.filter(|_| may_fill_gap && !is_sample && ctx.store.fault.is_none()) {
             self.schedule.begin_gap(link, from, missing);
         }
         if ctx.store.fault.is_some() {
@@ -469,7 +574,7 @@ impl Reconciliation {
         if let Some(range) = rest {
             self.ask_store(link, side, ctx);
             let (ranges, listed, lists) = (vec![range], Vec::new(), lists - 1);
-            self.compare(Comparison { link, side, round: number, ranges, listed, lists }, ctx);
+            self.compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
         }
     }
 

@@ -23,9 +23,9 @@ pub(crate) fn opening_query(lower: SyncBound, upper: SyncBound) -> RangeQuery {
 }
 
 /// The store queries for the remote peer's ranges. The first range that the remote peer has listed or reported empty may be answered with a
-/// whole message of ids.
-pub(crate) fn queries(remote: &[SyncRange]) -> Vec<RangeQuery> {
-    let mut ids_max = SYNC_IDS_MAX as u32;
+/// list of `list_ids` ids.
+pub(crate) fn queries(remote: &[SyncRange], list_ids: usize) -> Vec<RangeQuery> {
+    let mut long_list = Some(list_ids as u32);
     remote
         .iter()
         .map(|range| {
@@ -34,9 +34,12 @@ pub(crate) fn queries(remote: &[SyncRange]) -> Vec<RangeQuery> {
                 SyncContent::Ids(_) => None,
             };
             let (ids_max, parts) = match listed_ids(&range.content) {
-                Some(ids) if ids.is_empty() || ids_max > LIST_IDS_MAX => {
-                    (std::mem::replace(&mut ids_max, LIST_IDS_MAX), 0)
-                }
+                Some(ids) if ids.is_empty() || long_list.is_some() => (
+                    long_list
+                        .take()
+                        .map_or(LIST_IDS_MAX, |long| (long + ids.len() as u32).min(SYNC_IDS_MAX as u32)),
+                    0,
+                ),
                 _ => (LIST_IDS_MAX, PARTS_PER_RANGE),
             };
             RangeQuery { lower: range.lower, upper: range.upper, ids_max, parts, unless }
@@ -83,6 +86,8 @@ pub(crate) struct Step {
     pub(crate) uncovered: Vec<TxId>,
     /// Ids that the remote peer holds and this peer lacks, whether requested or not.
     pub(crate) missing: Vec<TxId>,
+    /// Where the first range with such an id begins.
+    pub(crate) missing_from: Option<SyncBound>,
     /// How many more frames of id lists may follow this message, while a long gap is filled (`gap.rs`).
     pub(crate) lists: u32,
 }
@@ -95,16 +100,18 @@ pub(crate) fn open(lower: SyncBound, upper: SyncBound, view: &RangeView) -> Step
 }
 
 /// Answers `theirs`; `views` are of the same ranges in the same order. `listed`: what this side listed last. `wants` decides whether to
-/// request an id that the remote peer listed; its second argument is whether the store has shown that the id is absent.
+/// request an id that the remote peer listed; its second argument is whether the store has shown that the id is absent. No further list begins once `list_ids` are listed.
 pub(crate) fn answer(
     theirs: Vec<SyncRange>,
     views: Vec<RangeView>,
     listed: &[ListedRange],
+    list_ids: usize,
     mut wants: impl FnMut(&TxId, bool) -> bool,
 ) -> Step {
     let mut step = Step::default();
     for (range, view) in theirs.into_iter().zip(views) {
         let (lower, upper) = (range.lower, range.upper);
+        let is_first_missing = step.missing.is_empty();
         match (range.content, view.detail) {
             (SyncContent::Fingerprint(remote), _) if remote == view.fingerprint => {}
             (SyncContent::Ids(ids), RangeDetail::Parts(_) | RangeDetail::First { .. })
@@ -117,19 +124,19 @@ pub(crate) fn answer(
                 step.partial = true;
                 let extra = without(ours, listed_ids(&content).unwrap_or_default());
                 if !extra.is_empty() {
-                    step.list(lower, until, extra);
+                    step.list(lower, until, extra, list_ids);
                 }
             }
             (SyncContent::Fingerprint(_), RangeDetail::Ids(ours)) => {
                 step.uncovered.extend(&ours);
-                step.list(lower, upper, ours);
+                step.list(lower, upper, ours, list_ids);
             }
             (SyncContent::Ids(ids), RangeDetail::Ids(ours)) => {
                 step.lack(without(ids.clone(), &ours), true, &mut wants);
                 let extra = without(ours, &ids);
                 if !is_within(listed, lower, upper) && !extra.is_empty() {
                     step.uncovered.extend(&extra);
-                    step.list(lower, upper, extra);
+                    step.list(lower, upper, extra, list_ids);
                 }
             }
             (_, RangeDetail::Parts(parts)) => {
@@ -144,6 +151,9 @@ pub(crate) fn answer(
                 }
             }
         }
+        if is_first_missing && !step.missing.is_empty() {
+            step.missing_from = Some(lower);
+        }
     }
     step
 }
@@ -157,11 +167,16 @@ impl Step {
         }
     }
 
-    fn list(&mut self, lower: SyncBound, upper: SyncBound, ids: Vec<TxId>) {
-        let listed =
-            |range: &SyncRange| if let SyncContent::Ids(ids) = &range.content { ids.len() } else { 0 };
-        let before: usize = self.ranges.iter().map(listed).sum();
-        if self.ranges.len() >= SYNC_RANGES_MAX || before + ids.len() > SYNC_IDS_MAX {
+    pub(super) fn count_listed(&self) -> usize {
+        self.ranges.iter().filter_map(|range| listed_ids(&range.content)).map(<[TxId]>::len).sum()
+    }
+
+    fn list(&mut self, lower: SyncBound, upper: SyncBound, ids: Vec<TxId>, list_ids: usize) {
+        let before = self.count_listed();
+        if self.ranges.len() >= SYNC_RANGES_MAX
+            || before + ids.len() > SYNC_IDS_MAX
+            || before >= list_ids && !ids.is_empty()
+        {
             self.partial = true;
             return;
         }
@@ -243,8 +258,8 @@ mod tests {
             *messages += 1;
             let at = 1 - turn % 2;
             let set: &Set = if at == 0 { one } else { two };
-            let views = queries(&ranges).into_iter().map(|query| view(set, query)).collect();
-            let step = answer(ranges, views, &listed[at], |_, _| true);
+            let views = queries(&ranges, SYNC_IDS_MAX).into_iter().map(|query| view(set, query)).collect();
+            let step = answer(ranges, views, &listed[at], SYNC_IDS_MAX, |_, _| true);
             listed[at] = step.listed;
             assert!(step.ranges.len() <= SYNC_RANGES_MAX && step.want.len() <= IDS_PER_FRAME_MAX);
             moved.extend(step.want.into_iter().map(|id| (at, id)));
@@ -308,8 +323,8 @@ mod tests {
         let mut listed = Vec::new();
         let mut answer_to = |ids: Vec<TxId>| {
             let ranges = vec![range(ids)];
-            let views = queries(&ranges).into_iter().map(|query| view(&ours, query)).collect();
-            let step = answer(ranges, views, &listed, |_, _| true);
+            let views = queries(&ranges, SYNC_IDS_MAX).into_iter().map(|query| view(&ours, query)).collect();
+            let step = answer(ranges, views, &listed, SYNC_IDS_MAX, |_, _| true);
             listed = step.listed;
             (step.want.len(), step.ranges.len())
         };

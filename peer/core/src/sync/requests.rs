@@ -5,7 +5,7 @@ use super::ranges::Step;
 use super::scope;
 use crate::context::Context;
 use crate::dissemination::{Dissemination, TransactionStatus};
-use crate::event::SendPriority;
+
 use crate::links::Links;
 use crate::message::{Message, Sync};
 use crate::register::Scope;
@@ -36,6 +36,7 @@ pub(super) fn send_step(
     ctx: &mut Context,
 ) {
     let (floor, partial, lists) = (scope::floor(scope, ctx), step.partial, step.lists);
+    let ids = step.count_listed() + step.want.len();
     let sync = Sync { round, scope, ranges: step.ranges, floor, want: step.want, opening, partial, lists };
-    links.send(link, SendPriority::Bulk, Message::Sync(sync), ctx);
+    links.send_list(link, Message::Sync(sync), ids, ctx);
 }

@@ -6,6 +6,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::ranges::ListedRange;
+use crate::links::session::Series;
+use crate::message::SyncBound;
 use crate::register::{RegisterId, Scope};
 use crate::types::{PeerId, Time, TxId, WallTime};
 
@@ -27,7 +29,10 @@ pub(super) const UNCOVERED_MAX: usize = 8192;
 /// Up to this many transactions in a round are what lost pushes leave, and more are a backlog. Guess.
 pub(super) const STRAGGLERS_MAX: usize = 32;
 
-/// One round.
+/// Series that a round remembers; further ones are not compared with those of other peers.
+const SERIES_MAX: usize = 256;
+
+/// One round, or the download that continues it.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     pub(crate) peer: PeerId,
@@ -71,11 +76,23 @@ pub(crate) struct Round {
     pub(super) waiting: BTreeSet<TxId>,
     /// How many transactions the round has requested.
     pub(super) asked: usize,
-    /// While a gap is filled: the time and the value of `received` when more lists were last requested after substantial progress.
+    /// From when `ROUND_MAX` counts after substantial progress in a gap or a download, and the value of `received` then.
     pub(super) counted: (Time, u64),
     pub(super) progress: Time,
     /// Timeout for the remote peer's next message.
     pub(super) patience: Duration,
+    /// Where the first list with a missing transaction begins. In a download: where the next page begins.
+    pub(super) missing_from: Option<SyncBound>,
+    /// The series of the requested transactions that have arrived.
+    pub(super) series: BTreeSet<Series>,
+    /// In a download: what rounds had requested when it began, and its pages leave out.
+    pub(super) requested_by_id: Vec<TxId>,
+    /// Requested transactions that arrived and were not stored.
+    pub(super) wasted: u64,
+    /// In a download: the latest pages in a row that were empty.
+    pub(super) empty_pages: u32,
+    /// It ends without waiting for what is outstanding.
+    pub(super) is_abandoned: bool,
 }
 
 impl Round {
@@ -105,11 +122,36 @@ impl Round {
         self.is_exchanging
     }
 
-    /// When the round times out if it makes no progress.
-    pub(super) fn timeout(&self) -> Time {
-        let is_quick = !self.asking && (self.is_exchanging || self.waits_for_few());
-        let idle = self.progress + if is_quick { self.patience } else { IDLE_MAX };
-        idle.min(self.began.max(self.counted.0) + ROUND_MAX)
+    /// The deadline for the next message or transaction. `served_at`: when the remote peer last served any request.
+    pub(super) fn idle_deadline(&self, side: Side, served_at: Time) -> Time {
+        if self.is_exchanging && !self.asking && !side.is_download() {
+            return self.progress + self.patience;
+        }
+        self.progress.max(served_at) + if self.waits_for_few() { self.patience } else { IDLE_MAX }
+    }
+
+    /// When the round ends even if the link makes progress.
+    pub(super) fn time_limit(&self) -> Time {
+        self.began.max(self.counted.0) + ROUND_MAX
+    }
+
+    /// Records that a requested transaction, or a part of it, has arrived.
+    pub(super) fn note_arrival(&mut self, side: Side, now: Time) {
+        self.progress = now;
+        if side.is_download() {
+            self.counted.0 = now;
+        }
+    }
+
+    pub(super) fn note_series(&mut self, series: Series) {
+        if self.series.len() < SERIES_MAX {
+            self.series.insert(series);
+        }
+    }
+
+    /// The transactions that it has brought in a second.
+    pub(super) fn rate(&self, now: Time) -> f64 {
+        self.received as f64 / now.since(self.began).as_secs_f64().max(1e-3)
     }
 
     /// Whether the exchange has ended with nothing left out. The remote peer then holds what was stored here when the round began, except
@@ -161,4 +203,12 @@ pub(crate) enum Side {
     Own,
     /// The remote peer opened it, and this peer answers.
     Answer,
+    /// It continues a round of either side that has found a backlog (`downloads.rs`).
+    Download { is_private: bool },
+}
+
+impl Side {
+    pub(super) fn is_download(self) -> bool {
+        matches!(self, Self::Download { .. })
+    }
 }

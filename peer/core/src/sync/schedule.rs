@@ -16,6 +16,8 @@ use crate::view::Size;
 
 /// Rounds of other peers answered at once; a further one gets an empty, partial answer.
 const ANSWERING_MAX: usize = 4;
+/// Downloads at a time; further backlogs come by rounds. Guess: the shops that return together after an outage of their office.
+const DOWNLOADS_MAX: usize = 256;
 /// Peers queued for an own round; further ones are left to the periodic round. Guess: a few peers reveal nearly all that this peer lacks,
 /// so a peer with hundreds of links gains nothing from asking each.
 const QUEUE_MAX: usize = 8;
@@ -34,8 +36,8 @@ const TIMEOUTS_MAX: u32 = TIMEOUTS_WITHOUT_BACKOFF + 3;
 const NEXT_ROUND_AT: usize = IDS_PER_FRAME_MAX / 8 * 7;
 /// A gap fills too slowly below this many transactions a second, once `GAP_RATE_CHECKED_AFTER` has passed. Guess: other peers would do at least as
 /// well.
-const GAP_RATE_MIN: f64 = 100.0;
-const GAP_RATE_CHECKED_AFTER: Duration = Duration::from_secs(3);
+pub(super) const GAP_RATE_MIN: f64 = 100.0;
+pub(super) const GAP_RATE_CHECKED_AFTER: Duration = Duration::from_secs(3);
 
 /// The queue of peers, the rounds in progress, and the transactions that they wait for.
 #[derive(Debug, Default)]
@@ -52,6 +54,8 @@ pub(crate) struct Schedule {
     pub(super) by_name: BTreeSet<TxId>,
     /// Consecutive own rounds that timed out.
     silences: u32,
+    /// When to check the rounds next, as far as `finished` has found.
+    check_at: Option<Time>,
 }
 
 impl Schedule {
@@ -64,7 +68,7 @@ impl Schedule {
                 max: PRIVATE_QUEUE_MAX,
             },
             Size { name: "peers waiting for a round", len: self.queue.len(), max: QUEUE_MAX },
-            Size { name: "rounds under way", len: self.rounds.len(), max: ANSWERING_MAX + 1 },
+            Size { name: "rounds under way", len: self.rounds.len(), max: ANSWERING_MAX + DOWNLOADS_MAX + 1 },
             Size { name: "ids wanted", len: self.wanted.len(), max: WANTED_MAX + SYNC_IDS_MAX },
             Size { name: "ids asked for by name", len: self.by_name.len(), max: OUTSTANDING_FEW_MAX },
             Gap::size(self.gap.as_ref()),
@@ -99,6 +103,77 @@ impl Schedule {
     /// The rounds under way.
     pub(super) fn rounds_mut(&mut self) -> impl Iterator<Item = &mut Round> {
         self.rounds.values_mut()
+    }
+
+    /// The rounds and downloads under way.
+    pub(super) fn rounds(&self) -> impl Iterator<Item = (LinkId, Side, &Round)> {
+        self.rounds.iter().map(|((link, side), round)| (*link, *side, round))
+    }
+
+    pub(super) fn downloads(&self) -> impl Iterator<Item = (LinkId, &Round)> {
+        self.rounds().filter(|(_, side, _)| side.is_download()).map(|(link, _, download)| (link, download))
+    }
+
+    pub(super) fn downloads_mut(&mut self) -> impl Iterator<Item = &mut Round> {
+        self.rounds.iter_mut().filter(|((_, side), _)| side.is_download()).map(|(_, download)| download)
+    }
+
+    /// The peers that wait for an own round.
+    pub(super) fn queued_peers(&self) -> impl Iterator<Item = PeerId> {
+        self.queue.iter().chain(&self.private_queue).copied()
+    }
+
+    /// Starts a download, which takes over the outstanding transactions of a round. That round is then finished.
+    pub(super) fn begin_download(&mut self, link: LinkId, side: Side, now: Time) -> Option<&mut Round> {
+        let is_private = self.get(link, side)?.is_private();
+        let key = (link, Side::Download { is_private });
+        if self.rounds.contains_key(&key)
+            || self.downloads().count() >= DOWNLOADS_MAX
+            || self.gap_of(link).is_some()
+        {
+            return None;
+        }
+        let registers = self.get(link, side)?.registers.clone();
+        let alike = self
+            .rounds
+            .values()
+            .filter(|round| round.is_private() == is_private && round.registers == registers);
+        let requested_by_id =
+            alike.flat_map(|round| &round.waiting).copied().take(IDS_PER_FRAME_MAX * 2).collect();
+        let round = self.rounds.get_mut(&(link, side))?;
+        round.unsettled = true;
+        let download = Round {
+            scope: round.scope,
+            registers,
+            floor: round.floor,
+            missing_from: round.missing_from,
+            series: round.series.clone(),
+            backlog: round.backlog.clone(),
+            waiting: std::mem::take(&mut round.waiting),
+            requested_by_id,
+            is_exchanging: false,
+            partial: true,
+            received: std::mem::take(&mut round.received),
+            pushed: std::mem::take(&mut round.pushed),
+            ..Round::new(round.peer, round.number, now)
+        };
+        self.wanted.extend(download.waiting.iter().map(|id| (*id, key)));
+        Some(self.rounds.entry(key).or_insert(download))
+    }
+
+    /// The download on this link with this number.
+    pub(super) fn find_download(&mut self, link: LinkId, number: u64) -> Option<&mut Round> {
+        let keys = (link, Side::Download { is_private: false })..=(link, Side::Download { is_private: true });
+        self.rounds.range_mut(keys).map(|(_, download)| download).find(|download| download.number == number)
+    }
+
+    pub(super) fn get(&self, link: LinkId, side: Side) -> Option<&Round> {
+        self.rounds.get(&(link, side))
+    }
+
+    /// The round that waits for this transaction.
+    pub(super) fn waiting_for(&mut self, id: &TxId) -> Option<&mut Round> {
+        self.rounds.get_mut(self.wanted.get(id)?)
     }
 
     /// The next peer in a queue and whether its round is about private registers, unless an own round is under way.
@@ -320,40 +395,61 @@ impl Schedule {
             round.waiting.remove(id);
             round.received += u64::from(kept);
             round.unsettled |= !kept;
-            round.progress = now;
+            round.wasted += u64::from(!kept);
+            round.note_arrival(key.1, now);
         }
         true
     }
 
     /// Records that a wanted transaction was on its way as a push.
     pub(crate) fn pushed(&mut self, id: &TxId) {
-        if let Some(round) = self.wanted.get(id).and_then(|key| self.rounds.get_mut(key)) {
+        if let Some(round) = self.waiting_for(id) {
             round.pushed += 1;
         }
     }
 
     /// Records that a part of a wanted transaction arrived.
     pub(crate) fn progressed(&mut self, id: &TxId, now: Time) {
-        if let Some(round) = self.wanted.get(id).and_then(|key| self.rounds.get_mut(key)) {
-            round.progress = now;
+        if let Some(key) = self.wanted.get(id)
+            && let Some(round) = self.rounds.get_mut(key)
+        {
+            round.note_arrival(key.1, now);
         }
     }
 
     /// Removes and returns the rounds of a closed link.
-    pub(crate) fn unlinked(&mut self, link: LinkId) -> Vec<Round> {
-        [Side::Own, Side::Answer].into_iter().filter_map(|side| self.remove((link, side))).collect()
+    pub(crate) fn unlinked(&mut self, link: LinkId) -> Vec<(Side, Round)> {
+        let sides = [
+            Side::Own,
+            Side::Answer,
+            Side::Download { is_private: false },
+            Side::Download { is_private: true },
+        ];
+        sides.into_iter().filter_map(|side| Some((side, self.remove((link, side))?))).collect()
     }
 
-    /// Removes and returns the rounds that are done or have timed out.
-    pub(crate) fn finished(&mut self, now: Time) -> Vec<(Side, Round)> {
+    /// Removes and returns the rounds that are done or have timed out. `check_wait` says when to look at a round again, or that its wait
+    /// is over.
+    pub(crate) fn finished(
+        &mut self,
+        mut check_wait: impl FnMut(LinkId, Side, &Round) -> Option<Time>,
+        now: Time,
+    ) -> Vec<(LinkId, Side, Round)> {
         let gap = self.gap.as_ref().filter(|gap| !gap.is_over()).map(|gap| (gap.link, Side::Own));
-        let over = |key: &_, round: &Round| {
-            !round.has_timed_out() && gap.as_ref() != Some(key) || now >= round.timeout()
-        };
-        let keys: Vec<_> =
-            self.rounds.iter().filter(|(key, round)| over(key, round)).map(|(key, _)| *key).collect();
-        let ended: Vec<_> = keys.into_iter().filter_map(|key| Some((key.1, self.remove(key)?))).collect();
-        for (_, round) in ended.iter().filter(|(side, _)| *side == Side::Own) {
+        let mut keys = Vec::new();
+        self.check_at = None;
+        for (&(link, side), round) in &self.rounds {
+            let waits = (round.has_timed_out() || gap == Some((link, side)))
+                && !round.is_abandoned
+                && now < round.time_limit();
+            match waits.then(|| check_wait(link, side, round)).flatten() {
+                Some(at) => self.check_at = self.check_at.into_iter().chain([at, round.time_limit()]).min(),
+                None => keys.push((link, side)),
+            }
+        }
+        let ended: Vec<_> =
+            keys.into_iter().filter_map(|key| Some((key.0, key.1, self.remove(key)?))).collect();
+        for (.., round) in ended.iter().filter(|(_, side, _)| *side == Side::Own) {
             self.silences = if round.has_timed_out() { (self.silences + 1).min(TIMEOUTS_MAX) } else { 0 };
         }
         ended
@@ -368,9 +464,14 @@ impl Schedule {
         Some(round)
     }
 
-    /// The earliest timeout of any round.
-    pub(crate) fn next_timeout(&self) -> Option<Time> {
-        self.rounds.values().map(Round::timeout).min()
+    /// When to check the rounds next.
+    pub(crate) fn next_timeout(&self, now: Time) -> Option<Time> {
+        let deadlines = self.rounds().map(|(_, side, round)| round.idle_deadline(side, Time::ZERO));
+        deadlines
+            .filter(|at| *at > now)
+            .chain(self.check_at)
+            .chain(self.downloads().any(|(_, download)| download.is_abandoned).then_some(now))
+            .min()
     }
 }
 
@@ -378,6 +479,13 @@ impl Schedule {
 mod tests {
     use super::*;
     use crate::sync::round::ROUND_MAX;
+
+    /// Ends the rounds on links without a queue.
+    fn finish(schedule: &mut Schedule, now: Time) -> Vec<(Side, Round)> {
+        let check_wait =
+            |_, side, round: &Round| Some(round.idle_deadline(side, Time::ZERO)).filter(|at| *at > now);
+        schedule.finished(check_wait, now).into_iter().map(|(_, side, round)| (side, round)).collect()
+    }
 
     #[test]
     fn a_round_ends_when_all_requested_transactions_have_arrived() {
@@ -392,9 +500,9 @@ mod tests {
         schedule.want(LinkId(1), Side::Own, &[id]);
         assert!(!schedule.may_want(&id));
         schedule.find(LinkId(1), 9).expect("it runs").1.is_exchanging = false;
-        assert!(schedule.finished(Time::ZERO).is_empty());
+        assert!(finish(&mut schedule, Time::ZERO).is_empty());
         assert!(schedule.arrived(&id, true, Time::ZERO));
-        assert_eq!(schedule.finished(Time::ZERO)[0].1.received, 1);
+        assert_eq!(finish(&mut schedule, Time::ZERO)[0].1.received, 1);
         assert_eq!(schedule.next(), Some((peer, false)));
     }
 
@@ -419,13 +527,13 @@ mod tests {
         let last = schedule.follow(link, 10, later(2)).expect("it ran");
         assert_eq!((last.received, last.is_caught_up()), (first.len() as u64, false));
         assert!(!schedule.may_want(&rest[0]), "what is on its way is not asked for twice");
-        assert!(schedule.finished(later(2)).is_empty());
+        assert!(finish(&mut schedule, later(2)).is_empty());
         schedule.find(link, 10).expect("it runs").1.is_exchanging = false;
         assert_eq!(schedule.nearly_over(), None, "it has asked for nothing itself");
         for id in rest {
             schedule.arrived(id, true, later(3));
         }
-        let (_, next) = schedule.finished(later(3)).pop().expect("over");
+        let (_, next) = finish(&mut schedule, later(3)).pop().expect("over");
         assert!(next.is_caught_up() && next.received == rest.len() as u64);
     }
 
@@ -438,9 +546,9 @@ mod tests {
         for second in 1..60 {
             let now = Time::ZERO + Duration::from_secs(second);
             schedule.progress(link, Side::Own, now);
-            assert!(schedule.finished(now).is_empty(), "{second}");
+            assert!(finish(&mut schedule, now).is_empty(), "{second}");
         }
-        assert_eq!(schedule.finished(Time::ZERO + ROUND_MAX).len(), 1);
+        assert_eq!(finish(&mut schedule, Time::ZERO + ROUND_MAX).len(), 1);
     }
 
     #[test]
@@ -450,17 +558,17 @@ mod tests {
         let mut waited = Vec::new();
         for number in 0..8 {
             assert!(schedule.open(link, peer, number, Duration::from_millis(200), now));
-            let timeout = schedule.next_timeout().expect("a round runs");
+            let timeout = schedule.next_timeout(Time::ZERO).expect("a round runs");
             waited.push(timeout.since(now).as_millis());
             now = timeout;
-            assert_eq!(schedule.finished(now).len(), 1);
+            assert_eq!(finish(&mut schedule, now).len(), 1);
         }
         assert_eq!(waited, [400, 400, 400, 400, 800, 1600, 2000, 2000]);
         schedule.open(link, peer, 8, Duration::from_millis(20), now);
         schedule.find(link, 8).expect("it runs").1.is_exchanging = false;
-        assert_eq!(schedule.finished(now).len(), 1);
+        assert_eq!(finish(&mut schedule, now).len(), 1);
         schedule.open(link, peer, 9, Duration::from_millis(20), now);
-        assert_eq!(schedule.next_timeout(), Some(now + ANSWER_TIMEOUT_MIN));
+        assert_eq!(schedule.next_timeout(Time::ZERO), Some(now + ANSWER_TIMEOUT_MIN));
     }
 
     #[test]
@@ -469,8 +577,8 @@ mod tests {
         let (peer, id) = (PeerId::of_uri("a"), TxId::from_bytes([1; 32]));
         schedule.start(LinkId(1), Side::Answer, peer, 9, Time::ZERO);
         schedule.want(LinkId(1), Side::Answer, &[id]);
-        let later = schedule.next_timeout().expect("a round runs");
-        assert_eq!(schedule.finished(later).len(), 1);
+        let later = schedule.next_timeout(Time::ZERO).expect("a round runs");
+        assert_eq!(finish(&mut schedule, later).len(), 1);
         assert!(schedule.may_want(&id));
         for link in 0..9 {
             let expected = link < ANSWERING_MAX as u64;

@@ -5,6 +5,7 @@
 
 use rand::seq::IndexedRandom;
 
+use super::agreement::SKIPPED_MAX;
 use super::round::Round;
 use crate::context::Context;
 use crate::event::{RangeDetail, RangeView};
@@ -16,6 +17,8 @@ use crate::types::{PeerId, TxId, WallTime};
 
 /// Most peers with which private registers are compared in one sync interval. If they do not cover all registers, later intervals do.
 const CO_MEMBERS_MAX: usize = 16;
+/// After a change, so many periodic comparisons of a private register are not skipped. Guess: they repair a few lost frames.
+const QUIET_INTERVALS_MIN: u32 = 3;
 /// With more links than this, `random_partner` first tries one random link, which usually fits and saves a scan of all sessions. Guess.
 const LINKS_SCANNED_MAX: usize = 128;
 
@@ -45,14 +48,18 @@ pub(super) fn is_allowed(round: &Round, ctx: &Context) -> bool {
 
 /// The registers that a round's store queries cover, each with its floor; `None` for all open registers. `floor`: the higher of the two
 /// peers' floors.
-pub(super) fn selection(round: &Round, floor: WallTime, ctx: &Context) -> Option<Selection> {
-    let is_open = round.scope == Scope::Chosen;
+pub(super) fn selection(
+    scope: Scope,
+    registers: &[RegisterId],
+    floor: WallTime,
+    ctx: &Context,
+) -> Option<Selection> {
+    let is_open = scope == Scope::Chosen;
     let floor_of = |id: &RegisterId| {
         let private = ctx.registers.get(id).filter(|_| !is_open);
         (*id, private.map_or(floor, |register| register.floor(floor)))
     };
-    (round.scope != Scope::Open)
-        .then(|| Selection { is_open, registers: round.registers.iter().map(floor_of).collect() })
+    (scope != Scope::Open).then(|| Selection { is_open, registers: registers.iter().map(floor_of).collect() })
 }
 
 /// Takes erased transactions out of the store's `views` if the remote peer lacks them and cannot store their headers, because of its version
@@ -128,6 +135,22 @@ pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context)
         .into_iter()
         .partition(|session| ctx.sites.is_foreign(session.location) == is_foreign);
     if wanted.is_empty() { others } else { wanted }.choose(&mut ctx.rng).map(|session| session.peer.id)
+}
+
+/// Whether the periodic comparison of private registers with this peer can be skipped: a recent one found nothing missing, and the
+/// registers have been quiet.
+pub(super) fn is_settled(session: &Session, ctx: &Context) -> bool {
+    let is_recent = |at| ctx.now.time.since(at) < ctx.config.sync_interval * SKIPPED_MAX;
+    let is_quiet = |id| {
+        ctx.registers.get(&id).is_some_and(|register| {
+            register.quiet_intervals > QUIET_INTERVALS_MIN
+                && register.is_caught_up
+                && register.reports.is_empty()
+        })
+    };
+    session.registers.compared_at.is_some_and(is_recent)
+        && session.registers.refused.is_empty()
+        && session.shared_registers(ctx).into_iter().all(is_quiet)
 }
 
 /// Chooses linked peers so that they include a member of each private register, as far as `CO_MEMBERS_MAX` allows. The peer that has waited

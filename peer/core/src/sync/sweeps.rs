@@ -19,6 +19,7 @@ use super::requests::{is_new, request, send_step};
 use super::round::{Round, Side};
 use super::schedule::Schedule;
 use super::scope;
+use super::sources;
 use super::tiles::Tiles;
 use crate::context::{Context, Signal};
 use crate::dissemination::{Dissemination, REFUSED_FOR, TransactionStatus};
@@ -137,6 +138,7 @@ impl Sweeps {
     pub(super) fn round_ended(
         &mut self,
         round: &mut Round,
+        may_begin: bool,
         transactions: &Dissemination,
         ctx: &mut Context,
     ) -> bool {
@@ -144,7 +146,8 @@ impl Sweeps {
             return self.end_step(round, transactions, ctx);
         }
         self.turn_until = ctx.now.time + TURN;
-        if round.is_obstructed() && (round.sent == 0 || ctx.rng.random_bool(SHARE_WHILE_SERVING)) {
+        if may_begin && round.is_obstructed() && (round.sent == 0 || ctx.rng.random_bool(SHARE_WHILE_SERVING))
+        {
             self.begin(round, ctx);
         }
         false
@@ -203,6 +206,7 @@ impl Sweeps {
                 && progress.unanswered < FAILURES_MAX
                 && !sweep.memory.tiles.is_overgrown()
                 && ctx.store.fault.is_none()
+                && !sources::meets_backlog(schedule, session, sweep.scope == Scope::Private)
                 && schedule.open(link, sweep.peer, number, session.rtt.timeout(), now)
                 && let Some(round) = schedule.get_mut(link, Side::Own)
             {

@@ -23,6 +23,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 pub use self::settings::{TEST_REGISTER, count_processors};
+use crate::awaited_origins::AwaitedOrigins;
 use crate::bans::{self, BanFile};
 use crate::driver::{Batch, Completions, Driver, Effects, InputChannels, Stop};
 use crate::handle::history::EventHistory;
@@ -139,6 +140,7 @@ pub struct MainLoop {
     clock: Clock,
     effects: Effects,
     history: EventHistory,
+    awaited_origins: AwaitedOrigins,
     /// Frames and changes of links.
     pub network: mpsc::Receiver<Input>,
     /// The requests of [`NodeHandle`].
@@ -153,9 +155,9 @@ impl MainLoop {
         stop_now: CancellationToken,
         links_deadline: Duration,
     ) -> impl Future<Output = Instant> {
-        let Self { core, clock, effects, history, network, commands } = self;
+        let Self { core, clock, effects, history, awaited_origins, network, commands } = self;
         let inputs = InputChannels { network, commands, stop, stop_now };
-        Driver::new(core, clock, effects, history).run(inputs, links_deadline)
+        Driver::new(core, clock, effects, history, awaited_origins).run(inputs, links_deadline)
     }
 }
 
@@ -212,7 +214,8 @@ pub fn connect_parts(
     let core = parts.create_core(config, recovered, bans, neighbours, clock);
     let effects = parts.create_effects(config, current_bans)?;
     let history = parts.node.history().clone();
-    Ok((parts, MainLoop { core, clock, effects, history, network, commands }))
+    let awaited_origins = parts.node.awaited_origins.clone();
+    Ok((parts, MainLoop { core, clock, effects, history, awaited_origins, network, commands }))
 }
 
 /// Returns the handle, and the receiver of its commands.

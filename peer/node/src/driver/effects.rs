@@ -85,6 +85,7 @@ impl Effects {
             Output::DialThrough { op, relay, peer } => self.transport.dial_through(op, relay, peer),
             Output::DialLocal { op, address, peer } => self.transport.dial_local(op, address, peer),
             Output::Punch(punch) => self.transport.punch(punch),
+            Output::SetPacking { link, is_on } => self.transport.set_packing(link, is_on),
             Output::SendBeacon => self.lan.send_beacon(),
             Output::SaveNeighbours(neighbours) => drop(self.neighbours.send_replace(neighbours)),
             Output::Close { link, reason } => self.transport.close(link, reason),

@@ -29,6 +29,7 @@ pub use self::completions::Completions;
 pub use self::effects::{Batch, Effects};
 use self::refusal_filter::RefusalFilter;
 use self::room_watch::RoomWatch;
+use crate::awaited_origins::AwaitedOrigins;
 use crate::handle::history::{EventHistory, NodeEvent};
 use crate::handle::{Command, PeerWithTraffic, SubmissionSeries};
 use crate::telemetry::log_event;
@@ -40,6 +41,8 @@ const NETWORK_INPUTS_PER_TURN: usize = 256;
 pub const INPUTS_PER_YIELD: usize = 128;
 /// Frames and results of effects that share one reading of the clocks (guess: together they take far less than a millisecond).
 const INPUTS_PER_CLOCK_READ: usize = 16;
+/// How often subscriptions learn which backlogs are on their way (guess: well within their shortest wait).
+const AWAITED_ORIGINS_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest sleep before the next deadline is read again, so that a clock error cannot stall the peer (guess).
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// The part of the shutdown deadline that is reserved for closing links (guess: a few round trips on a slow line).
@@ -77,6 +80,8 @@ pub struct Driver {
     clock: Clock,
     effects: Effects,
     history: EventHistory,
+    awaited_origins: AwaitedOrigins,
+    origins_due: Instant,
     refusals: RefusalFilter,
     room: RoomWatch,
     pressure: ProcessorPressure,
@@ -95,13 +100,21 @@ pub struct Driver {
 
 impl Driver {
     /// Creates a driver, which does nothing until [`Driver::run`]. Needs a runtime.
-    pub fn new(core: Peer, clock: Clock, effects: Effects, history: EventHistory) -> Self {
+    pub fn new(
+        core: Peer,
+        clock: Clock,
+        effects: Effects,
+        history: EventHistory,
+        awaited_origins: AwaitedOrigins,
+    ) -> Self {
         effects.connect_store();
         Self {
             core,
             clock,
             effects,
             history,
+            awaited_origins,
+            origins_due: Instant::now(),
             refusals: RefusalFilter::default(),
             room: RoomWatch::new(),
             pressure: ProcessorPressure::default(),
@@ -178,6 +191,10 @@ impl Driver {
     async fn handle_next(&mut self, inputs: &mut InputChannels, until: Instant) -> Option<Stop> {
         let now = Instant::now();
         self.effects.flush(now);
+        if now >= self.origins_due {
+            self.origins_due = now + AWAITED_ORIGINS_INTERVAL;
+            self.awaited_origins.set(self.core.view().awaited_origins(self.clock.now()));
+        }
         while let Some(rest) = self.inputs_since_yield.checked_sub(INPUTS_PER_YIELD) {
             self.inputs_since_yield = rest;
             tokio::task::yield_now().await;
@@ -187,6 +204,7 @@ impl Driver {
             .into_iter()
             .chain(self.effects.signer.due_at(now))
             .chain(self.room.due_at())
+            .chain((!self.awaited_origins.is_empty()).then_some(self.origins_due))
             .fold(until, Instant::min);
         if self.timer.deadline() != wake.into() {
             self.timer.as_mut().reset(wake.into());
@@ -297,7 +315,13 @@ impl Driver {
             Command::HeldBackNumbers(sender) => reply(sender, self.core.view().held_back_numbers()),
             Command::Quarantine(sender) => reply(sender, self.core.view().quarantine()),
             Command::QuarantinedOrigins(sender) => reply(sender, self.core.view().quarantined_origins()),
-            Command::Status(sender) => reply(sender, self.core.view().status()),
+            Command::Status(sender) => {
+                let mut status = self.core.view().status();
+                for backlog in &mut status.backlogs {
+                    backlog.bytes_per_second = self.effects.transport.send_rate(backlog.link).unwrap_or(0);
+                }
+                reply(sender, status);
+            }
             Command::TimeBounds(sender) => reply(sender, self.core.view().time_bounds(self.clock.now())),
             Command::HearsAnyPeer(sender) => reply(sender, self.core.view().hears_any_peer(self.clock.now())),
             Command::Peers(sender) => reply(sender, self.peers()),

@@ -63,6 +63,7 @@ pub use self::settings::{Identity, RegisterSettings, SubmitSettings};
 pub use self::submission::NewSubmission;
 pub use self::submission_series::SubmissionSeries;
 use crate::admin_log::AdminLog;
+use crate::awaited_origins::AwaitedOrigins;
 use crate::bans::BanFile;
 
 /// How often the status is read while a caller waits for it to change (guess: no user notices the delay).
@@ -82,6 +83,8 @@ pub struct NodeHandle {
     submit_settings: SubmitSettings,
     reach: ReachHandle,
     history: EventHistory,
+    /// The origins whose backlog is on its way.
+    pub awaited_origins: AwaitedOrigins,
     removed_while_away: RemovedWhileAway,
     members: Arc<ArcSwap<MembersResponse>>,
     removed_issuers: Arc<ArcSwap<Vec<String>>>,
@@ -113,6 +116,7 @@ impl NodeHandle {
             submit_settings,
             reach,
             history: EventHistory::new(events),
+            awaited_origins: AwaitedOrigins::default(),
             removed_while_away: RemovedWhileAway::default(),
             members: Arc::default(),
             removed_issuers: Arc::default(),

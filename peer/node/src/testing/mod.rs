@@ -57,6 +57,7 @@ pub fn status_view() -> StatusView {
         fetches_pending: 0,
         store_fault: None,
         unfetched_body_bytes: None,
+        backlogs: Vec::new(),
         outbox_open: 0,
         outbox: 2,
         caught_up: true,

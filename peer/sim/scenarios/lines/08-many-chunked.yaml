@@ -1,5 +1,5 @@
 name: 300 bodies of 20 KB at 512 kbit/s
-backlog: { atShop: 300, bodyBytes: 20000, upKbit: [512], downKbit: [512] }
+backlog: { hasSoldBefore: true, atShop: 300, bodyBytes: 20000, upKbit: [512], downKbit: [512] }
 others: 1
 delayMs: 50
 watchedS: 600

@@ -1,5 +1,5 @@
 name: large bodies on a line that drops every minute
-backlog: { atShop: 3, bodyBytes: 2000000, upKbit: [256], downKbit: [256], drops: true }
+backlog: { hasSoldBefore: true, atShop: 3, bodyBytes: 2000000, upKbit: [256], downKbit: [256], drops: true }
 others: 1
 delayMs: 40
 watchedS: 600

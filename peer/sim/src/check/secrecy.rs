@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use sorcha_peer_core::erasure::{Confirmations, ErasureMessage};
 use sorcha_peer_core::event::Input;
-use sorcha_peer_core::message::{Message, Sync, SyncContent, short_id};
+use sorcha_peer_core::message::{BacklogMessage, Message, Sync, SyncContent, short_id};
 use sorcha_peer_core::register::{Declaration, RegisterId, Role, Scope, Selection};
 use sorcha_peer_core::types::{LinkId, OpId, TxId};
 
@@ -115,7 +115,7 @@ impl Secrecy {
             {
                 Some("a frame that its hello does not offer".to_owned())
             }
-            Message::Erasures(_) if !to.can_erase() => {
+            Message::Backlog(_) | Message::Erasures(_) if !to.can_erase() => {
                 Some("a frame that its hello does not offer".to_owned())
             }
             Message::RegisterDigest { sums } => {
@@ -215,6 +215,15 @@ impl Secrecy {
                         asked.extend(is_private.then_some(Secret::Register(bound.register)));
                     }
                 }
+            }
+            Message::Backlog(BacklogMessage::Request(request)) => {
+                let held = self.transactions.iter().filter(|(id, _)| request.held.contains(&id.prefix()));
+                claimed.extend(held.map(|(id, _)| Secret::ShortId(*id)));
+                asked =
+                    [request.lower, request.upper].map(|bound| Secret::Id(TxId::from_bytes(bound.id))).into();
+            }
+            Message::Backlog(BacklogMessage::Page(page)) => {
+                asked.push(Secret::Id(TxId::from_bytes(page.until.id)))
             }
             Message::RegisterList { entries, .. } => {
                 claimed.extend(entries.iter().map(|(id, _)| Secret::Register(*id)));

@@ -208,6 +208,12 @@ impl Life {
     fn is_due(&mut self, position: u64, origin: PeerId, number: Number, store: &Store) -> bool {
         let released_by = if position > self.position {
             position
+        } else if number.1 == 1
+            && self.origins.get(&origin).is_some_and(|progress| progress.highest.0 < number.0)
+        {
+            // It has waited for the backlog of the previous incarnation, which has no known end.
+            self.release = Some((origin, u64::MAX));
+            return true;
         } else if position <= store.removed_to()
             || self.release.is_some_and(|(of, before)| of == origin && position < before)
         {

@@ -67,6 +67,7 @@ pub(super) fn receive(state: &mut State, sent_at: LinkId, item: Item) {
             }
             if let Message::Hello(hello) = &mut frame.message {
                 hello.erasures &= state.machines[peer].can_erase();
+                hello.backlog_pages &= state.machines[peer].can_erase();
             }
             for push in register_faults::mishandle(state, peer, link, &mut frame.message) {
                 frames::send_unnumbered(state, peer, link, push.into());

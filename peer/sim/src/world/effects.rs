@@ -137,12 +137,13 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             state.check_erasures(peer, |checker, machine| checker.on_acknowledged(machine, token));
         }
         // Not simulated: no caller waits for holders or declarations, no peer gets a new certificate, nothing is restored
-        // from a backup, and bans do not survive a restart.
+        // from a backup, frames are not packed, and bans do not survive a restart.
         Output::HoldersReply { .. }
         | Output::DeclareReply { .. }
         | Output::AcceptExpired { .. }
         | Output::RestoreReply { .. }
         | Output::SaveBans(_)
+        | Output::SetPacking { .. }
         | Output::RenewLink { .. } => {}
         Output::SubmitReply { token, result } => {
             let reply = result.map(|accepted| accepted.id).map_err(|refused| refused.to_string());

@@ -36,6 +36,7 @@ pub(super) fn send(state: &mut State, peer: usize, link: LinkId, class: SendPrio
     }
     if let Message::Hello(hello) = &mut frame.message {
         hello.erasures &= machine.can_erase();
+        hello.backlog_pages &= machine.can_erase();
     }
     if !register_faults::mishandle_erased(state, peer, link, &mut frame.message) {
         return;

@@ -39,6 +39,9 @@ pub(super) fn deliver(state: &mut State, peer: usize) {
     let (Some(checker), Some(subscriber)) = (&mut state.checker, &mut machine.subscriber) else { return };
     let disk = &machine.disk;
     let before = subscriber.waits_until;
+    if let Some(core) = &machine.core {
+        subscriber.hold(|origin| core.view().awaited_origins(now).contains(origin), now);
+    }
     let mut events = subscriber.read_events(&disk.store, now);
     let deliveries = events.iter().filter(|event| matches!(event, SubscriberEvent::Delivered { .. })).count();
     match state.settings.injected {

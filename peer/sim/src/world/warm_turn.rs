@@ -106,6 +106,7 @@ impl Turn {
                 let views = machine.disk.store.inspect(&queries, selection.as_ref());
                 self.answers.push_back(Input::RangesSummarized { op, views });
             }
+            Output::SetPacking { .. } => {}
             other => self.outputs.push(other),
         }
     }

@@ -156,6 +156,7 @@ fn codings_of_later_versions_are_passed_over_and_an_older_peer_names_none() {
         offers: false,
         witnesses: false,
         removal_reports: false,
+        backlog_pages: false,
         traversal: false,
         erasures: false,
         holds: None,

@@ -55,6 +55,7 @@ fn hello(holds: Option<OpenRegisters>) -> Hello {
         offers: false,
         witnesses: false,
         removal_reports: false,
+        backlog_pages: false,
         traversal: false,
         erasures: false,
         holds,

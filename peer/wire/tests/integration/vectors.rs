@@ -130,6 +130,7 @@ fn hello(codings: Codings, references: bool) -> Hello {
         offers: false,
         witnesses: false,
         removal_reports: false,
+        backlog_pages: false,
         traversal: false,
         erasures: false,
         holds: None,

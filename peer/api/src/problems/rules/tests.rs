@@ -73,6 +73,7 @@ fn wait_in_outbox(facts: &mut Facts, register: Option<&str>, seconds: u64) {
         denied: 0,
         undeliverable: String::new(),
         is_returned: false,
+        is_on_its_way: false,
         private: register.map(str::to_owned),
     });
 }
@@ -165,6 +166,7 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
     (Code::DiskDamaged, "berlin", |it| it.status.damaged_missing = 1, |it| it.status.damaged_missing = 0),
     (Code::DiskDamaged, "berlin", |it| it.status.disk_warning = SECRET.into(), |it| it.status.disk_warning.clear()),
     (Code::TransactionsNotDelivered, "berlin", |it| wait_in_outbox(it, None, 60), |it| { it.outbox.clear(); wait_in_outbox(it, None, 59); }),
+    (Code::TransactionsNotDelivered, "berlin", |it| wait_in_outbox(it, None, 900), |it| it.outbox[0].is_on_its_way = true),
     (Code::TransactionsNotDelivered, SECRET, |it| wait_in_outbox(it, Some(SECRET), 60), |it| it.outbox.clear()),
     (Code::TransactionsQuarantined, "acme.org",
         |it| it.quarantine.push(QuarantinedTransaction { signer: uri("stolen"), since_unix_ms: 1, is_private: false }),

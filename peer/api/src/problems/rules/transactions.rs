@@ -13,6 +13,8 @@ use crate::registers::condition::RegisterCondition;
 
 /// Guess: longer than the restart of the only other holder.
 const DELIVERY_LATE: Duration = Duration::from_secs(60);
+/// A peer that has just linked may lack a transaction once or twice before it requests it.
+const DENIALS_MIN: u32 = 3;
 /// As in the alert `SorchaPeerTransactionsNotDelivered`.
 const DELIVERY_OVERDUE: Duration = Duration::from_secs(900);
 
@@ -32,13 +34,18 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     problems
 }
 
-/// A peer without links is alone on purpose, or has a problem that says so. The same holds for the only member of a register.
+/// A peer without links is alone on purpose, or has a problem that says so. The same holds for the only member of a register. A
+/// backlog that is moving needs no administrator, however old it is.
 fn is_late(facts: &Facts, entry: &OutboxView) -> bool {
     let has_single_holder = facts.registers.iter().any(|register| {
         entry.private.as_ref() == Some(&register.name)
             && register.conditions.contains(&RegisterCondition::SingleHolder)
     });
-    entry.is_returned || (entry.age >= DELIVERY_LATE && facts.status.peers_linked > 0 && !has_single_holder)
+    entry.is_returned
+        || (entry.age >= DELIVERY_LATE
+            && facts.status.peers_linked > 0
+            && !has_single_holder
+            && !entry.is_on_its_way)
 }
 
 fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
@@ -53,6 +60,8 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
             "This peer was removed from the network. Keep its disk until it is a member again or you have submitted them elsewhere"
         } else if oldest.is_returned {
             "This peer was removed as a writer. Have it added again or submit them elsewhere"
+        } else if oldest.denied >= DENIALS_MIN {
+            "The line works, but the linked peers do not store them. Look in their status for a full disk, a quarantine or a wrong clock"
         } else {
             "Check that the peers that should store them are running"
         };

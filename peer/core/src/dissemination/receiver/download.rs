@@ -10,7 +10,8 @@ use crate::context::{Context, Signal};
 use crate::dissemination::sender::Sender;
 use crate::dissemination::tables::bodies::ChunkOutcome;
 use crate::dissemination::tables::intake::VerifiedPart;
-use crate::dissemination::tables::transfer::VerifiedChunk;
+use crate::dissemination::tables::swarm::CHUNK_WAIT_MIN;
+use crate::dissemination::tables::transfer::{HolderLink, VerifiedChunk};
 use crate::dissemination::tables::{DisseminationOperation, Tables};
 use crate::event::{EvidenceKind, Output, SendPriority};
 use crate::links::Links;
@@ -53,8 +54,19 @@ pub(crate) fn request_chunks(tables: &mut Tables<'_>, links: &mut Links, ctx: &m
             }
         }
     }
-    let link =
-        |peer: &PeerId| links.active_link_to(peer).map(|session| (session.link, session.rtt.timeout()));
+    let mut busy = tables.bodies.awaited_holders();
+    busy.retain(|holder, since| {
+        let link = links.active_link_to(holder).map(|session| session.link);
+        link.is_some_and(|link| links.check_wait(link, *since + CHUNK_WAIT_MIN, ctx).is_some())
+    });
+    let link = |peer: &PeerId| {
+        let session = links.active_link_to(peer)?;
+        Some(HolderLink {
+            link: session.link,
+            timeout: session.rtt.timeout(),
+            is_busy: busy.contains_key(peer),
+        })
+    };
     for request in tables.bodies.requests(now, link) {
         let (id, first, count) = (request.id, request.first, request.count);
         let private = tables.intake.private_register_of(&id);

@@ -30,16 +30,18 @@ use super::neighbours::{Neighbour, foreign_neighbours, member_links, neighbours,
 use super::tables::Tables;
 use super::tables::intake::{Incoming, VerifiedPart};
 use super::tables::references::carried_on;
+use crate::context::Signal;
 use crate::envelope::{Envelope, Referring};
 use crate::event::{SendPriority, TransportKind};
 use crate::links::Session;
-use crate::links::session::{AckTiming, HEAD_SENDS, LinkPhase, SENDS_MAX};
+use crate::links::backlog_queue::DeferredPush;
+use crate::links::session::{AckTiming, LinkPhase, SENDS_MAX, SentFrame};
 use crate::membership::Network;
 use crate::message::{ChunkDelivery, GoodbyeReason, Message, Push};
 use crate::payload::Payload;
 use crate::timers::Timer;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
-use crate::types::{LinkId, PeerId, Time, TxId};
+use crate::types::{LinkId, PeerId, TxId};
 
 /// A retry from the outbox (own transactions that no other peer is known to hold) goes to this many links at most: one peer that stores the
 /// transaction is enough. Guess.
@@ -56,10 +58,12 @@ pub(crate) struct Sender {
 
 impl Sender {
     /// Pushes a transaction of this peer: hop 1. Returns whether it went to all links, as it does without a grid.
+    /// `is_awaited`: its submitter waits for other peers to store it, so it is never deferred.
     pub(crate) fn publish(
         &mut self,
         envelope: Arc<Envelope>,
         body: Option<Payload>,
+        is_awaited: bool,
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) -> bool {
@@ -71,6 +75,9 @@ impl Sender {
         };
         let goes_to_all = header.private.is_none() && net.directory.routing_grid.rows <= 1;
         self.seeder.start(&push.envelope, &mut targets, net);
+        if !is_awaited {
+            self.defer_where_full(&mut targets, &push, tables, net);
+        }
         self.push_to(&targets, push, tables, net);
         self.seeder.hand_out_first(id, &mut self.server, tables, net);
         goes_to_all
@@ -136,7 +143,38 @@ impl Sender {
             foreign.retain(|to| push.onward.contains(&to.site) && !holders.contains(&to.peer));
             targets.extend(site_heads::to_sites(&id, heads, &foreign));
         }
+        self.defer_where_full(&mut targets, &push, tables, net);
         self.push_to(&targets, push, tables, net);
+    }
+
+    /// Moves the push into the backlog of each target whose line has no room, and leaves the other targets.
+    fn defer_where_full(
+        &mut self,
+        targets: &mut Vec<Target>,
+        push: &Push,
+        tables: &mut Tables<'_>,
+        net: &mut Network<'_>,
+    ) {
+        let header = push.envelope.header();
+        // The chunks of a large body wait for the window anyway.
+        if header.body_bytes > PUSH_BODY_BYTES_MAX as u64 {
+            return;
+        }
+        targets.retain(|&Target { link, head, rows, ref onward }| {
+            let Some(session) =
+                net.links.get_mut(link).filter(|session| session.must_defer(header) && onward.is_empty())
+            else {
+                return true;
+            };
+            if !session.bulk.backlog.defer(
+                DeferredPush { id: push.envelope.id(), rows, head, hops: push.hops },
+                header.register_id(),
+            ) {
+                net.ctx.signal(Signal::PushesDropped { peer: session.peer.id });
+            }
+            self.server.send_bulk(link, tables, net);
+            false
+        });
     }
 
     /// Sends a push to each target. A large body is left out; if it has few chunks, they follow the push, except under high loss.
@@ -181,35 +219,25 @@ impl Sender {
 
     /// Retries pushes that were not acknowledged in time, and continues bulk transfers.
     pub(crate) fn resend(&mut self, tables: &mut Tables<'_>, net: &mut Network<'_>) {
-        let (mut again, mut pings) = (Vec::new(), Vec::new());
-        let mut next: Option<Time> = None;
-        let now = net.ctx.now.time;
-        for session in net.links.iter_mut() {
-            let overdue = session.overdue(now, net.ctx.config.heartbeat_interval);
-            if overdue.ask && session.phase == LinkPhase::Ready {
-                pings.push((session.link, session.ping(net.directory.checksum(), now)));
+        for link in net.links.ids() {
+            let Some(session) = net.links.get_mut(link) else { continue };
+            let is_ready = session.phase == LinkPhase::Ready;
+            let overdue = session.overdue(net.ctx.now.time);
+            net.ctx.wake_at(Timer::Resend, overdue.next);
+            if overdue.needs_ping {
+                let again_at = net.links.ping_for_timeout(link, net.ctx);
+                net.ctx.wake_at(Timer::Resend, again_at);
             }
-            next = next.into_iter().chain(overdue.next).min();
-            again.extend(overdue.again.into_iter().map(|(push, sends)| (session.link, push, sends)));
-        }
-        net.ctx.wake_at(Timer::Resend, next);
-        for (link, ping) in pings {
-            net.links.send(link, SendPriority::Control, ping, net.ctx);
-        }
-        for (link, push, sends) in again {
-            if push.is_relayed() && sends == HEAD_SENDS {
-                // The head has not acknowledged, so another peer is asked to relay too.
+            for push in overdue.to_substitute {
                 let near = substitutes(link, &push, net);
                 if let Some(other) = targets::another_head(&push.envelope.id(), &near, link) {
                     // Counts as the last send, so that the substitute head gets no retries.
-                    send_push(other, Arc::clone(&push), None, SENDS_MAX, net);
+                    send_push(other, push, None, SENDS_MAX, net);
                 }
             }
-            if net.links.get(link).is_some_and(|session| session.phase == LinkPhase::Ready) {
+            for (push, sends) in overdue.again.into_iter().filter(|_| is_ready) {
                 send_push(link, push, None, sends + 1, net);
             }
-        }
-        for link in net.links.ids() {
             net.links.recount_bulk(link);
             self.server.send_bulk(link, tables, net);
         }
@@ -330,17 +358,18 @@ fn send_push(
         || crosses(link, net);
     let own_id = (header.origin == net.ctx.me).then(|| push.envelope.id());
     // Only the acknowledgement of a push with a body shows that the remote peer stores the transaction.
-    let confirmed_by_ack = own_id.filter(|_| push.body.is_some());
+    let is_own = own_id.is_some() && push.body.is_some();
     let envelope = carried_on(link, &push.envelope, reference, net.links, net.ctx);
     net.links.send(link, SendPriority::Push, Message::Push(Push::clone(&push).with(envelope)), net.ctx);
     let Some(session) = net.links.get_mut(link) else { return };
     session.expect_answer(net.ctx.now.time, AckTiming::Soon);
     session.transactions.last_pushed_own = own_id.or(session.transactions.last_pushed_own);
-    if may_retry || confirmed_by_ack.is_some() {
-        // A push takes nothing of the link's window for bulk data.
-        let bulk_bytes = 0;
-        let retry = may_retry.then_some((push, sends));
-        net.ctx.wake_at(Timer::Resend, session.watch(net.ctx.now.time, bulk_bytes, retry, confirmed_by_ack));
+    if may_retry || is_own {
+        let bytes = server::push_bytes(&push.envelope, push.body.as_ref());
+        let content = Some((push.envelope.id(), None));
+        let frame =
+            SentFrame { bytes, is_bulk: false, content, again: may_retry.then_some((push, sends)), is_own };
+        net.ctx.wake_at(Timer::Resend, session.watch(frame, net.ctx.now.time));
     }
 }
 

@@ -10,16 +10,24 @@ use crate::dissemination::salts;
 use crate::dissemination::tables::references::carried_on;
 use crate::dissemination::tables::transfer::VerifiedChunk;
 use crate::dissemination::tables::{DisseminationOperation, Tables};
+use crate::envelope::Envelope;
 use crate::event::{LoadWhat, Loaded, Output, SendPriority};
+use crate::links::backlog_queue::DeferredPush;
 use crate::links::budget::Item;
+use crate::links::session::SentFrame;
 use crate::membership::Network;
-use crate::message::{Message, Push};
+use crate::message::{BacklogMessage, Message, Push};
 use crate::payload::Payload;
 use crate::timers::Timer;
 use crate::types::{LinkId, TxId};
 
 /// Approximate bytes of a bulk frame in addition to its payload.
 const FRAME_OVERHEAD_BYTES: usize = 128;
+
+/// About the bytes that a transaction takes in a frame. Its certificate does not count, because the frames of a group share it.
+pub(super) fn push_bytes(envelope: &Envelope, body: Option<&Payload>) -> u32 {
+    (FRAME_OVERHEAD_BYTES + envelope.signed().len() + body.map_or(0, Payload::carried_len)) as u32
+}
 
 /// The fields of a `Fetch` message.
 #[derive(Debug)]
@@ -96,6 +104,15 @@ impl Server {
         net: &mut Network<'_>,
     ) {
         let Some(session) = net.links.get_mut(link) else { return };
+        let mut items: Vec<Item> = items.collect();
+        session.bulk.backlog.remove(
+            items.iter().filter(|item| !matches!(item, Item::Chunk(..))).map(|item| item.content().0),
+        );
+        if session.line.is_slow() {
+            // The remote peer asks for what is merely queued. Only a missing certificate needs a second copy.
+            let under_way = session.contents_under_way();
+            items.retain(|item| matches!(item, Item::Whole(_)) || !under_way.contains(&item.content()));
+        }
         for item in items {
             if !session.bulk.push(item, live) {
                 break;
@@ -107,6 +124,12 @@ impl Server {
     /// Loads queued items for this link, and for the links that wait for their turn, as far as their send windows allow.
     pub(crate) fn send_bulk(&mut self, link: LinkId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         let now = net.ctx.now.time;
+        while let Some(session) = net.links.get_mut(link)
+            && let Some(page) =
+                session.bulk.take_page_start(|id| net.ctx.registers.may_disclose(Some(*id), &session.peer.id))
+        {
+            net.links.send(link, SendPriority::Bulk, Message::Backlog(BacklogMessage::Page(page)), net.ctx);
+        }
         while let Some(item) = net.links.next_live_bulk(link, now) {
             self.load(link, item, tables, net);
         }
@@ -130,13 +153,12 @@ impl Server {
             && let Some(VerifiedChunk { data, proof }) = tables.unsynced_chunk(&id, index)
         {
             let chunk = Some(Loaded::Chunk { data, proof, private: tables.intake.private_register_of(&id) });
-            return send_item(link, item, chunk, tables, net);
+            send_item(link, item, chunk, tables, net);
+            return probe(link, net);
         }
-        let (id, what) = match item {
-            Item::Envelope(id) | Item::Fetched(id) | Item::Announced(id) | Item::Whole(id) => {
-                (id, LoadWhat::Envelope)
-            }
-            Item::Chunk(id, index) => {
+        let (id, what) = match item.content() {
+            (id, None) => (id, LoadWhat::Envelope),
+            (id, Some(index)) => {
                 // Many links request the same chunk at the same time, so it is read only once.
                 let waiting = self.chunk_loads.entry((id, index)).or_default();
                 waiting.push(link);
@@ -162,12 +184,30 @@ impl Server {
         if let Item::Chunk(id, index) = item {
             for link in self.chunk_loads.remove(&(id, index)).unwrap_or_default() {
                 send_item(link, item, found.clone(), tables, net);
+                probe(link, net);
                 self.send_bulk(link, tables, net);
             }
             return;
         }
-        send_item(link, item, found, tables, net);
+        let Some(session) = net.links.get_mut(link) else { return };
+        if item.is_backlog() && session.line.is_worth_packing() {
+            session.bulk.add_to_group(item, found);
+        } else {
+            send_item(link, item, found, tables, net);
+        }
+        let mut group = net.links.get_mut(link).map(|session| session.bulk.take_group()).unwrap_or_default();
+        // Loads end in any order, and transactions of the same millisecond are listed by id.
+        group.sort_by_key(|(_, found)| match found {
+            Some(Loaded::Envelope { envelope, .. }) => {
+                Some((envelope.header().origin, envelope.header().private, envelope.header().number()))
+            }
+            _ => None,
+        });
+        for (item, found) in group {
+            send_item(link, item, found, tables, net);
+        }
         self.send_bulk(link, tables, net);
+        probe(link, net);
     }
 }
 
@@ -182,13 +222,7 @@ fn send_item(
     let Some(session) = net.links.get_mut(link) else { return };
     session.bulk.loaded(item);
     let codings = session.capabilities.codings;
-    let id = match item {
-        Item::Envelope(id)
-        | Item::Fetched(id)
-        | Item::Announced(id)
-        | Item::Whole(id)
-        | Item::Chunk(id, _) => id,
-    };
+    let (id, chunk) = item.content();
     // `Whole`: the remote peer could not resolve the short reference that usually replaces a certificate.
     let is_whole = matches!(item, Item::Whole(_));
     // Where the receivers of a large body exchange its chunks (a swarm), this peer will offer the chunks that it has.
@@ -196,6 +230,7 @@ fn send_item(
         && !net.ctx.sites.is_foreign(session.location)
         && tables.bodies.has_swarm(&id);
     let may_send_unsynced = is_whole
+        || matches!(item, Item::Deferred(_))
         || session.capabilities.reads_offers && matches!(item, Item::Fetched(_) | Item::Announced(_));
     let found = found.or_else(|| tables.unsynced_envelope(&id).filter(|_| may_send_unsynced));
     // A peer that is no member gets the same answer as for a transaction that does not exist.
@@ -221,42 +256,59 @@ fn send_item(
         Loaded::Chunk { private, .. } if net.ctx.erasures.is_erased(private, &id) => None,
         found => Some(found),
     });
-    let (class, message, bytes) = match (item, found) {
-        (
-            Item::Envelope(_) | Item::Fetched(_) | Item::Announced(_) | Item::Whole(_),
-            Some(Loaded::Envelope { envelope, body }),
-        ) => {
+    match (chunk, found) {
+        (None, Some(Loaded::Envelope { envelope, body })) => {
             let body = body.map(|body| body.for_reader_of(codings));
-            let payload = body.as_ref().map_or(0, Payload::carried_len) + envelope.signed().len();
-            let reference = tables.digests.reference_to(&envelope, net).filter(|_| !is_whole);
-            let envelope = carried_on(link, &envelope, reference.as_ref(), net.links, net.ctx);
-            let bytes = payload + envelope.certificate_len();
-            let is_bulk = matches!(item, Item::Envelope(_));
-            let class = if is_bulk { SendPriority::Bulk } else { SendPriority::Push };
-            // 0 hops marks a repair, so that the remote peer does not count it as a push of the grid.
-            let rows = net.directory.routing_grid.rows;
-            let push = Push { chunks_follow: offers_follow, ..Push::plain(envelope, body, rows, 0) };
-            (class, Message::Push(push), bytes)
+            let push = match item {
+                Item::Deferred(DeferredPush { rows, head, hops, .. }) => {
+                    Push { head, ..Push::plain(envelope, body, rows, hops) }
+                }
+                // 0 hops marks a repair, so that the remote peer does not count it as a push of the grid.
+                _ => Push {
+                    chunks_follow: offers_follow,
+                    ..Push::plain(envelope, body, net.directory.routing_grid.rows, 0)
+                },
+            };
+            send_transaction(link, item, push, tables, net);
         }
-        (Item::Chunk(_, index), Some(Loaded::Chunk { data, proof, .. })) => {
+        (Some(index), Some(Loaded::Chunk { data, proof, .. })) => {
             let data = data.for_reader_of(codings);
-            let bytes = data.carried_len() + 32 * proof.len();
-            (SendPriority::Bulk, Message::Chunk { id, index, data, proof }, bytes)
+            let bytes = (FRAME_OVERHEAD_BYTES + data.carried_len() + 32 * proof.len()) as u32;
+            net.links.send(link, SendPriority::Bulk, Message::Chunk { id, index, data, proof }, net.ctx);
+            watch(link, item, bytes, false, net);
         }
-        // An unknown short id gets no answer either.
-        (Item::Announced(_), _) => return net.links.recount_bulk(link),
-        _ => (SendPriority::Control, Message::Unavailable { ids: vec![id] }, 0),
-    };
-    let now = net.ctx.now.time;
-    net.links.send(link, class, message, net.ctx);
-    if bytes > 0
-        && let Some(session) = net.links.get_mut(link)
-    {
-        let due = session.watch(now, (bytes + FRAME_OVERHEAD_BYTES) as u32, None, None);
-        net.ctx.wake_at(Timer::Resend, due);
+        // The remote peer has not named the id, and may not be entitled to it.
+        _ if matches!(item, Item::Announced(_) | Item::Paged(_) | Item::Deferred(_)) => {}
+        _ => net.links.send(link, SendPriority::Control, Message::Unavailable { ids: vec![id] }, net.ctx),
     }
     net.links.recount_bulk(link);
-    probe(link, net);
+}
+
+fn send_transaction(link: LinkId, item: Item, push: Push, tables: &mut Tables<'_>, net: &mut Network<'_>) {
+    let bytes = push_bytes(&push.envelope, push.body.as_ref());
+    let is_own = push.envelope.header().origin == net.ctx.me;
+    let has_body = push.body.is_some();
+    if let Some(session) = net.links.get_mut(link) {
+        session.bulk.note_transaction(bytes, if has_body { 0 } else { push.envelope.header().body_bytes });
+    }
+    let reference =
+        tables.digests.reference_to(&push.envelope, net).filter(|_| !matches!(item, Item::Whole(_)));
+    let envelope = carried_on(link, &push.envelope, reference.as_ref(), net.links, net.ctx);
+    let class = if item.is_backlog() { SendPriority::Bulk } else { SendPriority::Push };
+    net.links.send(link, class, Message::Push(push.with(envelope)), net.ctx);
+    watch(link, item, bytes, is_own && has_body, net);
+    if is_own && !has_body && item.is_backlog() {
+        // The answer comes when the remote peer has stored the body, and takes the transaction out of the outbox.
+        net.links.send(link, class, Message::HoldsRequest { ids: vec![item.content().0] }, net.ctx);
+    }
+}
+
+/// Counts the frame that was just sent in the link's window.
+fn watch(link: LinkId, item: Item, bytes: u32, is_own: bool, net: &mut Network<'_>) {
+    if let Some(session) = net.links.get_mut(link) {
+        let frame = SentFrame { bytes, is_bulk: true, content: Some(item.content()), again: None, is_own };
+        net.ctx.wake_at(Timer::Resend, session.watch(frame, net.ctx.now.time));
+    }
 }
 
 /// Sends a ping that measures the delay which bulk data adds, if one is due.
@@ -264,6 +316,7 @@ fn probe(link: LinkId, net: &mut Network<'_>) {
     let now = net.ctx.now.time;
     if net.links.probe(link, now) {
         let ping = Message::Ping { nonce: now.as_micros(), members: net.directory.checksum(), notice: None };
-        net.links.send(link, SendPriority::Control, ping, net.ctx);
+        // An urgent ping would overtake the data that it is to measure.
+        net.links.send(link, SendPriority::Bulk, ping, net.ctx);
     }
 }

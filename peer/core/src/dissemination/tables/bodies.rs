@@ -10,13 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::swarm::{CHUNK_WAIT_MIN, Swarm};
-use super::transfer::{Request, SUSPENDED_FOR, Transfer, VerifiedChunk};
+use super::transfer::{HolderLink, Request, SUSPENDED_FOR, Transfer, VerifiedChunk};
 use crate::tree::Body;
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 use crate::view::Size;
 
 /// A transfer without progress for this long is given up; reconciliation starts it again.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
+/// How long the received part of a body is kept while no holder is linked. Guess: most outages of a mobile line are shorter.
+const RESUMED_WITHIN: Duration = Duration::from_secs(180);
 /// Transfers, including those that wait for memory; further ones are left to reconciliation.
 const TRANSFERS_MAX: usize = 2048;
 /// Most transfers of one origin (publishing peer). An origin may send headers whose bodies no peer has, and headers are relayed before that
@@ -44,6 +46,17 @@ pub(crate) struct Bodies {
     unwritten: BTreeMap<TxId, u64>,
     bytes: u64,
     bytes_max: u64,
+    /// How many transfers have been started.
+    started: u64,
+    /// When each linked holder last supplied a missing chunk.
+    supplied_at: BTreeMap<PeerId, Time>,
+}
+
+/// The active transfers, or those that wait for memory, in the order in which their headers arrived.
+fn in_order(transfers: &mut BTreeMap<TxId, Transfer>, active: bool) -> Vec<(&TxId, &mut Transfer)> {
+    let mut chosen: Vec<_> = transfers.iter_mut().filter(|(_, transfer)| transfer.active == active).collect();
+    chosen.sort_unstable_by_key(|(_, transfer)| transfer.number);
+    chosen
 }
 
 impl Bodies {
@@ -53,7 +66,14 @@ impl Bodies {
     }
 
     pub(crate) fn new(bytes_max: u64) -> Self {
-        Self { transfers: BTreeMap::new(), unwritten: BTreeMap::new(), bytes: 0, bytes_max }
+        Self {
+            transfers: BTreeMap::new(),
+            unwritten: BTreeMap::new(),
+            bytes: 0,
+            bytes_max,
+            started: 0,
+            supplied_at: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -75,7 +95,11 @@ impl Bodies {
                 return false;
             }
         }
-        let transfer = self.transfers.entry(id).or_insert_with(|| Transfer::new(*origin, length, root, now));
+        self.started += 1;
+        let transfer = self
+            .transfers
+            .entry(id)
+            .or_insert_with(|| Transfer::new(self.started, *origin, length, root, now));
         for holder in holders {
             transfer.add_holder(*holder);
         }
@@ -157,12 +181,13 @@ impl Bodies {
 
     /// Handles the loss of the link to a peer: its outstanding chunks are requested again.
     pub(crate) fn unlinked(&mut self, peer: &PeerId) {
+        self.supplied_at.remove(peer);
         self.transfers.values_mut().for_each(|transfer| transfer.unlinked(peer));
     }
 
     /// Starts the waiting transfers that fit into the memory budget. A body larger than the budget starts when no other is active.
     fn activate(&mut self, now: Time) {
-        for transfer in self.transfers.values_mut().filter(|transfer| !transfer.active) {
+        for (_, transfer) in in_order(&mut self.transfers, false) {
             if self.bytes == 0 || self.bytes + transfer.reserved_bytes() <= self.bytes_max {
                 transfer.active = true;
                 transfer.progress = now;
@@ -215,6 +240,7 @@ impl Bodies {
             transfer.drop_holder(from, None);
             return ChunkOutcome::Bad;
         };
+        self.supplied_at.insert(*from, now);
         if let Some(swarm) = &mut transfer.swarm {
             swarm.add_chunk(index, from, now);
         }
@@ -227,14 +253,32 @@ impl Bodies {
         ChunkOutcome::Whole(body, pieces, waiting)
     }
 
-    /// Returns the requests to send now. `link` gives a holder's link and its timeout.
+    /// The holders from which chunks are outstanding, each with the time since which it has supplied none of them.
+    pub(crate) fn awaited_holders(&self) -> BTreeMap<PeerId, Time> {
+        let mut holders = BTreeMap::new();
+        for (holder, asked_at) in self.transfers.values().flat_map(Transfer::outstanding) {
+            let since = holders.entry(holder).or_insert(asked_at);
+            *since = asked_at.min(*since);
+        }
+        for (holder, since) in &mut holders {
+            *since = self.supplied_at.get(holder).map_or(*since, |at| *at.max(since));
+        }
+        holders
+    }
+
+    /// The origins of the bodies of which a part has arrived.
+    pub(crate) fn arriving_origins(&self) -> impl Iterator<Item = PeerId> {
+        self.transfers.values().filter(|transfer| transfer.has_chunks()).map(|transfer| transfer.origin)
+    }
+
+    /// Returns the requests to send now. `link` gives a holder's link.
     pub(crate) fn requests(
         &mut self,
         now: Time,
-        link: impl Fn(&PeerId) -> Option<(LinkId, Duration)>,
+        link: impl Fn(&PeerId) -> Option<HolderLink>,
     ) -> Vec<Request> {
         let mut requests = Vec::new();
-        for (id, transfer) in self.transfers.iter_mut().filter(|(_, transfer)| transfer.active) {
+        for (id, transfer) in in_order(&mut self.transfers, true) {
             transfer.request(*id, now, &link, &mut requests);
         }
         requests
@@ -242,7 +286,18 @@ impl Bodies {
 
     /// Removes the transfers that made no progress for too long. Returns them with the links that wait for their chunks.
     pub(crate) fn stalled(&mut self, now: Time) -> Vec<(TxId, BTreeSet<LinkId>)> {
-        let stalled = |transfer: &Transfer| transfer.active && now.since(transfer.progress) >= STALLED_AFTER;
+        for transfer in self.transfers.values_mut() {
+            // Its chunks wait behind those of earlier bodies.
+            let supplied_at =
+                transfer.outstanding().next().and_then(|(holder, _)| self.supplied_at.get(&holder));
+            transfer.progress = supplied_at.map_or(transfer.progress, |at| transfer.progress.max(*at));
+        }
+        let is_memory_wanted = self.transfers.values().any(|transfer| !transfer.active);
+        let stalled = |transfer: &Transfer| {
+            let may_resume = transfer.is_interrupted() && !is_memory_wanted;
+            transfer.active
+                && now.since(transfer.progress) >= if may_resume { RESUMED_WITHIN } else { STALLED_AFTER }
+        };
         let ids: Vec<TxId> =
             self.transfers.iter().filter(|(_, transfer)| stalled(transfer)).map(|(id, _)| *id).collect();
         let removed = ids.into_iter().filter_map(|id| Some((id, self.remove(&id, now)?)));
@@ -269,8 +324,8 @@ mod tests {
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "the shape that requests() asks for")]
-    fn link(peer: &PeerId) -> Option<(LinkId, Duration)> {
-        Some((LinkId(peer.prefix()), Duration::from_millis(10)))
+    fn link(peer: &PeerId) -> Option<HolderLink> {
+        Some(HolderLink { link: LinkId(peer.prefix()), timeout: Duration::from_millis(10), is_busy: false })
     }
 
     fn piece(body: &Body, index: u32) -> VerifiedChunk {
@@ -378,7 +433,9 @@ mod tests {
         let mut bodies = Bodies::new(1 << 30);
         let of = (body.bytes().len() as u64, body.root());
         bodies.start(id, of, &origin, &[origin, head], Time::ZERO);
-        let asked = bodies.requests(Time::ZERO, |peer| Some((LinkId(peer.prefix()), Duration::ZERO)));
+        let asked = bodies.requests(Time::ZERO, |peer| {
+            Some(HolderLink { link: LinkId(peer.prefix()), timeout: Duration::ZERO, is_busy: false })
+        });
         assert!(asked.iter().all(|request| request.link.0 == head.prefix()), "the origin is asked last");
 
         assert!(bodies.wait_for(&id, 0, LinkId(7)) && bodies.wait_for(&id, 0, LinkId(7)));

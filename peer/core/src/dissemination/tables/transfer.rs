@@ -43,6 +43,16 @@ pub(crate) struct Request {
     pub(crate) count: u32,
 }
 
+/// The link to a holder.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HolderLink {
+    pub(crate) link: LinkId,
+    /// The timeout of a round trip.
+    pub(crate) timeout: Duration,
+    /// The holder's chunks are arriving, or may be queued in the network.
+    pub(crate) is_busy: bool,
+}
+
 #[derive(Debug)]
 struct Holder {
     peer: PeerId,
@@ -75,13 +85,16 @@ pub(super) struct Transfer {
     /// Set if other receivers offer the chunks. The holders are then asked only while the swarm is stalled.
     pub(super) swarm: Option<Swarm>,
     pub(super) progress: Time,
+    /// Transfers take their turns in the order of these numbers.
+    pub(super) number: u64,
     /// Its memory is reserved, so chunks may be requested.
     pub(super) active: bool,
 }
 
 impl Transfer {
-    pub(super) fn new(origin: PeerId, length: u64, root: Hash, now: Time) -> Self {
+    pub(super) fn new(number: u64, origin: PeerId, length: u64, root: Hash, now: Time) -> Self {
         Self {
+            number,
             origin,
             length,
             root,
@@ -110,10 +123,12 @@ impl Transfer {
         self.unlinked(holder);
     }
 
-    /// Adds a holder if none is left, unless it is still dropped.
+    /// Adds a holder if no other is being asked, unless it is still dropped.
     pub(super) fn resume(&mut self, holder: PeerId, now: Time) {
         self.dropped.retain(|_, until| until.is_none_or(|until| now < until));
-        if self.holders.is_empty() && self.dropped.len() < SOURCES_MAX && !self.dropped.contains_key(&holder)
+        if (self.holders.is_empty() || self.is_interrupted())
+            && self.dropped.len() < SOURCES_MAX
+            && !self.dropped.contains_key(&holder)
         {
             self.add_holder(holder);
         }
@@ -242,7 +257,7 @@ impl Transfer {
         &mut self,
         id: TxId,
         now: Time,
-        link: &impl Fn(&PeerId) -> Option<(LinkId, Duration)>,
+        link: &impl Fn(&PeerId) -> Option<HolderLink>,
         requests: &mut Vec<Request>,
     ) {
         if self.swarm.as_ref().is_some_and(|swarm| !swarm.is_stalled(now)) {
@@ -254,7 +269,7 @@ impl Transfer {
             .iter()
             .filter_map(|known| {
                 let is_origin = known.peer == self.origin;
-                link(&known.peer).map(|(link, wait)| (known.late, is_origin, wait, known.peer, link))
+                link(&known.peer).map(|to| (known.late, is_origin, to.timeout, known.peer, to.link))
             })
             .collect();
         near.sort_unstable();
@@ -301,17 +316,37 @@ impl Transfer {
         None
     }
 
-    /// Requeues the chunks that timed out.
-    fn expire(&mut self, now: Time, link: &impl Fn(&PeerId) -> Option<(LinkId, Duration)>) {
-        let wait =
-            |peer: &PeerId| link(peer).map_or(CHUNK_WAIT_MIN, |(_, wait)| (wait * 4).max(CHUNK_WAIT_MIN));
-        let mut late: Vec<PeerId> =
-            self.asked.values().filter(|(peer, at)| now >= *at + wait(peer)).map(|(peer, _)| *peer).collect();
-        late.dedup();
+    /// The holders from which chunks are outstanding, each with the time of a request.
+    pub(super) fn outstanding(&self) -> impl Iterator<Item = (PeerId, Time)> {
+        self.asked.values().copied()
+    }
+
+    /// Whether a part has arrived, and there is no link to a holder of the rest.
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.has_chunks() && self.asked.is_empty() && !self.holders.is_empty()
+    }
+
+    pub(super) fn has_chunks(&self) -> bool {
+        self.received > 0
+    }
+
+    /// Requeues the chunks that timed out. Those of a busy holder wait, unless another holder answers more than twice as fast.
+    fn expire(&mut self, now: Time, link: &impl Fn(&PeerId) -> Option<HolderLink>) {
+        let punctual = self.holders.iter().filter(|holder| holder.late == 0);
+        let fastest = punctual.filter_map(|holder| Some(link(&holder.peer)?.timeout)).min();
+        let is_late = |peer: &PeerId, asked_at: Time| {
+            now >= asked_at + CHUNK_WAIT_MIN
+                && link(peer).is_none_or(|to| {
+                    now >= asked_at + to.timeout * 4
+                        && (!to.is_busy || fastest.is_some_and(|fastest| fastest * 2 < to.timeout))
+                })
+        };
+        let late: BTreeSet<PeerId> =
+            self.outstanding().filter(|(peer, at)| is_late(peer, *at)).map(|(peer, _)| peer).collect();
         for holder in self.holders.iter_mut().filter(|holder| late.contains(&holder.peer)) {
             holder.late = holder.late.saturating_add(1);
         }
-        self.requeue(|peer, at| now >= at + wait(peer));
+        self.requeue(is_late);
     }
 
     fn requeue(&mut self, which: impl Fn(&PeerId, Time) -> bool) {

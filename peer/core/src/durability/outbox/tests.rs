@@ -171,7 +171,7 @@ fn ids_beyond_the_bound_wait_in_the_store() {
     outbox.listed(Some(OutboxList { oldest, len: 10 }), at(count + 2));
     outbox.covered(at(count + 3), floor(0), &[]);
     assert_eq!(outbox.len(), 0);
-    assert!(outbox.by_age.is_empty());
+    assert!(outbox.by_register.is_empty());
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn a_transaction_that_peers_keep_denying_is_undeliverable_until_it_is_retried() 
     let ctx =
         Context::new(ProtocolConfig::default(), Identity { uri: "me".into() }, 1, 1, store, Now::default());
     let stuck = |outbox: &Outbox, ms: u64| -> Vec<bool> {
-        let mut views = outbox.views(9, Now { time: at(ms), wall: wall(ms) }, &ctx);
+        let mut views = outbox.views(9, &[], Now { time: at(ms), wall: wall(ms) }, &ctx);
         views.sort_by_key(|view| view.id != id(1));
         views.iter().map(|view| !view.undeliverable.is_empty()).collect()
     };

@@ -19,6 +19,8 @@ pub(crate) struct Capabilities {
     pub(crate) reads_erasures: bool,
     /// The remote peer reports what it holds of a removed writer, and reads such reports.
     pub(crate) reports_removals: bool,
+    /// The remote peer sends a backlog by pages.
+    pub(crate) sends_pages: bool,
     /// Both peers read offers of chunks.
     pub(crate) reads_offers: bool,
     /// Both peers read the messages with which peers behind NATs arrange links.
@@ -37,6 +39,7 @@ impl Default for Capabilities {
             reads_witnessed: false,
             reads_erasures: false,
             reports_removals: false,
+            sends_pages: false,
             reads_offers: false,
             traverses: false,
             holds: OpenRegisters::default(),
@@ -54,6 +57,7 @@ impl Capabilities {
             reads_witnessed: knows_registers && theirs.witnesses,
             reads_erasures: knows_registers && theirs.erasures,
             reports_removals: knows_registers && theirs.removal_reports,
+            sends_pages: theirs.backlog_pages,
             reads_offers: theirs.offers && ours.offers,
             traverses: theirs.traversal && ours.traversal,
             holds: theirs.holds.clone().unwrap_or_default(),

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::acks::ACK_DELAY;
-use super::liveness::Liveness;
-use crate::links::budget::Bulk;
+use super::timeouts::LinkTimeouts;
+use crate::links::budget::{Bulk, Content};
+use crate::links::line::{LineEstimate, SendMark};
 use crate::links::rtt::Rtt;
 use crate::message::Push;
 use crate::types::{Time, TxId};
 
-/// Frames watched for acknowledgement on one link; further ones go unwatched, reconciliation covers them.
+/// Frames other than bulk data that are watched on one link; further ones go unwatched, reconciliation covers them.
 pub(super) const WATCHED_MAX: usize = 4096;
 /// Most recent watched frames searched for a transaction; they cover the last few milliseconds.
 const RECENT_FRAMES_MAX: usize = 64;
@@ -32,19 +33,35 @@ const QUEUE_TIME_MAX: Duration = Duration::from_secs(3);
 pub(crate) const SENDS_MAX: u8 = 6;
 /// A head is the peer that is asked to relay a transaction to its group of peers. If it has not acknowledged the transaction after this
 /// many sends, another peer replaces it as head for that transaction.
-pub(crate) const HEAD_SENDS: u8 = 2;
+const HEAD_SENDS: u8 = 2;
+
+/// What the sender of a frame says about it.
+#[derive(Debug, Default)]
+pub(crate) struct SentFrame {
+    pub(crate) bytes: u32,
+    /// It counts in the window for bulk data.
+    pub(crate) is_bulk: bool,
+    pub(crate) content: Option<Content>,
+    /// The push to resend, and how often it was sent.
+    pub(crate) again: Option<(Arc<Push>, u8)>,
+    /// It carries a whole transaction of this peer. The acknowledgement then confirms that the remote peer holds it.
+    pub(crate) is_own: bool,
+}
+
+impl SentFrame {
+    fn own(&self) -> Option<TxId> {
+        self.content.filter(|_| self.is_own).map(|(id, _)| id)
+    }
+}
 
 /// A frame that awaits acknowledgement.
 #[derive(Debug)]
-pub(super) struct Watched {
-    pub(super) sequence: u64,
-    pub(super) at: Time,
-    /// Bytes that it takes of the bulk window; 0 for non-bulk frames.
-    pub(super) bulk_bytes: u32,
-    /// The push to resend, and how often it was sent.
-    pub(super) again: Option<(Arc<Push>, u8)>,
-    /// This peer's own transaction, if the frame carries all of it. The acknowledgement then confirms that the remote peer holds it.
-    pub(super) own: Option<TxId>,
+struct Watched {
+    sequence: u64,
+    sent: SendMark,
+    /// When it has probably left the queues. Its timeout starts then.
+    left_at: Time,
+    frame: SentFrame,
 }
 
 /// The latest acknowledgement of a push that came after the usual timeout. It shows that the pushes behind it are in a queue that moves.
@@ -68,8 +85,10 @@ pub(crate) struct Acknowledged {
 pub(crate) struct Overdue {
     /// Pushes to resend, with how often each was sent.
     pub(crate) again: Vec<(Arc<Push>, u8)>,
-    /// Whether to ping the remote peer: pushes are waiting for a sign of life, and it was not pinged recently.
-    pub(crate) ask: bool,
+    /// Pushes that another head is to relay.
+    pub(crate) to_substitute: Vec<Arc<Push>>,
+    /// A deadline is reached, and a ping has to show whether its frame is lost or merely queued.
+    pub(crate) needs_ping: bool,
     /// When to check again.
     pub(crate) next: Option<Time>,
 }
@@ -92,30 +111,26 @@ impl InFlight {
     }
 
     /// Watches a frame, and returns when to check it; `None` if too many frames are watched.
-    pub(super) fn watch(&mut self, frame: Watched, bulk: &mut Bulk, rtt: Rtt) -> Option<Time> {
-        if self.watched.len() >= WATCHED_MAX {
+    pub(super) fn watch(
+        &mut self,
+        sequence: u64,
+        frame: SentFrame,
+        bulk: &mut Bulk,
+        line: &mut LineEstimate,
+        rtt: Rtt,
+        now: Time,
+    ) -> Option<Time> {
+        // Bulk frames are limited by their window, which only works if all of them are watched.
+        if frame.is_bulk {
+            bulk.sent(frame.bytes);
+        } else if self.watched.len() - bulk.count_in_flight() >= WATCHED_MAX {
             return None;
         }
-        if frame.bulk_bytes > 0 {
-            bulk.sent(frame.bulk_bytes);
-        }
-        let sends = frame.again.as_ref().map_or(1, |(_, sends)| *sends);
-        let check_at = frame.at + resend_after(rtt, sends);
-        self.watched.push_back(frame);
-        Some(check_at)
-    }
-
-    /// When the timeout of a frame starts. For a queued push it restarts whenever the queue moves, as in TCP (RFC 6298, section 5.3), unless
-    /// another head could deliver the push sooner.
-    fn timeout_start(&self, watched: &Watched) -> Time {
-        match (&watched.again, self.late_ack) {
-            (Some((push, sends)), Some(ack))
-                if ack.sequence < watched.sequence && !may_change_head(push, *sends) =>
-            {
-                watched.at.max(ack.at)
-            }
-            _ => watched.at,
-        }
+        let sends = frame.again.as_ref().map_or(SENDS_MAX, |(_, sends)| *sends);
+        let sent = line.note_sent(frame.bytes, now);
+        let left_at = now + line.queue_time();
+        self.watched.push_back(Watched { sequence, sent, left_at, frame });
+        Some(left_at + resend_after(rtt, sends))
     }
 
     /// Processes the remote peer's acknowledgements.
@@ -124,150 +139,168 @@ impl InFlight {
         ack: u64,
         bits: u64,
         bulk: &mut Bulk,
+        line: &mut LineEstimate,
         rtt: Rtt,
         now: Time,
     ) -> Acknowledged {
         let mut found = Acknowledged::default();
+        let mut bytes = 0;
+        let mut newest = None;
         // Frames are watched in the order of their numbers, and an acknowledgement covers the 65 up to `ack`.
         let mut at = self.watched.partition_point(|watched| watched.sequence < ack.saturating_sub(64));
         while let Some(behind) = self.watched.get(at).and_then(|watched| ack.checked_sub(watched.sequence)) {
             let is_done = behind == 0 || bits >> (behind - 1) & 1 == 1;
-            let Some(watched) = is_done.then(|| self.watched.remove(at)).flatten() else {
+            let Some(Watched { sequence, sent, frame, .. }) =
+                is_done.then(|| self.watched.remove(at)).flatten()
+            else {
                 at += 1;
                 continue;
             };
-            if watched.bulk_bytes > 0 {
-                bulk.acknowledged(watched.bulk_bytes);
+            if frame.is_bulk {
+                bulk.acknowledged(frame.bytes);
+                bulk.confirmed_at = Some(now);
                 found.bulk = true;
             }
-            if watched.again.is_some() && now > watched.at + resend_after(rtt, 1) {
-                self.late_ack = Some(LateAck { sequence: watched.sequence, at: now });
+            found.own.extend(frame.own());
+            bytes += frame.bytes;
+            newest = Some((sequence, sent));
+        }
+        if let Some((sequence, sent)) = newest {
+            line.note_delivered(bytes, sent, bulk.has_more(), now);
+            if now > sent.at + resend_after(rtt, 1) {
+                self.late_ack = Some(LateAck { sequence, at: now });
             }
-            found.own.extend(watched.own);
         }
         found
     }
 
     /// This peer's own transactions in the most recent watched frames, newest first.
     pub(super) fn recent_own(&self) -> impl Iterator<Item = TxId> {
-        self.watched.iter().rev().take(RECENT_FRAMES_MAX).filter_map(|watched| watched.own)
+        self.watched.iter().rev().take(RECENT_FRAMES_MAX).filter_map(|watched| watched.frame.own())
     }
 
-    /// Handles overdue frames: returns pushes for resending and drops the rest. While the remote peer is silent, pushes wait,
-    /// except those that another head may have to take over.
+    /// The watched frames with the times at which they were sent, oldest first.
+    pub(super) fn frames(&self) -> impl Iterator<Item = (Time, &SentFrame)> {
+        self.watched.iter().map(|watched| (watched.sent.at, &watched.frame))
+    }
+
+    /// Handles the frames whose timeouts have passed on the link: returns pushes for resending and drops the rest.
     pub(super) fn take_overdue(
         &mut self,
-        liveness: &Liveness,
+        timeouts: &LinkTimeouts,
         bulk: &mut Bulk,
+        line: &mut LineEstimate,
         rtt: Rtt,
         now: Time,
-        interval: Duration,
     ) -> Overdue {
-        let is_silent = liveness.is_suspect(rtt, now, interval);
-        let may_ask = liveness.may_ping_again(resend_after(rtt, SENDS_MAX), now);
-        let can_wait = |(push, sends): &(Arc<Push>, u8)| *sends < SENDS_MAX && !may_change_head(push, *sends);
         let mut found = Overdue::default();
-        let mut kept = VecDeque::new();
-        let queued = self.watched.iter().filter(|watched| watched.again.is_some()).count();
+        let mut check_at = |at: Time| found.next = Some(found.next.map_or(at, |next: Time| next.min(at)));
+        let queued = self.watched.iter().filter(|watched| watched.frame.again.is_some()).count();
         let queue_time =
             (TIME_PER_QUEUED_PUSH * queued.saturating_sub(PUSHES_WITHOUT_QUEUE) as u32).min(QUEUE_TIME_MAX);
-        for mut watched in std::mem::take(&mut self.watched) {
-            let sends = watched.again.as_ref().map_or(SENDS_MAX, |(_, sends)| *sends);
-            if is_silent && watched.again.as_ref().is_some_and(can_wait) {
-                watched.at = now; // all at the same time, due or not, so that a silent link does not wake the peer often
-                found.ask = may_ask;
-            }
-            let queue_time = if watched.again.is_some() { queue_time } else { Duration::ZERO };
-            let due = self.timeout_start(&watched) + resend_after(rtt, sends) + queue_time;
-            if due > now {
-                found.next = Some(found.next.map_or(due, |next: Time| next.min(due)));
-                kept.push_back(watched);
-                continue;
-            }
-            if watched.bulk_bytes > 0 {
-                bulk.lost(watched.bulk_bytes);
-            }
-            if let Some((push, sends)) = watched.again
-                && sends < SENDS_MAX
+        self.watched.retain_mut(|Watched { sequence, left_at, frame, .. }| {
+            let wait = frame
+                .again
+                .as_ref()
+                .map_or(resend_after(rtt, SENDS_MAX), |(_, sends)| resend_after(rtt, *sends) + queue_time);
+            if let Some((push, sends @ ..=HEAD_SENDS)) = &mut frame.again
+                && push.is_relayed()
             {
-                found.again.push((push, sends));
+                // Another head may deliver sooner, whether this one is dead or slow.
+                let substitute_at =
+                    *left_at + (resend_after(rtt, 1) * u32::from(HEAD_SENDS + 1 - *sends)).max(wait);
+                if substitute_at <= now {
+                    found.to_substitute.push(Arc::clone(push));
+                    *sends = HEAD_SENDS + 1;
+                } else {
+                    check_at(substitute_at);
+                }
             }
-        }
-        self.watched = kept;
+            // The timeout restarts whenever the queue moves, as in TCP (RFC 6298, section 5.3).
+            let moved_at =
+                self.late_ack.filter(|ack| ack.sequence < *sequence).map_or(Time::ZERO, |ack| ack.at);
+            let due = moved_at.max(*left_at) + wait;
+            if !timeouts.has_passed(due) {
+                if due > now {
+                    check_at(due)
+                } else {
+                    found.needs_ping = true
+                }
+                return true;
+            }
+            line.note_lost(frame.bytes);
+            if frame.is_bulk {
+                bulk.remove_frame(frame.bytes);
+            }
+            found.again.extend(frame.again.take().filter(|(_, sends)| *sends < SENDS_MAX));
+            false
+        });
         found
     }
 
     /// Pushes without acknowledgement, to go out on another link to the same peer.
     pub(super) fn take_pushes(&mut self) -> Vec<Push> {
-        self.watched
-            .drain(..)
-            .filter_map(|watched| watched.again)
-            .map(|(push, _)| Arc::unwrap_or_clone(push))
-            .collect()
+        let pushes = self.watched.iter_mut().filter_map(|watched| watched.frame.again.take());
+        pushes.map(|(push, _)| Arc::unwrap_or_clone(push)).collect()
     }
-}
-
-/// Whether another head has yet to take over this push if it stays unacknowledged.
-fn may_change_head(push: &Push, sends: u8) -> bool {
-    push.head && sends <= HEAD_SENDS
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::acks::AckTiming;
-    use super::super::liveness::UNANSWERED_MIN;
+    use super::super::Session;
     use super::super::tests::{at, now_at, session};
     use super::*;
 
-    #[test]
-    fn an_acknowledgement_ends_the_watch_and_a_missing_one_returns_the_push_twice() {
-        let mut session = session();
-        let push = crate::testing::push(1, 10);
-        for _ in 0..2 {
+    fn send(session: &mut Session, count: usize, head: bool, sends: u8) -> TxId {
+        let push = Push { head, ..crate::testing::push(1, 10) };
+        let content = Some((push.envelope.id(), None));
+        for _ in 0..count {
             session.stamp(push.clone().into());
-            session.watch(at(0), 0, Some((Arc::new(push.clone()), 1)), Some(push.envelope.id()));
+            let again = Some((Arc::new(push.clone()), sends));
+            session.watch(SentFrame { bytes: 300, is_bulk: false, content, again, is_own: true }, at(0));
         }
-        let acknowledged = session.in_flight.acknowledge(2, 0, &mut session.bulk, session.rtt, at(10));
-        assert_eq!(acknowledged.own, [push.envelope.id()]);
-        let interval = Duration::from_secs(10);
-        let overdue = session.overdue(at(5_000), interval);
-        assert_eq!(overdue.again.len(), 1);
-        session.stamp(push.clone().into());
-        session.watch(at(5_000), 0, Some((Arc::new(push), SENDS_MAX)), None);
-        session.liveness.note_received(now_at(at(60_000)));
-        assert!(session.overdue(at(60_000), interval).again.is_empty());
+        push.envelope.id()
+    }
+
+    /// What is overdue on a link whose pings meet no queue.
+    fn overdue_after_pong(session: &mut Session, now: Time) -> Overdue {
+        session.timeouts.note_pong(now, false, now);
+        session.overdue(now)
+    }
+
+    #[test]
+    fn an_acknowledgement_ends_the_watch_and_a_missing_one_returns_the_push() {
+        let mut session = session();
+        let id = send(&mut session, 2, false, 1);
+        assert_eq!(session.receive_ack(2, 0, now_at(at(10))).own, [id]);
+        assert_eq!(overdue_after_pong(&mut session, at(5_000)).again.len(), 1);
+        send(&mut session, 1, false, SENDS_MAX);
+        assert!(overdue_after_pong(&mut session, at(60_000)).again.is_empty());
     }
 
     #[test]
     fn the_more_pushes_are_unacknowledged_the_later_they_are_sent_again() {
-        let (interval, push) = (Duration::from_secs(10), crate::testing::push(1, 10));
         let resent_at = |pushes: usize| {
             let mut session = session();
-            for _ in 0..pushes {
-                session.stamp(push.clone().into());
-                session.watch(at(0), 0, Some((Arc::new(push.clone()), 1)), None);
-            }
-            session.overdue(at(0), interval).next.expect("they are watched")
+            send(&mut session, pushes, false, 1);
+            session.overdue(at(0)).next.expect("they are watched")
         };
         assert_eq!(resent_at(PUSHES_WITHOUT_QUEUE), resent_at(1));
         assert_eq!(resent_at(PUSHES_WITHOUT_QUEUE + 100), resent_at(1) + Duration::from_secs(1));
         assert_eq!(resent_at(WATCHED_MAX), resent_at(1) + QUEUE_TIME_MAX);
     }
 
-    /// Sends 1,000 pushes at once over a line that carries 100 a second. Returns how many are due for a resend within 15 s.
+    /// Sends 1,000 pushes at once to a peer that stores 100 a second. Returns how many are sent again, to any peer, within 15 s.
     fn count_resends(head: bool, is_acknowledged: impl Fn(u64) -> bool) -> usize {
-        let (mut session, push) = (session(), Push { head, ..crate::testing::push(1, 10) });
-        for _ in 0..1_000 {
-            session.stamp(push.clone().into());
-            session.watch(at(0), 0, Some((Arc::new(push.clone()), 1)), None);
-        }
+        let mut session = session();
+        send(&mut session, 1_000, head, 1);
         let step = |sequence| {
             let now = at(10 * sequence);
-            session.liveness.note_received(now_at(now));
             if is_acknowledged(sequence) {
                 session.receive_ack(sequence, 0, now_at(now));
             }
-            session.overdue(now, Duration::from_secs(10)).again.len()
+            let overdue = overdue_after_pong(&mut session, now);
+            overdue.again.len() + overdue.to_substitute.len()
         };
         (1..=1_500).map(step).sum()
     }
@@ -289,28 +322,13 @@ mod tests {
     }
 
     #[test]
-    fn a_push_waits_while_a_silent_peer_is_pinged_periodically() {
-        let (interval, mut session, mut push) =
-            (Duration::from_secs(10), session(), crate::testing::push(1, 10));
-        for _ in 0..UNANSWERED_MIN {
-            session.expect_answer(at(0), AckTiming::Soon);
-        }
-        session.stamp(push.clone().into());
-        session.watch(at(0), 0, Some((Arc::new(push.clone()), 1)), None);
-        let overdue = session.overdue(at(4_100), interval);
-        assert!(overdue.again.is_empty() && overdue.ask);
-        session.ping(0, at(4_100));
-        assert!(!session.overdue(at(5_500), interval).ask);
-        let overdue = session.overdue(at(8_300), interval);
-        assert!(overdue.again.is_empty() && overdue.ask, "the ping may be lost");
-        session.liveness.note_received(now_at(at(8_400)));
-        assert_eq!(session.overdue(at(9_500), interval).again.len(), 1);
-
-        push.head = true;
-        for _ in 0..UNANSWERED_MIN {
-            session.expect_answer(at(9_500), AckTiming::Soon);
-        }
-        session.watch(at(9_500), 0, Some((Arc::new(push), HEAD_SENDS)), None);
-        assert_eq!(session.overdue(at(13_700), interval).again.len(), 1, "another head may have to take it");
+    fn a_push_is_sent_again_only_after_a_pong_but_a_silent_head_is_replaced() {
+        let mut session = session();
+        send(&mut session, 1, true, 1);
+        let overdue = session.overdue(at(4_100));
+        assert!(overdue.again.is_empty() && overdue.needs_ping);
+        assert_eq!(overdue.to_substitute.len(), 1);
+        let overdue = overdue_after_pong(&mut session, at(9_500));
+        assert_eq!((overdue.again.len(), overdue.to_substitute.len()), (1, 0));
     }
 }

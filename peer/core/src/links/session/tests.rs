@@ -40,7 +40,7 @@ fn every_marked_number_is_reported_once_in_any_order() {
     ];
     for order in orders {
         let mut session = session();
-        let mut reported = std::collections::BTreeSet::new();
+        let mut reported = BTreeSet::new();
         for sequence in &order {
             let due = session.acks.mark(*sequence, at(0), AckTiming::Soon).expect("a number is marked");
             if due == at(0) {

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use sorcha_peer_core::message::{Message, Sync};
+use sorcha_peer_core::message::{BacklogMessage, Message, Sync};
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::SYNC_LISTS_MAX;
 use sorcha_rate_limit::RateLimit;
@@ -54,6 +54,8 @@ fn cost(message: &Message) -> usize {
         Message::Announce { short_ids, .. } => ID_COST * (1 + short_ids.len()),
         Message::HoldsRequest { ids } => ID_COST * (1 + ids.len()),
         Message::ChunkRequest { count, .. } => ID_COST * (1 + *count as usize),
+        // A page is listed as the longest answer of a reconciliation is.
+        Message::Backlog(BacklogMessage::Request(_)) => SYNC_LISTS_MAX as usize * SYNC_START_COST,
         Message::RecordsRequest { .. } => RECORDS_COST,
         Message::Sync(Sync { ranges, opening, lists, .. }) => {
             // Each list that is accepted in the answer costs as much as the start of a round.

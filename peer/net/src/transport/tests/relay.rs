@@ -49,6 +49,7 @@ pub(super) fn hello() -> Frame {
         offers: false,
         witnesses: false,
         removal_reports: false,
+        backlog_pages: false,
         erasures: false,
         holds: None,
         quiet: false,

@@ -46,6 +46,8 @@ pub struct Backlog {
     pub private: bool,
     /// The backlog is submitted while the line is up.
     pub online: bool,
+    /// The subscribers have seen a transaction of the first shop before, so they know where its backlog begins.
+    pub has_sold_before: bool,
     /// The shops restart before their lines return.
     pub restarts: bool,
     /// The lines are down for a third of each minute.
@@ -151,6 +153,9 @@ impl Backlog {
         world.run_until(LINKED);
         for shop in (1..=shops).filter(|_| self.private) {
             share_register(&mut world, &self.register_of(shop), shop);
+        }
+        if self.has_sold_before {
+            world.submit_to(1, &self.register_of(1), "the first sale".into(), "");
         }
         // A subscriber assumes that it sees the first transaction of a peer that has just started.
         world.run_until(10 * LINKED);

@@ -117,6 +117,7 @@ impl Script {
                 offers: false,
                 witnesses: false,
                 removal_reports: false,
+                backlog_pages: false,
                 traversal: false,
                 erasures: false,
                 holds: None,

@@ -1,5 +1,5 @@
-name: 10 Mbit/s at a round trip of 600 ms
-backlog: { atShop: 20000, bodyBytes: 3800, upKbit: [10000], downKbit: [10000] }
+name: 5 Mbit/s at a round trip of 600 ms
+backlog: { atShop: 10000, bodyBytes: 4000, upKbit: [5000], downKbit: [10000] }
 others: 1
 delayMs: 300
 watchedS: 600

@@ -1,0 +1,114 @@
+//! Why no other peer takes a transaction of the outbox, and the advice for its administrator.
+
+use std::fmt;
+
+use sorcha_registers::Role;
+
+use crate::context::Context;
+use crate::register::RegisterId;
+
+/// What keeps a transaction in the outbox, other than a missing or slow link.
+#[derive(Debug)]
+pub(super) enum Obstacle {
+    /// This peer was removed as a writer of the register, by version `number` of its member list.
+    WriterRemoved {
+        register: String,
+        by: String,
+        number: u32,
+        stage: RemovalStage,
+    },
+    /// The owner that made this peer a writer was removed.
+    GrantVoid {
+        register: String,
+    },
+    RegisterReplaced,
+    NoOtherMember,
+    DatedAhead,
+    /// Peers whose links were idle have answered that they do not hold it.
+    Denied {
+        times: u32,
+    },
+}
+
+/// What the removal of its writer means for a transaction.
+#[derive(Debug)]
+pub(super) enum RemovalStage {
+    /// The members have yet to report what they hold.
+    Pending,
+    /// The transaction is void.
+    Returned,
+    /// A member may hold it.
+    Unconfirmed,
+}
+
+impl Obstacle {
+    /// The obstacle in a private register. `is_returned`: the store has set the transaction aside.
+    pub(super) fn of_register(id: RegisterId, is_returned: bool, ctx: &Context) -> Option<Self> {
+        let Some(register) = ctx.registers.get(&id) else { return Some(Self::RegisterReplaced) };
+        if is_returned || !register.is_member {
+            let declaration = register.declaration();
+            let register = declaration.name.clone();
+            if let Some(removal) = declaration.writer_removal(&ctx.uri) {
+                let stage = if declaration.pending_removal(&ctx.uri).is_some() {
+                    RemovalStage::Pending
+                } else if is_returned {
+                    RemovalStage::Returned
+                } else {
+                    RemovalStage::Unconfirmed
+                };
+                return Some(Self::WriterRemoved {
+                    register,
+                    by: removal.by.to_string(),
+                    number: removal.number,
+                    stage,
+                });
+            }
+            if !declaration.has(&ctx.uri, Role::Writer) {
+                return Some(Self::GrantVoid { register });
+            }
+        }
+        (register.members.len() == 1).then_some(Self::NoOtherMember)
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const RESUBMIT: &str = "have the peer added again, or submit it elsewhere and discard it here";
+        match self {
+            Self::WriterRemoved { register, by, number, stage } => {
+                write!(out, "{by} removed this peer as a writer of register {register} ")?;
+                write!(out, "in version {number} of its member list, ")?;
+                match stage {
+                    RemovalStage::Pending => write!(
+                        out,
+                        "and it stays valid only if a member had stored it: \
+                         if `sorcha-peer get` finds it at no member, {RESUBMIT}"
+                    ),
+                    RemovalStage::Returned => write!(out, "before the members had accepted it: {RESUBMIT}"),
+                    RemovalStage::Unconfirmed => out.write_str(
+                        "before a member had confirmed it: \
+                         if no member holds it, have the peer added again or submit it elsewhere",
+                    ),
+                }
+            }
+            Self::GrantVoid { register } => write!(
+                out,
+                "the owner that made this peer a writer of register {register} was removed at the same \
+                 time, which removed this peer as a writer: {RESUBMIT}"
+            ),
+            Self::RegisterReplaced => out.write_str(
+                "its register was replaced by another of the same name: submit it again, and discard it here",
+            ),
+            Self::NoOtherMember => out.write_str("its register has no other member: add one"),
+            Self::DatedAhead => out.write_str(
+                "it is dated more than 5 minutes ahead of this clock: \
+                 other peers take it 5 minutes before that date",
+            ),
+            Self::Denied { times } => write!(
+                out,
+                "linked peers have said {times} times that they do not hold it: \
+                 look there for quarantine, a full store, or a clock that is behind"
+            ),
+        }
+    }
+}

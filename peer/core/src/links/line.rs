@@ -1,0 +1,192 @@
+//! `LineEstimate`: how fast the network path of one link carries this peer's frames, and how much of them is queued. Windows, groups
+//! and lists of ids take their sizes from it (docs/internals/flow-control.md).
+//!
+//! Bytes are counted before the transport packs them, so the rate is higher for data that compresses well.
+
+use std::time::Duration;
+
+use super::window::{QUEUE_DELAY_TARGET, RecentMinimum};
+use crate::types::{Time, WallTime};
+
+/// A group of transactions takes this long to leave. Guess: it compresses well, and delays a new transaction little.
+const GROUP_TIME: Duration = Duration::from_millis(100);
+/// Smaller groups compress badly, and larger ones hardly better (measured with JSON orders).
+const GROUP_BYTES_MIN: u32 = 8 * 1024;
+const GROUP_BYTES_MAX: u32 = 48 * 1024;
+/// The window of a line whose rate is unknown: about TCP's initial window (RFC 6928).
+pub(super) const WINDOW_BYTES_MIN: u32 = 2 * GROUP_BYTES_MIN;
+/// Fills 200 Mbit/s at a round trip of 160 ms.
+pub(super) const WINDOW_BYTES_MAX: u32 = 4 * 1024 * 1024;
+/// What the remote peer adds to a round trip before it acknowledges: its delay of acknowledgements, and a write. Guess.
+const ACK_TIME: Duration = Duration::from_millis(50);
+/// A throttled line lets this much pass at full speed. A smaller sample counts as having taken at least `GROUP_TIME`. Guess.
+const BURST_BYTES: u64 = 32 * 1024;
+/// A frame that has waited this long was in a queue, so its sample may lower the rate. Guess.
+const LONG_QUEUE: Duration = Duration::from_millis(250);
+/// With fewer bytes in flight, a late ping says nothing about the rate. They take `QUEUE_DELAY_TARGET` at 650 kbit/s.
+const LOAD_BYTES_MIN: u32 = 4 * 1024;
+/// Pushes wait at this peer if they would queue for longer, and at least `PUSH_BYTES_MIN` are in flight. Guesses.
+const PUSH_QUEUE_MAX: Duration = Duration::from_millis(500);
+const PUSH_BYTES_MIN: u32 = 48 * 1024;
+/// The ids that a message may list on any line. They take half a second at 32 kbit/s.
+pub(super) const LIST_IDS_MIN: usize = 64;
+/// A line with a longer round trip leaves the building, so its bytes may cost money. Guess.
+const DISTANT_RTT_MIN: Duration = Duration::from_millis(8);
+/// From these bytes a second on, compression costs more time than it saves. On a near line, the limit is more often a busy processor.
+const FAST_RATE_DISTANT: u64 = 8_000_000;
+const FAST_RATE_NEAR: u64 = 1_000_000;
+
+/// When a frame was sent, and how many bytes had been acknowledged by then.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SendMark {
+    pub(super) at: Time,
+    delivered_bytes: u64,
+}
+
+/// The estimate for one link.
+#[derive(Debug, Default)]
+pub(crate) struct LineEstimate {
+    /// Bytes a second. Until the line has been busy, it may be faster.
+    rate: u64,
+    in_flight_bytes: u32,
+    delivered_bytes: u64,
+
+    idle_rtt: RecentMinimum,
+    /// The least difference between the time in a pong and that of its ping: the delay on the way out, plus the offset of the clocks.
+    idle_outward: RecentMinimum,
+    /// How long the last pong waited behind the remote peer's own data. Sending less would not shorten that.
+    queued_back: Duration,
+    /// Pings wait behind this peer's data.
+    is_congested: bool,
+    /// They have done so at some time, so `rate` is not merely a lower bound.
+    pub(super) is_measured: bool,
+}
+
+impl LineEstimate {
+    pub(super) fn note_sent(&mut self, bytes: u32, now: Time) -> SendMark {
+        self.in_flight_bytes = self.in_flight_bytes.saturating_add(bytes);
+        SendMark { at: now, delivered_bytes: self.delivered_bytes }
+    }
+
+    pub(super) fn note_lost(&mut self, bytes: u32) {
+        self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
+    }
+
+    /// Samples the rate as BBR does: all bytes that were acknowledged while the `newest` of these frames was in flight, divided by that
+    /// time. `has_more`: data waits for the window.
+    pub(super) fn note_delivered(&mut self, bytes: u32, newest: SendMark, has_more: bool, now: Time) {
+        self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
+        self.delivered_bytes += u64::from(bytes);
+
+        let bytes = self.delivered_bytes - newest.delivered_bytes;
+        let elapsed =
+            now.since(newest.at).max(if bytes < BURST_BYTES { GROUP_TIME } else { Duration::from_millis(1) });
+        let sample = bytes.saturating_mul(1_000_000) / elapsed.as_micros() as u64;
+        if sample >= self.rate {
+            self.rate = sample;
+        } else if elapsed > self.round_trip() + LONG_QUEUE {
+            self.rate = u64::midpoint(self.rate, sample);
+        } else if has_more {
+            self.rate = (7 * self.rate + sample) / 8;
+        }
+    }
+
+    /// Handles the pong for the ping sent at `sent`. `clock`: when the remote peer answered, by its own clock.
+    pub(super) fn note_pong(&mut self, sent: Time, clock: Option<WallTime>, now: Time) {
+        // Otherwise the minima would grow by this peer's own queue, again and again during a long transfer.
+        let may_expire = self.in_flight_bytes <= 2 * WINDOW_BYTES_MIN;
+        let queued = now.since(sent).saturating_sub(self.idle_rtt.measured(now.since(sent), may_expire, now));
+        let outward = clock
+            .map(|clock| Duration::from_millis(clock.as_unix_ms()).saturating_sub(sent.since(Time::ZERO)));
+        let queued_outward = outward.map_or(queued, |outward| {
+            outward.saturating_sub(self.idle_outward.measured(outward, may_expire, now)).min(queued)
+        });
+        self.queued_back = queued.saturating_sub(queued_outward);
+        let is_loaded = self.in_flight_bytes >= LOAD_BYTES_MIN;
+        let is_late = queued_outward > QUEUE_DELAY_TARGET;
+        if is_loaded == is_late {
+            self.is_congested = is_late;
+            self.is_measured |= is_late;
+        }
+    }
+
+    /// The round trip without any queue, once it is measured.
+    pub(crate) fn idle_rtt(&self) -> Option<Duration> {
+        self.idle_rtt.get()
+    }
+
+    /// The round trip without this peer's own queue.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.idle_rtt().unwrap_or_default() + self.queued_back
+    }
+
+    /// What the line carries in a round trip and this much more time.
+    pub(super) fn bytes_per_round_trip(&self, more: Duration) -> u32 {
+        self.bytes_in(self.round_trip() + more)
+    }
+
+    fn bytes_in(&self, time: Duration) -> u32 {
+        (self.rate.saturating_mul(time.as_micros() as u64) / 1_000_000).min(WINDOW_BYTES_MAX.into()) as u32
+    }
+
+    /// How long these bytes take to leave; `None` while nothing has been acknowledged.
+    pub(crate) fn time_for(&self, bytes: u64) -> Option<Duration> {
+        bytes.saturating_mul(1_000_000).checked_div(self.rate).map(Duration::from_micros)
+    }
+
+    /// How long a frame that is sent now waits for earlier ones.
+    pub(super) fn queue_time(&self) -> Duration {
+        if self.is_slow() {
+            self.time_for(self.in_flight_bytes.into()).unwrap_or_default()
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Whether a frame that was sent then would have been acknowledged by now, if it had met no queue.
+    pub(super) fn has_queued(&self, sent: Time, now: Time) -> bool {
+        now.since(sent) > self.idle_rtt().unwrap_or_default() + LONG_QUEUE
+    }
+
+    /// The bytes of stored transactions to send, and to compress, together.
+    pub(super) fn group_bytes(&self) -> u32 {
+        self.bytes_in(GROUP_TIME).clamp(GROUP_BYTES_MIN, GROUP_BYTES_MAX)
+    }
+
+    /// The bytes in flight that keep the line busy: those that await their acknowledgement, a group that leaves, and the next group.
+    pub(super) fn window_bytes(&self) -> u32 {
+        self.bytes_per_round_trip(ACK_TIME) + 2 * self.group_bytes()
+    }
+
+    /// How many ids to list in one message, at most `max`.
+    pub(crate) fn list_ids(&self, max: usize) -> usize {
+        (self.bytes_per_round_trip(LONG_QUEUE) as usize / 32).clamp(LIST_IDS_MIN, max)
+    }
+
+    /// Whether a further push would wait long in the network, where nothing can overtake it. `bulk_bytes` of the bytes in flight are
+    /// limited by a window already.
+    pub(super) fn is_full(&self, bulk_bytes: u32) -> bool {
+        let pushed = self.in_flight_bytes.saturating_sub(bulk_bytes);
+        pushed > PUSH_BYTES_MIN
+            && self.is_worth_packing()
+            && pushed > self.bytes_per_round_trip(PUSH_QUEUE_MAX)
+    }
+
+    fn is_distant(&self) -> bool {
+        self.idle_rtt().is_some_and(|rtt| rtt >= DISTANT_RTT_MIN)
+    }
+
+    /// Whether the line limits what this peer sends now, and is not fast.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.is_congested && self.is_worth_packing()
+    }
+
+    /// Whether to spend processor time on saving bytes.
+    pub(crate) fn is_worth_packing(&self) -> bool {
+        if self.is_distant() {
+            self.rate < FAST_RATE_DISTANT
+        } else {
+            self.is_congested && self.rate < FAST_RATE_NEAR
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Decides whether a wait for an answer on one link is over.
+//!
+//! The clock alone cannot tell, because the question or its answer may still be in a router's buffer. But a link delivers in order. At
+//! the deadline the peer therefore sends a ping, and the wait is over if the pong arrives without the answer (as in TCP's RACK, RFC 8985).
+
+use std::time::Duration;
+
+use crate::types::Time;
+
+/// After a ping that was queued, the question has only just arrived. The remote peer gets this long to answer. Guess: a busy disk.
+const ANSWER_TIME: Duration = Duration::from_millis(300);
+/// Between pings that are not answered. Guess.
+const PING_AGAIN_AFTER: Duration = Duration::from_millis(1500);
+
+/// A ping that was queued in one of the two directions.
+#[derive(Debug, Clone, Copy)]
+struct QueuedPing {
+    sent: Time,
+    answered: Time,
+}
+
+/// Which deadlines have passed on one link.
+#[derive(Debug, Default)]
+pub(crate) struct LinkTimeouts {
+    /// Deadlines up to this time have passed.
+    passed: Time,
+    queued_ping: Option<QueuedPing>,
+    /// When the unanswered ping for a deadline was sent.
+    pinged: Option<Time>,
+}
+
+impl LinkTimeouts {
+    pub(crate) fn has_passed(&self, deadline: Time) -> bool {
+        deadline <= self.passed
+    }
+
+    /// From when the next ping is of use.
+    pub(crate) fn ping_at(&self) -> Time {
+        let again = self.pinged.map(|at| at + PING_AGAIN_AFTER);
+        again.max(self.queued_ping.map(|ping| ping.answered + ANSWER_TIME)).unwrap_or_default()
+    }
+
+    pub(crate) fn awaits_pong(&self) -> bool {
+        self.pinged.is_some()
+    }
+
+    pub(crate) fn note_ping(&mut self, now: Time) {
+        self.pinged = Some(now);
+    }
+
+    /// Handles the pong for any ping. Returns whether a deadline has waited for it.
+    pub(crate) fn note_pong(&mut self, sent: Time, was_queued: bool, now: Time) -> bool {
+        if self.queued_ping.is_none_or(|earlier| sent >= earlier.answered + ANSWER_TIME) {
+            let earlier = std::mem::replace(
+                &mut self.queued_ping,
+                was_queued.then_some(QueuedPing { sent, answered: now }),
+            );
+            let passed = if was_queued { earlier.map_or(Time::ZERO, |earlier| earlier.sent) } else { sent };
+            self.passed = self.passed.max(passed);
+        }
+        self.pinged.take_if(|pinged| *pinged <= sent).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::at;
+    use super::*;
+
+    #[test]
+    fn after_a_queued_ping_the_remote_peer_still_gets_time_to_answer() {
+        let mut timeouts = LinkTimeouts::default();
+        timeouts.note_pong(at(300), true, at(5_000));
+        timeouts.note_pong(at(5_010), false, at(5_050));
+        assert!(!timeouts.has_passed(at(300)));
+        timeouts.note_pong(timeouts.ping_at(), true, at(9_000));
+        assert!(timeouts.has_passed(at(300)) && !timeouts.has_passed(at(301)));
+        timeouts.note_pong(at(10_000), false, at(10_040));
+        assert!(timeouts.has_passed(at(10_000)));
+    }
+}
