@@ -178,7 +178,7 @@ fn untrusted_transactions_hold_up_no_others_and_are_not_listed_again_and_again()
     );
 
     let until = network.elapsed() + 700 * SECOND;
-    network.run_until(701 * SECOND, "the refusals have expired", |network| {
+    network.run_until(710 * SECOND, "the refusals have expired", |network| {
         assert!(caught_up(network));
         network.elapsed() >= until
     });

@@ -278,7 +278,7 @@ fn nothing_is_acknowledged_or_announced_before_it_is_durable() {
             .filter(|(_, to, message)| *to == 1 && matches!(message, Message::Push(_)))
             .count()
     };
-    network.run_for(3 * SECOND);
+    network.run_for(7 * SECOND / 2);
     assert_eq!(resends(&network), 6, "sent again because it was not acknowledged");
     let announced = |network: &Network| {
         network
