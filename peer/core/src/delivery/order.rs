@@ -266,12 +266,17 @@ impl StreamOrder {
 
     /// Until when a transaction waits for its predecessors.
     fn end_of_wait(&self, queue: &StreamQueue, waiting: &Waiting) -> Time {
-        let own = waiting.until.max(queue.held_until);
-        // No number shows that anything is missing before a new incarnation.
-        if waiting.has_overtaken {
-            return own;
+        if waiting.has_overtaken
+            && queue.waiting.values().next().is_some_and(|first| first.position == waiting.position)
+        {
+            // No number shows that anything is missing before a new incarnation.
+            return (waiting.until + INCARNATION_WAIT).before(PREDECESSOR_WAIT).max(queue.held_until);
         }
-        own.max(queue.advances_until).max(self.reconciles_until.min(waiting.until + CATCHING_UP_WAIT_MAX))
+        waiting
+            .until
+            .max(queue.held_until)
+            .max(queue.advances_until)
+            .max(self.reconciles_until.min(waiting.until + CATCHING_UP_WAIT_MAX))
     }
 
     /// Whether so many positions were read after it that its predecessors are not expected any more.
@@ -334,10 +339,8 @@ impl StreamOrder {
             && !is_reconciled
             && number.0 > queue.incarnation
             && number.1 == 1;
-        let own_until =
-            if has_overtaken { (until + INCARNATION_WAIT).before(PREDECESSOR_WAIT) } else { until };
-        let waiting =
-            Waiting { position, skipped_to: None, counted_from: position, until: own_until, has_overtaken };
+
+        let waiting = Waiting { position, skipped_to: None, counted_from: position, until, has_overtaken };
         let replaced = queue.waiting.insert(number, waiting);
         // Only a faulty origin gives two transactions one number. The first is delivered at once, so that neither is lost.
         let first = replaced.as_ref().filter(|first| first.skipped_to.is_none());

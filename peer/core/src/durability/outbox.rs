@@ -39,6 +39,9 @@ const DENIED_MIN: u32 = 10;
 /// See `DENIED_MIN`.
 const UNDELIVERABLE_AFTER: Duration = Duration::from_secs(60);
 
+/// Transactions of one millisecond that are pushed ahead of their backlog. Guess: the first is among them, and a slow line bears them.
+const FIRST_PUSHED_MAX: usize = 16;
+
 /// A transaction in the outbox.
 #[derive(Debug, Default)]
 struct OutboxEntry {
@@ -336,7 +339,10 @@ impl Outbox {
     ) -> Vec<TxId> {
         let firsts = self.by_register.values().flat_map(|keys| {
             let first = keys.first().map(|(_, key)| key.published);
-            keys.iter().map(|(_, key)| key).take_while(move |key| Some(key.published) == first)
+            keys.iter()
+                .map(|(_, key)| key)
+                .take_while(move |key| Some(key.published) == first)
+                .take(FIRST_PUSHED_MAX)
         });
         let mut seen = BTreeSet::new();
         let is_due = |id: &TxId| {

@@ -87,6 +87,10 @@ impl BacklogQueue {
         }
     }
 
+    pub(super) fn count_deferred(&self) -> usize {
+        self.deferred.len()
+    }
+
     /// Whether earlier pushes of a register wait.
     pub(crate) fn has_deferred(&self, register: impl FnOnce() -> RegisterId) -> bool {
         !self.deferred.is_empty() && self.deferred_registers.contains(&register())

@@ -357,7 +357,9 @@ impl Bulk {
             let waited = now.since(probe.at);
             // The probe is already late, so adjust the windows without waiting for the pong.
             if line.idle_rtt().is_some() && waited > line.round_trip() + PROBE_LATE_AFTER {
-                self.adjust_windows(waited, line, window_all, now);
+                let sample = WindowSample { bytes: probe.here, rtt: waited, least: line.round_trip() };
+                self.window.update(sample);
+                window_all.update_shared(WindowSample { bytes: probe.all, ..sample }, now);
             }
             if waited < PROBE_TIMEOUT {
                 return false;
@@ -385,18 +387,12 @@ impl Bulk {
         window_all: &mut BulkWindow,
         now: Time,
     ) {
-        if self.is_probe(sent) {
-            self.adjust_windows(now.since(sent), line, window_all, now);
-            self.probe = None;
+        let Some(Probe { here, all, .. }) = self.probe.take_if(|probe| probe.at == sent) else { return };
+        let sample = WindowSample { bytes: here, rtt: now.since(sent), least: line.round_trip() };
+        if !self.window.settle(sample) {
+            self.window.update(sample);
         }
-    }
-
-    fn adjust_windows(&mut self, rtt: Duration, line: &LineEstimate, window_all: &mut BulkWindow, now: Time) {
-        let least = line.round_trip();
-        if let Some(Probe { here, all, .. }) = &self.probe {
-            self.window.update(WindowSample { bytes: *here, rtt, least });
-            window_all.update_shared(WindowSample { bytes: *all, rtt, least }, now);
-        }
+        window_all.update_shared(WindowSample { bytes: all, ..sample }, now);
     }
 }
 

@@ -103,6 +103,20 @@ impl BulkWindow {
         self.shrink(sample);
     }
 
+    /// Ends the fast initial growth if a ping has met a queue. Until then a window leaves in one burst, with the ping behind it, so the
+    /// ping's delay is the time that those bytes take. Returns whether it has used the sample.
+    pub(super) fn settle(&mut self, sample: WindowSample) -> bool {
+        if self.settled || sample.is_prompt() {
+            return false;
+        }
+        let bursts =
+            (sample.least + QUEUE_DELAY_TARGET).div_duration_f64(sample.rtt.saturating_sub(sample.least));
+        self.bytes = ((f64::from(sample.bytes) * bursts.min(GROWTH_FACTOR_INITIAL.into())) as u32)
+            .clamp(self.least, self.most);
+        self.settled = true;
+        true
+    }
+
     /// A sample with little data in flight says little about capacity and leaves the window unchanged.
     fn grow(&mut self, sample: WindowSample) {
         let first =

@@ -358,6 +358,21 @@ fn inspect(peer: &mut Peer, now: Now) -> Option<Sync> {
     })
 }
 
+/// Answers the ping that a timeout has sent at this time, which shows that nothing is queued. Returns the time afterwards.
+fn answer_ping(peer: &mut Peer, sent_ms: u64) -> Now {
+    let nonce = now_at(sent_ms).time.as_micros();
+    receive(
+        peer,
+        0,
+        0,
+        Message::Pong { nonce, members: 0, clock: None, transactions: 0 },
+        now_at(sent_ms + 10),
+    );
+    let later = now_at(sent_ms + 100);
+    peer.handle(later, Input::Tick);
+    later
+}
+
 #[test]
 fn a_round_whose_frame_was_lost_is_retried_soon() {
     let now = now_at(0);
@@ -366,8 +381,8 @@ fn a_round_whose_frame_was_lost_is_retried_soon() {
     peer.sync.schedule.enqueue_first(PeerId::of_uri("spiffe://test/test/other"), false);
     Rounds::of(&mut peer).advance();
     let first = inspect(&mut peer, now).expect("the round opens").round;
-    let later = now_at(2_000);
-    peer.handle(later, Input::Tick);
+    peer.handle(now_at(2_000), Input::Tick);
+    let later = answer_ping(&mut peer, 2_000);
     let second = inspect(&mut peer, later).expect("another round opens").round;
     assert_ne!(first, second);
 }
@@ -442,6 +457,7 @@ fn a_transaction_that_a_round_found_but_did_not_deliver_is_requested_by_id() {
     let id = testing::envelope(1, 10).id();
     assert_eq!(wanted_of(&mut peer, 2, id, now), Some(vec![id]));
     peer.handle(now_at(5_000), Input::Tick);
+    answer_ping(&mut peer, 5_000);
     let asked = outputs(&mut peer).into_iter().find_map(|output| match output {
         Output::Send { frame: Frame { message: Message::Fetch { ids, .. }, .. }, .. } => Some(ids),
         _ => None,

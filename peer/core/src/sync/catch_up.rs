@@ -36,7 +36,7 @@ const AWAITED_MAX: usize = 512;
 /// Missing transactions of this age are not on their way as pushes. Guess: far above the usual differences of clocks.
 const BACKLOG_AGE_MS: u64 = 60_000;
 /// On a link that is younger than this, it is enough that the missing transactions may be older than this. Guess.
-const NEW_LINK_AGE: Duration = Duration::from_secs(10);
+pub(super) const NEW_LINK_AGE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy)]
 struct AwaitedPeer {

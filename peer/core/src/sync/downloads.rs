@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::catch_up::NEW_LINK_AGE;
 use super::round::{Round, STRAGGLERS_MAX, Side};
 use super::schedule::Schedule;
 use super::{scope, sources};
@@ -61,6 +62,13 @@ impl Downloads {
                 self.interrupted
                     .retain(|origin, _| download.series.iter().all(|(arriving, _)| arriving != origin));
                 if wants_pages {
+                    // On a new link, so many missing transactions cannot be pushes on their way, however young they are.
+                    if links
+                        .get(link)
+                        .is_some_and(|session| ctx.now.time.since(session.since.time) < NEW_LINK_AGE)
+                    {
+                        download.backlog = download.missing_from.map(|from| from.register..=from.register);
+                    }
                     self.list_held(link, download, links, ctx);
                 }
             }

@@ -225,7 +225,7 @@ impl Reconciliation {
         match message {
             BacklogMessage::Request(request) => self.pages.receive_request(link, request, links, ctx),
             BacklogMessage::Page(page) => {
-                self.downloads.receive_page(link, page, &mut self.schedule, links, ctx)
+                self.downloads.receive_page(link, page, &mut self.schedule, links, ctx);
             }
             BacklogMessage::Cancel(scope) => {
                 if let Some(session) = links.get_mut(link) {

@@ -222,9 +222,9 @@ impl InFlight {
             let due = moved_at.max(*left_at) + wait;
             if !timeouts.has_passed(due) {
                 if due > now {
-                    check_at(due)
+                    check_at(due);
                 } else {
-                    found.needs_ping = true
+                    found.needs_ping = true;
                 }
                 return true;
             }

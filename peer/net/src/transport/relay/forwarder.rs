@@ -129,7 +129,7 @@ impl Forwarder {
             (Step::Credit(bytes_read), Destination::Local(buffer)) => buffer.acknowledge(bytes_read),
             (Step::Credit(bytes_read), Destination::Forwarded { leg, .. }) => leg.send_credit(bytes_read),
             (Step::Window(bytes), _) => {
-                self.widen_window(leg, WIDE_WINDOW_BYTES.min(bytes as usize), destination)
+                self.widen_window(leg, WIDE_WINDOW_BYTES.min(bytes as usize), destination);
             }
             (Step::Close(reason), _) => {
                 leg.remove();

@@ -274,9 +274,8 @@ impl Plan {
         self.each("soak throttle", mix.throttle_every_seconds, |plan, rng, mut at, peer| {
             if rng.random_bool(0.5) {
                 plan.act(at, Some("backlogs"), move |world, _| world.cut_off(peer));
-                plan.act(at, None, move |world, _| {
-                    world.reset_links(|(one, other)| one == peer || other == peer)
-                });
+                // In about half of the cases, the links have timed out by then.
+                at += rng.random_range(0..30_000_000);
                 let register = if mix.registers.is_some() { registers::choose_register(rng) } else { "sim" };
                 for _ in 0..rng.random_range(100..300) {
                     number += 1;
