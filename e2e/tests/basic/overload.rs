@@ -1,5 +1,6 @@
 //! When applications submit with `ack=1` faster than the link to the other peer carries, the peer refuses the excess and delivers the rest.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -24,9 +25,11 @@ struct Submission {
     is_accepted: bool,
 }
 
-/// Submits an incompressible body of 1 KiB with `ack=1`.
+/// Submits an incompressible body of 1 KiB with `ack=1`. Each is different, because equal bodies compress together.
 fn submit(connection: &mut Connection) -> anyhow::Result<Submission> {
-    let body: Vec<u8> = (0..32).flat_map(|block| Sha256::digest([block])).collect();
+    static NUMBER: AtomicU64 = AtomicU64::new(0);
+    let number = NUMBER.fetch_add(1, Ordering::Relaxed);
+    let body: Vec<u8> = (0..32).flat_map(|block| Sha256::digest(format!("{number} {block}"))).collect();
     let started = Instant::now();
     let answer = connection.send("POST", "/v1/transactions?ack=1", "", &body)?;
     ensure!([201, 429].contains(&answer.code), "neither confirmed nor refused: {answer:?}");
@@ -56,7 +59,7 @@ fn connect(peer: &Solo) -> anyhow::Result<Connection> {
 fn an_overloaded_peer_bounds_the_wait_and_delivers_all_that_it_accepted() -> anyhow::Result<()> {
     let alice = Solo::prepare("alice")?;
     let bob = alice.beside("bob")?;
-    // About 140 transactions a second, so the link is the bottleneck on every machine.
+    // About 200 transactions a second, so the link is the bottleneck on every machine.
     alice.configure("links: {uploadMax: 256Ki}\n")?;
     bob.configure(&bootstrap([&alice]))?;
     let _running = [alice.start()?, bob.start()?];
