@@ -176,7 +176,7 @@ fn seeds_that_once_failed_hold() {
 
 #[test]
 fn members_of_a_split_or_ownerless_register_agree_after_a_recovery() {
-    for seed in sample([33_576_130, 43_620_976, 64_285_248, 86_000_558, 93_000_798]) {
+    for seed in sample([64_285_248, 86_000_558, 94_000_003, 94_000_043, 94_000_058]) {
         let report = Soak { seconds: 30, ..soak(seed, 1, None) }.run().expect("no file is written");
         assert!(!report.failed() && report.runs[0].faults.contains_key("recovered registers"), "{report}");
     }
