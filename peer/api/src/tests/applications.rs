@@ -400,7 +400,7 @@ async fn a_withdrawn_right_ends_leases_and_hides_parked_transactions() {
 
     fixture.set_applications(&APPLICATIONS.replace("read: [orders, ", "read: ["));
     assert_eq!(post(&extend).await.json()["extended"], false);
-    assert!(!parked().await.contains(&order.to_string()));
+    assert!(!parked().await.contains(&order.clone()));
     for verb in ["retry", "drop"] {
         assert_eq!(post(&format!("parked/{verb}?id={order}")).await.code, 404);
         assert!(!post(&format!("parked/{verb}")).await.text().contains("secret"));

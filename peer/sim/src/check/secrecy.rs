@@ -223,7 +223,7 @@ impl Secrecy {
                     [request.lower, request.upper].map(|bound| Secret::Id(TxId::from_bytes(bound.id))).into();
             }
             Message::Backlog(BacklogMessage::Page(page)) => {
-                asked.push(Secret::Id(TxId::from_bytes(page.until.id)))
+                asked.push(Secret::Id(TxId::from_bytes(page.until.id)));
             }
             Message::RegisterList { entries, .. } => {
                 claimed.extend(entries.iter().map(|(id, _)| Secret::Register(*id)));
