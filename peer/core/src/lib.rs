@@ -33,6 +33,7 @@ mod erasures;
 pub mod event;
 pub mod failover;
 pub mod failure_domain;
+mod fingerprint;
 mod generations;
 mod grid;
 pub mod headers;

@@ -1,4 +1,5 @@
 //! Regression tests: one for each fixed fault of the core.
+//! Size: a list of independent tests that share a few helpers.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,0 +1,102 @@
+//! Republishes transactions of the outbox: loads each, signs it again with a new time, and writes it back.
+
+use std::sync::Arc;
+
+use super::{Durability, DurabilityOperation, floor_at};
+use crate::context::Context;
+use crate::envelope::Envelope;
+use crate::event::{LoadWhat, Loaded, Output};
+use crate::payload::Payload;
+use crate::types::{OpId, TxId, WallTime};
+
+impl Durability {
+    /// Republishes outbox transactions older than `floor`, which a linked peer with durable storage no longer accepts. After a long time
+    /// offline no other peer may have them, and republishing resets their age. It also helps transactions signed after the certificate
+    /// expired, which this peer could not renew while offline.
+    pub(super) fn publish_again(&mut self, floor: WallTime, ctx: &mut Context) {
+        // A floor in the future means that a clock is wrong, and a transaction published now would be refused too.
+        self.renew_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
+        let floors = |private| floor_at(private, self.renew_before, ctx.now.wall, ctx);
+        for id in self.outbox.renew(floors, ctx.now) {
+            let op = self.operations.begin(DurabilityOperation::Read(id), ctx);
+            ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
+        }
+    }
+
+    /// Passes a loaded transaction on to be sent, unless other peers would refuse its certificate and it is still in the outbox. That one
+    /// is republished under the current certificate instead.
+    pub(crate) fn withhold_untrusted(&mut self, found: Option<Loaded>, ctx: &mut Context) -> Option<Loaded> {
+        let Some(Loaded::Untrusted { envelope, body }) = found else { return found };
+        if !self.outbox.mark_untrusted(&envelope.id()) {
+            return Some(Loaded::Envelope { envelope, body });
+        }
+        self.publish_again(self.renew_before, ctx);
+        None
+    }
+
+    /// Handles a loaded transaction of the outbox. Returns it if it is to be pushed again.
+    pub(crate) fn loaded(
+        &mut self,
+        op: OpId,
+        found: Option<Loaded>,
+        ctx: &mut Context,
+    ) -> Option<(Arc<Envelope>, Option<Payload>)> {
+        let operation = self.operations.end(op)?;
+        let found = if matches!(operation, DurabilityOperation::Retry) {
+            self.withhold_untrusted(found, ctx)
+        } else {
+            found
+        };
+        match (operation, found) {
+            (DurabilityOperation::Retry, Some(Loaded::Envelope { envelope, body })) => {
+                self.wake_for_outbox(ctx);
+                return Some((envelope, body));
+            }
+            (
+                DurabilityOperation::Read(id),
+                Some(Loaded::Envelope { envelope, body } | Loaded::Untrusted { envelope, body }),
+            ) => {
+                let op = self.operations.begin(DurabilityOperation::Sign(id, body), ctx);
+                // The store keeps the new signature only if its date is later.
+                let later = WallTime::from_unix_ms(envelope.key().published.as_unix_ms().saturating_add(1));
+                ctx.output(Output::SignAgain { op, envelope, at: ctx.now.wall.max(later) });
+            }
+            (DurabilityOperation::Read(id), _) => self.renewed(id, None, ctx),
+            _ => {}
+        }
+        None
+    }
+
+    /// Handles the result of signing a transaction again.
+    pub(crate) fn signed_again(
+        &mut self,
+        op: OpId,
+        result: Result<Arc<Envelope>, String>,
+        ctx: &mut Context,
+    ) {
+        let Some(DurabilityOperation::Sign(id, body)) = self.operations.end(op) else { return };
+        let Ok(envelope) = result else { return self.renewed(id, None, ctx) };
+        let op = self.operations.begin(DurabilityOperation::Write(envelope.clone(), body), ctx);
+        ctx.output(Output::Replace { op, envelope });
+    }
+
+    /// Handles the store's answer to writing a republished transaction; the caller must then call [`Durability::renewed`]. Returns the
+    /// transaction and whether to push it: large batches are left to reconciliation, which sends at the receivers' pace.
+    pub(crate) fn written_again(&mut self, op: OpId) -> Option<(Arc<Envelope>, Option<Payload>, bool)> {
+        match self.operations.end(op)? {
+            DurabilityOperation::Write(envelope, body) => Some((envelope, body, self.outbox.renews_few)),
+            _ => None,
+        }
+    }
+
+    /// Records that a transaction was republished at `published`; `None` if that failed.
+    pub(crate) fn renewed(&mut self, id: TxId, published: Option<WallTime>, ctx: &mut Context) {
+        let was_last = self.outbox.renewed(&id, published);
+        self.schedule_outbox_write(ctx);
+        // After a failure, republishing resumes with the next reconciliation round.
+        if was_last && published.is_some() {
+            self.publish_again(self.renew_before, ctx);
+            self.compare_soon(ctx);
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Turns the store's summaries of ranges into the next message of a round.
+
+use super::ranges::Step;
+use super::requests::send_step;
+use super::sweeps::StepRequests;
+use super::{
+    Comparison, Reconciliation, Side, SyncOperation, catch_up, gap, gap_messages, ranges, requests, scope,
+    sources,
+};
+use crate::context::{Context, Signal};
+use crate::dissemination::{Dissemination, TransactionStatus};
+use crate::event::RangeView;
+use crate::links::Links;
+use crate::message::{Sync, SyncBound};
+use crate::register::Scope;
+use crate::timers::Timer;
+use crate::types::bounds::IDS_PER_FRAME_MAX;
+use crate::types::{LinkId, OpId};
+
+impl Reconciliation {
+    /// Handles the store's summaries of ranges.
+    pub(crate) fn inspected(
+        &mut self,
+        op: OpId,
+        mut views: Vec<RangeView>,
+        transactions: &Dissemination,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        match self.operations.end(op) {
+            Some(SyncOperation::Open { link, lower, changes }) => {
+                // Without an answer of the store the round times out.
+                let round = self.schedule.progress(link, Side::Own, ctx.now.time);
+                let (Some(view), Some(round)) = (views.pop(), round) else { return };
+                round.asking = false;
+                if round.scope == Scope::Open {
+                    ctx.store.held = view.fingerprint.count;
+                    self.agreement.set_fingerprint(&view.fingerprint, changes);
+                }
+                self.proceed(link, Side::Own, ranges::open(lower, SyncBound::MAX, &view), true, links, ctx);
+            }
+            Some(SyncOperation::MeasureGap(link)) => {
+                gap_messages::ask_for_lists(&mut self.schedule, link, views.pop(), links, ctx);
+            }
+            Some(SyncOperation::Sweep(link, answer)) => {
+                self.continue_step(link, answer, views, transactions, links, ctx);
+            }
+            Some(SyncOperation::Compare(comparison)) => {
+                self.answer(comparison, views, transactions, links, ctx);
+            }
+            None => {}
+        }
+    }
+
+    /// Answers the other side's ranges, now that the store has shown its own.
+    fn answer(
+        &mut self,
+        comparison: Comparison,
+        mut views: Vec<RangeView>,
+        transactions: &Dissemination,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        let Comparison { link, side, round: number, mut ranges, listed, lists, list_ids } = comparison;
+        let Some((_, round)) = self.schedule.find(link, number) else { return };
+        round.asking = false;
+        if views.len() != ranges.len() {
+            return;
+        }
+        if !scope::is_allowed(round, ctx) {
+            return self.proceed(link, side, Step::default(), false, links, ctx);
+        }
+        if links.get(link).is_some_and(|to| scope::hide_erased(&mut ranges, &mut views, round, to, ctx)) {
+            self.ask_store(link, side, ctx);
+            return self
+                .compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
+        }
+        let (requested, peer) = (round.asked, round.peer);
+        // A gap may consist of refused transactions, which only a sweep remembers.
+        let may_fill_gap = links.get(link).is_some_and(|session| !session.capabilities.sends_pages)
+            && !(transactions.seen.has_refused() && self.sweeps.are_needed_for(round));
+        let (schedule, now, is_held_back) =
+            (&self.schedule, ctx.now.time, transactions.intake.held_back(ctx.now.wall));
+        let leaves = side == Side::Answer && schedule.fills_gap(now);
+        let wants = |id: &_, is_absent| {
+            requests::is_new(id, is_absent, transactions, now)
+                && !leaves
+                && schedule.may_want(id)
+                && !is_held_back(id)
+        };
+        let (asked, gap) = (gap::asked(&ranges), gap::begin(&ranges).filter(|_| side == Side::Own));
+        let first_list = catch_up::first_list(&ranges);
+        let mut step = ranges::answer(ranges, views, &listed, list_ids, wants);
+        if let Some((round, session)) = self.schedule.get_mut(link, side).zip(links.get(link)) {
+            round.is_truncated |= step.partial || gap.is_some() || step.want.len() >= IDS_PER_FRAME_MAX;
+            round.missing_from = round.missing_from.into_iter().chain(step.missing_from).min();
+            catch_up::note_missing(round, step.want.len(), first_list, session, ctx);
+        }
+        let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
+        if !step.want.is_empty() && self.leaves_to_own_site(link, side, count, links, ctx) {
+            return self.proceed(link, side, Step { partial: true, ..Step::default() }, false, links, ctx);
+        }
+        let is_sample = self.schedule.get(link, side).zip(links.get(link)).is_some_and(|(round, session)| {
+            sources::takes_sample(&self.schedule, round, step.want.len(), session)
+        });
+        if is_sample {
+            // The last one, because the first ones are arriving.
+            step.want = step.want.pop().into_iter().filter(|_| requested == 0).collect();
+        }
+        let mut missing = ranges::without(std::mem::take(&mut step.missing), &step.want);
+        let known = |id: &_| transactions.seen.remembered(id, now);
+        let is_arriving = |id: &_| known(id) == TransactionStatus::Pending;
+        missing.retain(|id| !is_held_back(id) && (known(id) == TransactionStatus::New || is_arriving(id)));
+        ctx.signal(Signal::HeldBy { peer, ids: missing.iter().copied().filter(is_arriving).collect() });
+        self.schedule.lack(link, side, &missing, is_arriving);
+        if let Some(from) = gap.filter(|_| may_fill_gap && !is_sample && ctx.store.fault.is_none()) {
+            self.schedule.begin_gap(link, from, missing);
+        }
+        if ctx.store.fault.is_some() {
+            // The store is failing. One requested transaction is enough to learn whether it works again.
+            step.want.truncate(1);
+        }
+        let rest = asked.filter(|_| lists > 0).and_then(|upper| gap::rest(upper, &step));
+        step.lists = if rest.is_some() { lists } else { 0 };
+        self.proceed(link, side, step, false, links, ctx);
+        if let Some(range) = rest {
+            self.ask_store(link, side, ctx);
+            let (ranges, listed, lists) = (vec![range], Vec::new(), lists - 1);
+            self.compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
+        }
+    }
+
+    /// Requests what a step of a sweep has found missing, now that the store has shown its own ranges.
+    fn continue_step(
+        &mut self,
+        link: LinkId,
+        answer: Sync,
+        views: Vec<RangeView>,
+        transactions: &Dissemination,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        let Some(((_, round), session)) = self.schedule.find(link, answer.round).zip(links.get(link)) else {
+            return;
+        };
+        (round.asking, round.is_exchanging) = (false, false);
+        ctx.wake_at(Timer::SyncRound, ctx.now.time);
+        if views.len() != answer.ranges.len() || !scope::is_allowed(round, ctx) {
+            return;
+        }
+        let first_list = catch_up::first_list(&answer.ranges);
+        let missing = self.sweeps.compare(round, answer, views, session, ctx);
+        let requests = StepRequests::new(missing, &self.schedule, transactions, ctx);
+        if let Some(round) = self.schedule.progress(link, Side::Own, ctx.now.time) {
+            catch_up::note_missing(round, requests.want.len(), first_list, session, ctx);
+        }
+        if !self.leaves_to_own_site(link, Side::Own, requests.want.len(), links, ctx) {
+            requests.send(link, &mut self.schedule, links, ctx);
+        }
+    }
+
+    /// Whether so many transactions that a round has found are to come from this peer's own site instead.
+    fn leaves_to_own_site(
+        &mut self,
+        link: LinkId,
+        side: Side,
+        count: usize,
+        links: &Links,
+        ctx: &mut Context,
+    ) -> bool {
+        let (Some(session), Some(round)) = (links.get(link), self.schedule.get_mut(link, side)) else {
+            return false;
+        };
+        if !round.is_private() {
+            round.is_deferred = self.crossing.defers(session, count, links, ctx);
+            return round.is_deferred;
+        }
+        let member = self.private_crossing.ask_first(session, count, &round.registers, links, ctx);
+        round.is_deferred = member.is_some();
+        member.inspect(|member| self.enqueue_private(*member, ctx)).is_some()
+    }
+
+    /// Records the next step in its round, and sends it.
+    fn proceed(
+        &mut self,
+        link: LinkId,
+        side: Side,
+        mut step: Step,
+        opening: bool,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        if self.schedule.get_mut(link, side).is_some_and(|round| !scope::is_allowed(round, ctx)) {
+            // The remote peer was removed from a register while the store was read.
+            step = Step { partial: true, ..Step::default() };
+        }
+        self.schedule.want(link, side, &step.want);
+        self.schedule.uncovered(link, side, std::mem::take(&mut step.uncovered));
+        if let Some(round) = self.schedule.progress(link, side, ctx.now.time) {
+            round.listed = std::mem::take(&mut step.listed);
+            round.is_exchanging = !step.ranges.is_empty();
+            round.partial |= step.partial;
+            send_step(link, (round.number, round.scope), step, opening, links, ctx);
+        }
+        ctx.wake_at(Timer::SyncRound, ctx.now.time);
+    }
+}
