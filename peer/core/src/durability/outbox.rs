@@ -494,9 +494,18 @@ impl Outbox {
                 private,
             }
         };
-        let mut oldest: Vec<_> = self.by_register.values().flat_map(|keys| keys.iter().take(limit)).collect();
-        oldest.sort();
-        oldest.into_iter().take(limit).map(view).collect()
+        // Users see entries of one moment in the order of their ids, so each of them is a candidate.
+        let candidates = self.by_register.values().flat_map(|keys| {
+            let latest = keys.iter().nth(limit).or(keys.last()).map(|(at, _)| *at);
+            keys.iter().take_while(move |(at, _)| Some(*at) <= latest)
+        });
+        let mut oldest: Vec<_> = candidates.collect();
+        if oldest.len() > limit {
+            oldest.select_nth_unstable_by_key(limit, |(at, key)| (*at, key.id));
+            oldest.truncate(limit);
+        }
+        oldest.sort_unstable_by_key(|(at, key)| (*at, key.id));
+        oldest.into_iter().map(view).collect()
     }
 
     /// When a peer is to be asked next.
