@@ -4,4 +4,5 @@ others: 1
 delayMs: 40
 watchedS: 600
 least: { linePercent: 80 }
-most: { missing: 0, duplicatesPercent: 2, late: 0, republished: 0, outbox: 0, violations: 0, newMostMs: 3000 }
+# The first new orders wait their turn behind the burst, which flow control admits at 500 a second.
+most: { missing: 0, duplicatesPercent: 2, late: 0, republished: 0, outbox: 0, violations: 0, newP50Ms: 1000, newMostMs: 10000 }
