@@ -114,6 +114,8 @@ pub(crate) struct Bulk {
     /// Items that are being loaded, or wait in `group`; and the chunks among them.
     loading: u16,
     loading_chunks: u16,
+    /// About how many of the items that are being loaded or in flight are deferred pushes.
+    deferred_under_way: u16,
     /// Loaded transactions that wait for the rest of their group.
     group: Vec<(Item, Option<Loaded>)>,
     /// The mean size of the recent frames with a transaction, and of those transactions with their chunks.
@@ -160,6 +162,15 @@ impl Bulk {
         self.frames.into()
     }
 
+    /// The deferred pushes that the remote peer has yet to acknowledge.
+    pub(super) fn count_deferred(&self) -> usize {
+        self.backlog.count_deferred() + usize::from(self.count_deferred_under_way())
+    }
+
+    fn count_deferred_under_way(&self) -> u16 {
+        self.deferred_under_way.min(self.loading + self.frames)
+    }
+
     /// What the queued items will carry, without the backlog.
     pub(super) fn contents(&self) -> impl Iterator<Item = Content> {
         self.queued.iter().map(|item| item.content())
@@ -196,6 +207,8 @@ impl Bulk {
             None => self.next_of_backlog(line)?,
         };
         self.queued.remove(&item);
+        self.deferred_under_way =
+            self.count_deferred_under_way() + u16::from(matches!(item, Item::Deferred(_)));
         self.loading += 1;
         self.loading_chunks += u16::from(matches!(item, Item::Chunk(..)));
         Some(item)
@@ -334,6 +347,7 @@ impl Bulk {
     pub(crate) fn remove_frame(&mut self, bytes: u32) {
         self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
         self.frames = self.frames.saturating_sub(1);
+        self.deferred_under_way = self.deferred_under_way.saturating_sub(1);
     }
 
     /// Whether to send a probe now, to measure the queueing delay. `all`: the bytes under way on all links.

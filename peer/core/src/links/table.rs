@@ -252,7 +252,7 @@ impl Links {
         let answering =
             self.active().filter(|session| !session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval));
         let mut backlogs: Vec<usize> = answering
-            .map(|session| session.count_unacknowledged_pushes() + session.bulk.backlog.count_deferred())
+            .map(|session| session.count_unacknowledged_pushes() + session.bulk.count_deferred())
             .collect();
         backlogs.len().checked_sub(1).map_or(0, |last| *backlogs.select_nth_unstable(last / 2).1)
     }
