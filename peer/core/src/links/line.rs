@@ -23,6 +23,9 @@ const ACK_TIME: Duration = Duration::from_millis(50);
 const BURST_BYTES: u64 = 32 * 1024;
 /// A frame that has waited this long was in a queue, so its sample may lower the rate. Guess.
 const LONG_QUEUE: Duration = Duration::from_millis(250);
+/// The longest queue of the remote peer that windows make up for. Two peers that both send would otherwise lengthen each other's
+/// queues without end (simulated at 256 kbit/s: a new transaction waited up to 9 s instead of 2).
+const QUEUED_BACK_MAX: Duration = Duration::from_secs(1);
 /// With fewer bytes in flight, a late ping says nothing about the rate. They take `QUEUE_DELAY_TARGET` at 650 kbit/s.
 const LOAD_BYTES_MIN: u32 = 4 * 1024;
 /// Pushes wait at this peer if they would queue for longer, and at least `PUSH_BYTES_MIN` are in flight. Guesses.
@@ -101,7 +104,7 @@ impl LineEstimate {
         let queued_outward = outward.map_or(queued, |outward| {
             outward.saturating_sub(self.idle_outward.measured(outward, may_expire, now)).min(queued)
         });
-        self.queued_back = queued.saturating_sub(queued_outward);
+        self.queued_back = queued.saturating_sub(queued_outward).min(QUEUED_BACK_MAX);
         let is_loaded = self.in_flight_bytes >= LOAD_BYTES_MIN;
         let is_late = queued_outward > QUEUE_DELAY_TARGET;
         if is_loaded == is_late {

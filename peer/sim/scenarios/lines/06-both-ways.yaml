@@ -4,4 +4,4 @@ others: 1
 delayMs: 50
 watchedS: 600
 least: { linePercent: 80 }
-most: { missing: 0, duplicatesPercent: 2, late: 0, republished: 0, outbox: 0, violations: 0, newP50Ms: 2000 }
+most: { missing: 0, duplicatesPercent: 2, late: 0, republished: 0, outbox: 0, violations: 0, newP50Ms: 2000, newMostMs: 4000 }

@@ -50,8 +50,11 @@ fn a_slow_and_a_long_line_meet_the_bars_of_their_scenarios() {
 
 #[test]
 fn a_backlog_drains_over_any_line_once_and_in_order() {
-    for scenario in file::read(&["scenarios/lines".into()]).expect("they are good") {
+    let scenarios = file::read(&["scenarios/lines".into()]).expect("they are good");
+    let mut misses = Vec::new();
+    for scenario in scenarios {
         let report = scenario.run();
-        assert!(report.missed.is_empty(), "{}: {:?}", report.name, report.missed);
+        misses.extend(report.missed.iter().map(|miss| format!("{}: {miss}", report.name)));
     }
+    assert!(misses.is_empty(), "{misses:#?}");
 }
