@@ -116,8 +116,7 @@ pub(crate) fn receive_hello(
         return false;
     }
     session.phase = LinkPhase::Ready;
-    session.liveness.quiet =
-        theirs.quiet.then(|| heartbeats.start_link(&session.peer.id, theirs.incarnation, ctx.now.time));
+    session.liveness.quiet = theirs.quiet.then(|| heartbeats.start_link(&session.peer.id, theirs, ctx));
     session.rows = theirs.rows;
     session.incarnation = theirs.incarnation;
     session.capabilities = Capabilities::negotiate(&ours, theirs);

@@ -11,7 +11,7 @@ use super::session::{CHECKS_PER_INTERVAL, LinkPhase, LivenessVerdict, Session};
 use super::table::Links;
 use crate::context::Context;
 use crate::event::{SendPriority, TransportKind};
-use crate::message::{GoodbyeReason, PingNotice};
+use crate::message::{GoodbyeReason, Hello, PingNotice};
 use crate::timers::Timer;
 use crate::types::bounds::CLOCK_OFFSET_MS_MAX;
 use crate::types::{LinkId, Now, PeerId, Time, WallTime};
@@ -28,9 +28,13 @@ impl Heartbeats {
         self.quiet_limits.size()
     }
 
-    /// The heartbeat of a new link to this incarnation of a peer that supports quiet links.
-    pub(super) fn start_link(&self, peer: &PeerId, incarnation: u64, now: Time) -> QuietLink {
-        self.quiet_limits.start_link(peer, incarnation, now)
+    /// The heartbeat of a new link to a peer that supports quiet links.
+    pub(super) fn start_link(&self, peer: &PeerId, theirs: &Hello, ctx: &Context) -> QuietLink {
+        let mut link = self.quiet_limits.start_link(peer, theirs.incarnation, ctx.now.time);
+        // Peers that send pages know double turns. Each side needs a pong in every sync interval to skip its round.
+        link.has_double_turns =
+            theirs.backlog_pages && 4 * ctx.config.heartbeat_interval <= ctx.config.sync_interval;
+        link
     }
 
     /// Pings silent links and closes dead ones. `due` is when this check was scheduled. If it runs much later, this peer itself was

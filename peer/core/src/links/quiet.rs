@@ -41,6 +41,11 @@ pub(crate) struct QuietLink {
     alarm: Option<Urgency>,
     /// The sides take turns, so that their pings do not cross and both measure the round trip.
     turn: Turn,
+    /// On a watch link, each turn has two pings. Linux acknowledges the first with a packet of its own, and the second with the
+    /// pong.
+    pub(super) has_double_turns: bool,
+    /// One ping of a double turn has been sent or received.
+    is_in_mid_turn: bool,
     /// The first ping since the remote peer was last heard.
     probed: Option<Time>,
     /// When the remote peer was last heard, if the silence since then has raised an alarm.
@@ -94,17 +99,30 @@ impl QuietLink {
 
     pub(super) fn note_ping_sent(&mut self, now: Time) {
         self.probed.get_or_insert(now);
-        self.turn = Turn::Remote;
+        self.count_ping(Turn::Local, Turn::Remote);
     }
 
-    /// Handles a ping of the remote peer. `takes_turn`: this side pings next.
-    pub(super) fn note_ping_received(&mut self, notice: Option<PingNotice>, takes_turn: bool) {
-        self.turn = if takes_turn { Turn::Local } else { Turn::Remote };
+    /// Passes the turn to the `other` side, unless the `sender` of a ping has another to send.
+    fn count_ping(&mut self, sender: Turn, other: Turn) {
+        let is_second = self.is_in_mid_turn && self.turn == sender;
+        self.is_in_mid_turn = self.pings_per_turn() > 1 && !is_second;
+        self.turn = if self.is_in_mid_turn { sender } else { other };
+    }
+
+    pub(super) fn pings_per_turn(&self) -> u32 {
+        if self.has_double_turns && self.is_watch_link() { 2 } else { 1 }
+    }
+
+    /// Handles a ping of the remote peer. `counts`: it counts as later than this side's last ping.
+    pub(super) fn note_ping_received(&mut self, notice: Option<PingNotice>, counts: bool) {
         match notice {
             Some(PingNotice::Watch) => self.is_watched = true,
             Some(PingNotice::Unwatch) => self.is_watched = false,
             Some(PingNotice::Alarm) => self.alarm = None,
             None => {}
+        }
+        if counts {
+            self.count_ping(Turn::Remote, Turn::Local);
         }
     }
 

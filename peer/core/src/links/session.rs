@@ -290,7 +290,7 @@ impl Session {
 
     /// As [`Session::stamp`], with this number.
     pub(super) fn stamp_as(&mut self, sequence: u64, message: Message) -> Frame {
-        let (ack, ack_bits) = self.acks.report();
+        let (ack, ack_bits) = self.acks.report(&message);
         Frame { sequence, ack, ack_bits, message: message.for_reader_of(self.capabilities.codings) }
     }
 

@@ -50,7 +50,9 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
             membership.exchange.compare_checksum(members, &membership.directory, ctx);
             local.heartbeats.receive_ping(link, notice, links, ctx);
             let transactions = sync.agreement.digest(&ctx.store);
-            let (members, clock) = (membership.directory.checksum(), Some(ctx.now.wall));
+            // An equal checksum would tell the remote peer nothing.
+            let members = Some(membership.directory.checksum()).filter(|ours| *ours != members).unwrap_or(0);
+            let clock = Some(ctx.now.wall);
             links.send(
                 link,
                 SendPriority::Control,

@@ -1,10 +1,11 @@
 //! Tracks which frames received on one link are to be acknowledged, and by when.
 //!
-//! An acknowledgement is the highest marked sequence number and a bitmap of the 64 before it. Every outgoing frame carries one, so a
+//! An acknowledgement is the highest marked sequence number and a bitmap of the 64 before it. Outgoing frames carry one, so a
 //! separate frame is sent only when a deadline passes.
 
 use std::time::Duration;
 
+use crate::message::Message;
 use crate::types::Time;
 
 /// How long an acknowledgement waits for a frame to piggyback on. TCP's minimal delayed acknowledgement (Linux), 40 ms.
@@ -21,6 +22,8 @@ pub(super) const ANNOUNCEMENTS_PER_ACK: usize = 2;
 const ACK_LAZY_GRANULARITY: Duration = Duration::from_millis(250);
 /// Number of pending acknowledgements that forces sending at once: half of what one frame's bitmap covers.
 const ACK_AFTER_MARKS: usize = 32;
+/// Pings and pongs leave out an acknowledgement that so many frames have carried. Guess: one of those has arrived.
+const REPORTS_MIN: u8 = 3;
 
 /// How soon a frame is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +42,8 @@ pub(crate) struct Acks {
     /// Marked and not yet reported; reported at the latest when there are `ACK_AFTER_MARKS`.
     fresh: Vec<u64>,
     due: Option<Time>,
+    /// The frames that have carried the acknowledgement since it last changed.
+    reports: u8,
     /// The time of this link's entry in the `AckSchedule`.
     pub(in crate::links) scheduled: Option<Time>,
 }
@@ -79,10 +84,15 @@ impl Acks {
             self.bits |= 1 << (behind - 1);
         }
         self.fresh.push(sequence);
+        self.reports = 0;
     }
 
-    /// The acknowledgement that is piggybacked on every frame.
-    pub(super) fn report(&mut self) -> (u64, u64) {
+    /// The acknowledgement to piggyback on a frame with this message.
+    pub(super) fn report(&mut self, message: &Message) -> (u64, u64) {
+        if self.reports >= REPORTS_MIN && matches!(message, Message::Ping { .. } | Message::Pong { .. }) {
+            return (0, 0);
+        }
+        self.reports = self.reports.saturating_add(1);
         let highest = self.highest;
         self.fresh.retain(|sequence| highest - sequence > 64);
         if self.fresh.is_empty() {

@@ -8,8 +8,8 @@ use crate::links::rtt::Rtt;
 use crate::message::{Message, PingNotice};
 use crate::types::{Now, Time};
 
-/// Even a busy link is pinged after this many times the pause of an idle one, because pings carry the member checksum.
-const PING_INTERVALS_MAX: u32 = 3;
+/// Even a busy link is pinged, because pings carry the member checksum: after the remote peer's turn and this many further pauses.
+const PAUSES_AFTER_TURN_MAX: u32 = 2;
 /// Maximum liveness checks per heartbeat interval, so that hundreds of links do not each wake the peer. Guess: a ping can be an
 /// eighth of an interval late.
 pub(crate) const CHECKS_PER_INTERVAL: u32 = 8;
@@ -84,7 +84,8 @@ impl Liveness {
     pub(crate) fn check(&self, rtt: Rtt, now: Time, interval: Duration) -> LivenessVerdict {
         let (last_received, patience) = (self.last_received.time, silence_allowed(rtt, interval));
         let pinged = self.pinged.unwrap_or(self.opened_at);
-        let ping_after = |pause| (last_received.max(pinged) + pause).min(pinged + pause * PING_INTERVALS_MAX);
+        let pauses_max = self.quiet.as_ref().map_or(1, QuietLink::pings_per_turn) + PAUSES_AFTER_TURN_MAX;
+        let ping_after = |pause| (last_received.max(pinged) + pause).min(pinged + pause * pauses_max);
         let (ping_at, dead_at) = match &self.quiet {
             None => (ping_after(interval), Some(last_received + patience)),
             Some(quiet) => {
@@ -143,7 +144,7 @@ impl Liveness {
     /// Handles a ping of the remote peer. `dialled`: this peer dialled the link.
     pub(crate) fn note_ping(&mut self, notice: Option<PingNotice>, dialled: bool) {
         if let Some(quiet) = &mut self.quiet {
-            // If two pings have crossed, the side that dialled goes next.
+            // If two pings have crossed, that of the side that dialled counts as the earlier one.
             quiet.note_ping_received(notice, self.first_unanswered_ping.is_none() || dialled);
         }
     }
