@@ -55,7 +55,12 @@ impl Browser {
             // Chromium refuses to run as root with its sandbox.
             arguments.push("--no-sandbox".to_owned());
         }
-        let wanted = json!({"browserName": "chrome", "goog:chromeOptions": {"args": arguments}});
+        let wanted = json!({
+            "browserName": "chrome",
+            "goog:chromeOptions": {"args": arguments},
+            // WebDriver's default is 30 s.
+            "timeouts": {"script": PATIENCE.as_secs() * 1000},
+        });
         let made = browser.send("POST", "/session", &json!({"capabilities": {"alwaysMatch": wanted}}))?;
         let session = made["sessionId"].as_str().context("no session was made")?;
         browser.session = format!("/session/{session}");
