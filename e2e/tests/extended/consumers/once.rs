@@ -61,8 +61,15 @@ pub(crate) fn consume(client: &Client, peer: &Solo, cursor: &str) -> anyhow::Res
     });
     let errors = worker.errors();
     ensure!(is_done.with_context(|| errors.clone())?, "the worker has ended: {errors}");
-    // The peer tells the next consumer that the cursor was deleted, which must be this one.
+    // A deletion ends only a consumer that is waiting. One that is between two requests creates the cursor again.
     administer(peer, "DELETE", &path, "")?;
+    wait::until("the worker ends", STEP_MAX, || {
+        let has_ended = !matches!(worker.status(), Ok(None));
+        if administer(peer, "GET", &path, "").is_ok_and(|answer| has_ended || answer.json()["behind"] == 0) {
+            administer(peer, "DELETE", &path, "").ok()?;
+        }
+        has_ended.then_some(())
+    })?;
     worker.finish(STEP_MAX)?;
     Ok((count_handled(client, &database)?.0, errors))
 }
