@@ -175,10 +175,6 @@ impl Feed {
                 && received.saturating_sub(header.incarnation) <= RETAINED_MS;
             if is_reconciled(header, stored.received) {
                 self.order.note_reconciled(position, until);
-                // Acknowledged transactions further on would make the waiting ones late.
-                if until > now.time && !is_from_first && self.state.ahead.is_empty() {
-                    self.order.await_beginning(header);
-                }
             }
             self.order.accept(header, position, is_from_first, until, following)
         };

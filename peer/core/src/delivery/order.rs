@@ -19,8 +19,7 @@
 //! A transaction that has overtaken its origin's backlog waits for as long as that backlog is on its way.
 //!
 //! The next sequence of a stream is unknown before its first transaction, and after positions that retention has removed. The stream
-//! then begins with the lowest sequence at hand. A new stream whose backlog is just arriving first waits for lower
-//! sequences, because a backlog orders the transactions of one millisecond by id.
+//! then begins with the lowest sequence at hand.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,8 +31,8 @@ use crate::types::{PeerId, Time};
 
 /// How long a transaction waits for its predecessors after its arrival. Reconciliation runs every 10 s.
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(10);
-/// How long the first transaction of an incarnation or of a stream waits for a sign that earlier ones are on their way. Guess.
-const BEGINNING_WAIT: Duration = Duration::from_millis(500);
+/// How long the first transaction of an incarnation waits for a sign that the previous one has a backlog. Guess.
+const INCARNATION_WAIT: Duration = Duration::from_millis(500);
 /// How often a waiting stream asks whether its backlog is still on its way. Guess.
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Positions read after a waiting transaction before its predecessors are given up. Guess: reordering in the store is local.
@@ -138,8 +137,6 @@ struct StreamQueue {
     held_until: Time,
     /// The last transaction in order came by reconciliation, so the end of its incarnation may still follow.
     is_catching_up: bool,
-    /// Nothing has been delivered, and lower sequences than those that wait may still arrive.
-    awaits_beginning: bool,
 }
 
 impl StreamQueue {
@@ -179,7 +176,6 @@ impl StreamQueue {
             }
             let next = (incarnation, skipped_to.unwrap_or(sequence).saturating_add(1));
             (self.incarnation, self.next) = next.max((self.incarnation, self.next));
-            self.awaits_beginning = false;
             count += 1;
         }
         count
@@ -238,15 +234,6 @@ impl StreamOrder {
         }
     }
 
-    /// Lets a stream of which nothing is known wait for lower sequences than that of this transaction.
-    pub(super) fn await_beginning(&mut self, header: &Header) {
-        if let Some((stream, _)) = locate(header, self.is_by_register)
-            && !self.streams.contains_key(&stream)
-        {
-            self.queue(stream, &header.register).awaits_beginning = true;
-        }
-    }
-
     /// Records a transaction that is not read yet, so that a new stream starts at its lowest sequence.
     pub(super) fn note_upcoming(&mut self, header: &Header) {
         let Some((stream, number)) = locate(header, self.is_by_register) else { return };
@@ -271,22 +258,19 @@ impl StreamOrder {
             return;
         }
         for ((origin, _), queue) in &mut self.streams {
-            if let Some(lowest) = queue.waiting.values().next().filter(|_| is_awaited(origin)) {
-                let next_check = now + HOLD_CHECK_INTERVAL;
-                // The lowest sequence may well be the beginning, which must not wait for the whole backlog.
-                queue.held_until =
-                    if queue.awaits_beginning { next_check.min(lowest.until) } else { next_check };
+            if !queue.waiting.is_empty() && is_awaited(origin) {
+                queue.held_until = now + HOLD_CHECK_INTERVAL;
             }
         }
     }
 
     /// Until when a transaction waits for its predecessors.
     fn end_of_wait(&self, queue: &StreamQueue, waiting: &Waiting) -> Time {
-        if let Some(lowest) = queue.waiting.values().next()
-            && (queue.awaits_beginning || waiting.has_overtaken && lowest.position == waiting.position)
+        if waiting.has_overtaken
+            && queue.waiting.values().next().is_some_and(|first| first.position == waiting.position)
         {
-            // No number shows that anything is missing before a new stream or incarnation.
-            return (lowest.until + BEGINNING_WAIT).before(PREDECESSOR_WAIT).max(queue.held_until);
+            // No number shows that anything is missing before a new incarnation.
+            return (waiting.until + INCARNATION_WAIT).before(PREDECESSOR_WAIT).max(queue.held_until);
         }
         waiting
             .until
@@ -345,7 +329,7 @@ impl StreamOrder {
                 .filter_map(|(other, number)| (other == stream).then_some(number));
             let waiting = queue.waiting.keys().next().copied();
             let at_hand = following.chain(upcoming).chain(waiting).chain([number]);
-            if !expects_sequence_one && !queue.awaits_beginning {
+            if !expects_sequence_one {
                 items.extend(queue.continue_at_lowest(origin, at_hand));
             }
             queue.learned_at = position;
@@ -480,7 +464,7 @@ impl StreamOrder {
         let Some(queue) = self.streams.get_mut(&stream) else { return };
         let Some((incarnation, sequence)) = queue.waiting.keys().next().copied() else { return };
         let from = if incarnation == queue.incarnation { queue.next } else { 1 };
-        if from < sequence && !queue.awaits_beginning {
+        if from < sequence {
             items.push(FeedItem::Gap {
                 origin: stream.0,
                 incarnation,

@@ -9,8 +9,6 @@ use crate::sha256::sha256;
 
 /// Most periodic rounds that are skipped in a row. The next one reads the store again, whatever the digests say. Guess: once a minute.
 pub(super) const SKIPPED_MAX: u32 = 5;
-/// The same for a peer without open transactions, which has nothing to read again. Guess: every five minutes.
-const SKIPPED_EMPTY_MAX: u32 = 29;
 
 /// The digest of this peer's open registers, and how those of linked peers compare with it.
 #[derive(Debug, Default)]
@@ -18,8 +16,6 @@ pub(crate) struct Agreement {
     /// The digest, and the [`StoreStatus::open_changes`] that it is valid for. Removals by retention do not invalidate it, because a round
     /// would not bring those transactions back.
     digest: Option<(u64, u64)>,
-    /// The digest is that of no transactions.
-    is_empty: bool,
     /// Since the last periodic round, a pong has had this digest.
     is_confirmed: bool,
     /// Since the last periodic round, a pong has had another digest or none.
@@ -33,7 +29,6 @@ impl Agreement {
         let hash = sha256(&[&fingerprint.count.to_le_bytes(), &fingerprint.sum]);
         let digest = hash.iter().take(8).fold(0, |digest, byte| digest << 8 | u64::from(*byte));
         self.digest = Some((digest, changes));
-        self.is_empty = fingerprint.count == 0;
     }
 
     /// The digest for a pong; 0 if the store has changed since its fingerprint was read.
@@ -53,9 +48,8 @@ impl Agreement {
     /// Whether to skip the periodic round that is due.
     pub(crate) fn skip_round(&mut self, store: &StoreStatus) -> bool {
         let is_agreed = self.is_confirmed && !self.is_disputed && self.digest(store) != 0;
-        let skipped_max = if self.is_empty { SKIPPED_EMPTY_MAX } else { SKIPPED_MAX };
-        let skipped = if is_agreed && self.skipped < skipped_max { self.skipped + 1 } else { 0 };
-        *self = Self { digest: self.digest, is_empty: self.is_empty, skipped, ..Self::default() };
+        let skipped = if is_agreed && self.skipped < SKIPPED_MAX { self.skipped + 1 } else { 0 };
+        *self = Self { digest: self.digest, skipped, ..Self::default() };
         skipped > 0
     }
 }

@@ -220,27 +220,3 @@ fn a_stream_that_was_evicted_continues_without_a_gap() {
         assert_eq!(accept(origin, 2, 2 + STREAMS_MAX + origin).len(), 1, "origin {origin} waits");
     }
 }
-
-/// A new stream whose backlog has begun to arrive with the sequences 9, 7 and 8.
-fn order_with_new_backlog() -> StreamOrder {
-    let mut order = StreamOrder::default();
-    order.await_beginning(&header("a", 1, 9));
-    assert!(deliver(&mut order, 1, &[(1, 9), (1, 7), (1, 8)], false).is_empty());
-    order
-}
-
-#[test]
-fn a_new_stream_begins_with_the_lowest_sequence_of_its_backlog_and_no_gap() {
-    let mut order = order_with_new_backlog();
-    assert_eq!(texts(order.take_overdue(3, true, Time::ZERO + BEGINNING_WAIT)), ["2", "3", "1"]);
-    assert_eq!(deliver(&mut order_with_new_backlog(), 4, &[(1, 1)], false), ["4"]);
-}
-
-#[test]
-fn the_beginning_of_a_new_stream_does_not_wait_for_the_end_of_its_backlog() {
-    let mut order = order_with_new_backlog();
-    for (waited, delivered) in [(PREDECESSOR_WAIT / 2, 0), (PREDECESSOR_WAIT, 3)] {
-        order.hold(|_| true, Time::ZERO + waited);
-        assert_eq!(order.take_overdue(3, true, Time::ZERO + waited).len(), delivered);
-    }
-}
