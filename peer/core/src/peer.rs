@@ -279,7 +279,7 @@ impl Peer {
             Input::Persisted { op, result } => writes::write_completed(self, op, result),
             Input::StoreRoom { body_bytes } => ctx.note_room(body_bytes),
             Input::Loaded { op, found } if durability.operations.contains(op) => {
-                if let Some((envelope, body)) = durability.loaded(op, found, ctx) {
+                for (envelope, body) in durability.loaded(op, found, ctx) {
                     let network = &mut membership.network(links, ctx);
                     dissemination::push_again(envelope, body, network);
                 }

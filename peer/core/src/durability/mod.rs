@@ -10,6 +10,7 @@
 mod backlogs;
 mod coverage;
 mod drain;
+mod first_pushes;
 mod hand_over;
 mod holders;
 mod obstacle;
@@ -29,6 +30,7 @@ use rand::seq::SliceRandom;
 pub(crate) use self::backlogs::view_backlog;
 pub(crate) use self::coverage::Coverage;
 use self::drain::Drain;
+use self::first_pushes::{Candidate, FirstPushes};
 use self::hand_over::HandOver;
 pub(crate) use self::holders::WantedHolders;
 use self::holders::{Holders, HoldersAnswer};
@@ -64,6 +66,8 @@ const AWAITED_PUSHED_MAX: usize = 16;
 pub(crate) enum DurabilityOperation {
     /// Loads a transaction of the outbox to push it again.
     Retry,
+    /// The same for a new link.
+    FirstPush(Candidate),
     /// Lists the outbox in the store.
     List,
     /// Finds out whether a transaction that a caller waits for is private.
@@ -87,6 +91,7 @@ pub(crate) struct Durability {
     /// Transactions in the outbox that were published before this are republished.
     renew_before: WallTime,
     pub(crate) holders: Holders,
+    first_pushes: FirstPushes,
     drain: Option<Drain>,
     pub(crate) retention: Retention,
     pub(crate) operations: Operations<DurabilityOperation>,
@@ -150,18 +155,19 @@ impl Durability {
             floor_at(private, retention::coming_floor(ctx.now.wall, ctx), ctx.now.wall, ctx)
                 .filter(|_| is_first)
         };
-        for id in self
+        for (id, candidate) in self
             .outbox
             .first_to_push(self.holders.newest_awaited().take(AWAITED_PUSHED_MAX), floors)
             .into_iter()
             .take(IDS_PER_FRAME_MAX)
         {
-            self.load_to_push(id, ctx);
+            self.first_pushes.begin_load();
+            self.load(id, DurabilityOperation::FirstPush(candidate), ctx);
         }
     }
 
-    fn load_to_push(&mut self, id: TxId, ctx: &mut Context) {
-        let op = self.operations.begin(DurabilityOperation::Retry, ctx);
+    fn load(&mut self, id: TxId, operation: DurabilityOperation, ctx: &mut Context) {
+        let op = self.operations.begin(operation, ctx);
         ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
     }
 
@@ -529,7 +535,7 @@ impl Durability {
     pub(crate) fn retry_outbox(&mut self, ids: &[TxId], ctx: &mut Context) {
         for id in ids.iter().take(IDS_PER_FRAME_MAX) {
             if self.outbox.retry(id) {
-                self.load_to_push(*id, ctx);
+                self.load(*id, DurabilityOperation::Retry, ctx);
             }
         }
     }

@@ -12,6 +12,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::first_pushes::Candidate;
 use super::obstacle::Obstacle;
 use crate::context::Context;
 use crate::envelope::SyncKey;
@@ -39,8 +40,8 @@ const DENIED_MIN: u32 = 10;
 /// See `DENIED_MIN`.
 const UNDELIVERABLE_AFTER: Duration = Duration::from_secs(60);
 
-/// Transactions of one millisecond that are pushed ahead of their backlog. Guess: the first is among them, and a slow line bears them.
-const FIRST_PUSHED_MAX: usize = 16;
+/// Transactions of one millisecond among which the first of a backlog is sought. Guess: more than a peer accepts in that time.
+const EARLIEST_MAX: usize = 256;
 
 /// A transaction in the outbox.
 #[derive(Debug, Default)]
@@ -331,25 +332,26 @@ impl Outbox {
         self.by_register.iter().map(|(private, ids)| (*private, due(ids))).collect()
     }
 
-    /// The transactions of the earliest millisecond in each register, and then those of `awaited` that are in the outbox.
+    /// The transactions of `awaited` that are in the outbox, and those of the earliest millisecond in each register.
     pub(super) fn first_to_push(
         &self,
         awaited: impl Iterator<Item = TxId>,
         floors: impl Floors,
-    ) -> Vec<TxId> {
+    ) -> Vec<(TxId, Candidate)> {
         let firsts = self.by_register.values().flat_map(|keys| {
             let first = keys.first().map(|(_, key)| key.published);
             keys.iter()
                 .map(|(_, key)| key)
                 .take_while(move |key| Some(key.published) == first)
-                .take(FIRST_PUSHED_MAX)
+                .take(EARLIEST_MAX)
         });
         let mut seen = BTreeSet::new();
-        let is_due = |id: &TxId| {
+        let is_due = |(id, _): &(TxId, Candidate)| {
             self.followed.get(id).is_some_and(|entry| entry.is_above(&floors) == Some(true))
                 && seen.insert(*id)
         };
-        firsts.map(|key| key.id).chain(awaited).filter(is_due).collect()
+        let earliest = firsts.map(|key| (key.id, Candidate::Earliest));
+        awaited.map(|id| (id, Candidate::Awaited)).chain(earliest).filter(is_due).collect()
     }
 
     pub(super) fn is_tracked(&self, id: &TxId) -> bool {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use super::first_pushes::Transaction;
 use super::{Durability, DurabilityOperation, floor_at};
 use crate::context::Context;
 use crate::envelope::Envelope;
-use crate::event::{LoadWhat, Loaded, Output};
+use crate::event::{Loaded, Output};
 use crate::payload::Payload;
 use crate::types::{OpId, TxId, WallTime};
 
@@ -18,8 +19,7 @@ impl Durability {
         self.renew_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
         let floors = |private| floor_at(private, self.renew_before, ctx.now.wall, ctx);
         for id in self.outbox.renew(floors, ctx.now) {
-            let op = self.operations.begin(DurabilityOperation::Read(id), ctx);
-            ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
+            self.load(id, DurabilityOperation::Read(id), ctx);
         }
     }
 
@@ -34,23 +34,14 @@ impl Durability {
         None
     }
 
-    /// Handles a loaded transaction of the outbox. Returns it if it is to be pushed again.
-    pub(crate) fn loaded(
-        &mut self,
-        op: OpId,
-        found: Option<Loaded>,
-        ctx: &mut Context,
-    ) -> Option<(Arc<Envelope>, Option<Payload>)> {
-        let operation = self.operations.end(op)?;
-        let found = if matches!(operation, DurabilityOperation::Retry) {
-            self.withhold_untrusted(found, ctx)
-        } else {
-            found
-        };
+    /// Handles a loaded transaction of the outbox. Returns the transactions to push now.
+    pub(crate) fn loaded(&mut self, op: OpId, found: Option<Loaded>, ctx: &mut Context) -> Vec<Transaction> {
+        let Some(operation) = self.operations.end(op) else { return Vec::new() };
         match (operation, found) {
-            (DurabilityOperation::Retry, Some(Loaded::Envelope { envelope, body })) => {
-                self.wake_for_outbox(ctx);
-                return Some((envelope, body));
+            (DurabilityOperation::Retry, found) => return Vec::from_iter(self.prepare_push(found, ctx)),
+            (DurabilityOperation::FirstPush(candidate), found) => {
+                let found = self.prepare_push(found, ctx);
+                return self.first_pushes.end_load(candidate, found);
             }
             (
                 DurabilityOperation::Read(id),
@@ -64,7 +55,13 @@ impl Durability {
             (DurabilityOperation::Read(id), _) => self.renewed(id, None, ctx),
             _ => {}
         }
-        None
+        Vec::new()
+    }
+
+    fn prepare_push(&mut self, found: Option<Loaded>, ctx: &mut Context) -> Option<Transaction> {
+        let Loaded::Envelope { envelope, body } = self.withhold_untrusted(found, ctx)? else { return None };
+        self.wake_for_outbox(ctx);
+        Some((envelope, body))
     }
 
     /// Handles the result of signing a transaction again.
