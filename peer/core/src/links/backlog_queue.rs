@@ -13,6 +13,10 @@ const PAGES_MAX: usize = 2;
 pub(crate) const PAGE_IDS_MAX: usize = 8192;
 /// Deferred pushes on one link. One more leaves all of them to reconciliation.
 const DEFERRED_MAX: usize = 4096;
+/// Each of the first registers whose pushes are deferred leaves this much more room for the others. Guess: the largest push, and a few
+/// sales.
+const RESERVE_BYTES: u32 = 24 * 1024;
+const RESERVES_MAX: usize = 3;
 /// All items of one queue.
 pub(super) const ITEMS_MAX: usize = 2 * PAGES_MAX * PAGE_IDS_MAX + DEFERRED_MAX;
 
@@ -89,6 +93,12 @@ impl BacklogQueue {
 
     pub(super) fn count_deferred(&self) -> usize {
         self.deferred.len()
+    }
+
+    /// The bytes that other registers may push on a full line, so that they do not queue behind the burst that has filled it.
+    pub(super) fn reserve_bytes(&self) -> u32 {
+        let registers = if self.deferred.is_empty() { 0 } else { self.deferred_registers.len() };
+        RESERVE_BYTES * registers.min(RESERVES_MAX) as u32
     }
 
     /// Whether earlier pushes of a register wait.

@@ -166,13 +166,15 @@ impl LineEstimate {
         (self.bytes_per_round_trip(LONG_QUEUE) as usize / 32).clamp(LIST_IDS_MIN, max)
     }
 
-    /// Whether a further push would wait long in the network, where nothing can overtake it. `bulk_bytes` of the bytes in flight are
-    /// limited by a window already.
-    pub(super) fn is_full(&self, bulk_bytes: u32) -> bool {
-        let pushed = self.in_flight_bytes.saturating_sub(bulk_bytes);
-        pushed > PUSH_BYTES_MIN
-            && self.is_worth_packing()
-            && pushed > self.bytes_per_round_trip(PUSH_QUEUE_MAX)
+    /// Whether a further push would wait long in the network, where nothing can overtake it. `exempt_bytes` of the bytes in flight do
+    /// not count. Any line may be slow until acknowledgements have shown that it is fast.
+    pub(super) fn is_full(&self, exempt_bytes: u32) -> bool {
+        let pushed = self.in_flight_bytes.saturating_sub(exempt_bytes);
+        pushed > PUSH_BYTES_MIN && !self.is_fast() && pushed > self.bytes_per_round_trip(PUSH_QUEUE_MAX)
+    }
+
+    fn is_fast(&self) -> bool {
+        self.rate >= if self.is_distant() { FAST_RATE_DISTANT } else { FAST_RATE_NEAR }
     }
 
     fn is_distant(&self) -> bool {
@@ -186,10 +188,6 @@ impl LineEstimate {
 
     /// Whether to spend processor time on saving bytes.
     pub(crate) fn is_worth_packing(&self) -> bool {
-        if self.is_distant() {
-            self.rate < FAST_RATE_DISTANT
-        } else {
-            self.is_congested && self.rate < FAST_RATE_NEAR
-        }
+        !self.is_fast() && (self.is_distant() || self.is_congested)
     }
 }

@@ -335,7 +335,8 @@ impl Session {
 
     /// Whether a push of this transaction is to wait in the backlog.
     pub(crate) fn must_defer(&self, header: &Header) -> bool {
-        self.line.is_full(self.bulk.in_flight_bytes)
+        // Bulk data is limited by a window already.
+        self.line.is_full(self.bulk.in_flight_bytes.saturating_add(self.bulk.backlog.reserve_bytes()))
             || self.bulk.backlog.has_deferred(|| header.register_id())
     }
 

@@ -166,6 +166,8 @@ impl Sender {
             else {
                 return true;
             };
+            // The remote peer owes an answer to the frames that fill the line.
+            session.expect_answer(net.ctx.now.time, AckTiming::Soon);
             if !session.bulk.backlog.defer(
                 DeferredPush { id: push.envelope.id(), rows, head, hops: push.hops },
                 header.register_id(),
