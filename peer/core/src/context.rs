@@ -260,10 +260,16 @@ impl Context {
             && matches!(self.store.fault, Some(StoreFault::Full(_)))
         {
             self.note_written(&Ok(()));
+            self.signal(Signal::Compare);
         }
         if self.store.unfetched_bytes.take_if(|bytes| *bytes <= body_bytes).is_some() {
             self.signal(Signal::Compare);
         }
+    }
+
+    /// Whether the store refuses transactions until [`Self::note_room`] reports free space.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.store.room_bytes < USABLE_ROOM_BYTES_MIN && matches!(self.store.fault, Some(StoreFault::Full(_)))
     }
 
     /// Whether the store has room for a body that is about to be downloaded. If it has not, the status reports that.

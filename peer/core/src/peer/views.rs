@@ -84,10 +84,13 @@ impl Views<'_> {
 
     /// The origins of which earlier transactions are on their way, so that subscribers keep waiting for them.
     pub fn awaited_origins(&self, now: Now) -> BTreeSet<PeerId> {
+        // What a full disk has refused comes again once there is room.
+        let refused = self.peer.context.is_disk_full().then(|| self.peer.links.active());
         self.peer
             .sync
             .awaited_origins(now.time)
             .chain(self.peer.dissemination.bodies.arriving_origins())
+            .chain(refused.into_iter().flatten().map(|session| session.peer.id))
             .collect()
     }
 

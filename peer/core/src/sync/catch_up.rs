@@ -169,7 +169,7 @@ impl CatchUp {
                 register.is_caught_up = false;
             }
         }
-        ctx.wake_in(Timer::SyncPeriodic, RETRY_AFTER);
+        retry_soon(ctx);
     }
 
     /// Lets the waits begin anew that were running when a round began, because the round has brought this peer further.
@@ -223,13 +223,19 @@ impl CatchUp {
                 is_enough && awaited.is_empty() && links.active_link_to(&round.peer).is_none_or(is_best);
         }
         if self.lags_in(round, ctx) && (!round.is_private() || is_clean || !awaited.is_empty()) {
-            ctx.wake_in(Timer::SyncPeriodic, RETRY_AFTER);
+            retry_soon(ctx);
         }
     }
 
     /// Whether this peer has yet to catch up on a register of the round.
     pub(super) fn lags_in(&self, round: &Round, ctx: &Context) -> bool {
         if round.is_private() { lags_in_any(&round.registers, ctx) } else { !self.is_caught_up }
+    }
+}
+
+fn retry_soon(ctx: &mut Context) {
+    if !ctx.is_disk_full() {
+        ctx.wake_in(Timer::SyncPeriodic, RETRY_AFTER);
     }
 }
 

@@ -259,6 +259,10 @@ impl Reconciliation {
         links: &mut Links,
         ctx: &mut Context,
     ) {
+        if ctx.is_disk_full() {
+            // Whatever a further round brought would be dropped, and the line may be metered.
+            return;
+        }
         // Fetch by id what the round found but did not deliver. Another round would need several frames to find it again, and each of them
         // could be lost too.
         let is_missing =

@@ -337,6 +337,26 @@ fn a_full_disk_refuses_and_recovers() {
 }
 
 #[test]
+fn a_peer_with_a_full_disk_seldom_asks_for_a_backlog_and_gets_it_when_there_is_room() {
+    let mut network = linked(2);
+    network.machines[0].disk.trouble.full = true;
+    network.input(0, Input::StoreRoom { body_bytes: 0 });
+    (0..90).for_each(|token| network.submit(1, token, vec![7; 400]));
+    network.run_for(20 * SECOND);
+    network.probe.sent.clear();
+    network.run_for(30 * SECOND);
+    let is_opening = |message: &Message| matches!(message, Message::Sync(sync) if sync.opening);
+    let rounds = network.probe.sent.iter().filter(|(_, _, message)| is_opening(message)).count();
+    assert!(rounds <= 12, "{rounds}");
+
+    network.machines[0].disk.trouble.full = false;
+    network.input(0, Input::StoreRoom { body_bytes: u64::MAX });
+    network.run_until(5 * SECOND, "all have come", |network| {
+        network.machines[0].disk.store.transactions.len() == 90
+    });
+}
+
+#[test]
 fn a_body_is_downloaded_only_when_the_disk_has_room_for_it() {
     const MIB: u64 = 1024 * 1024;
     for (room_bytes, is_full) in [(MIB, false), (0, true)] {
