@@ -60,8 +60,12 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
             "This peer was removed from the network. Keep its disk until it is a member again or you have submitted them elsewhere"
         } else if oldest.is_returned {
             "This peer was removed as a writer. Have it added again or submit them elsewhere"
-        } else if oldest.denied >= DENIALS_MIN {
-            "The line works, but the linked peers do not store them. Look in their status for a full disk, a quarantine or a wrong clock"
+        } else if facts
+            .outbox
+            .iter()
+            .any(|entry| entry.private == oldest.private && entry.denied >= DENIALS_MIN)
+        {
+            "The line works, but the linked peers do not store them. Look in `sorcha-peer status --all` for a full disk, a quarantine or a wrong clock"
         } else {
             "Check that the peers that should store them are running"
         };
