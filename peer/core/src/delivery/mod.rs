@@ -15,7 +15,7 @@ mod skipped;
 pub use cursor::{CursorState, Run};
 pub use feed::{Arrival, Feed, FeedStep, START_WINDOW_BEFORE, StartWindow, is_reconciled};
 pub use log::{FilteredLog, LogItem, StoredErasure, StoredTransaction};
-pub use order::{FeedItem, PREDECESSOR_WAIT, Series};
+pub use order::{BACKLOG_PAUSE_MAX, FeedItem, PREDECESSOR_WAIT, Series};
 pub use positions::{is_ahead_of_clock, position_before_start};
 pub use progress::{AckMode, Progress, TooManyUnacknowledged, parse_resume_token};
 pub use skipped::{SequenceRun, SequenceSet, SkippedNumbers};

@@ -31,6 +31,8 @@ use crate::types::{PeerId, Time};
 
 /// How long a transaction waits for its predecessors after its arrival. Reconciliation runs every 10 s.
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(10);
+/// How long subscribers still wait for a backlog that has stopped arriving. Guess: an outage of a mobile line, and the next dial.
+pub const BACKLOG_PAUSE_MAX: Duration = Duration::from_secs(120);
 /// How long the first transaction of an incarnation waits for a sign that the previous one has a backlog. Guess.
 const INCARNATION_WAIT: Duration = Duration::from_millis(500);
 /// How often a waiting stream asks whether its backlog is still on its way. Guess.

@@ -89,7 +89,7 @@ impl Views<'_> {
         self.peer
             .sync
             .awaited_origins(now.time)
-            .chain(self.peer.dissemination.bodies.arriving_origins())
+            .chain(self.peer.dissemination.bodies.arriving_origins(now.time))
             .chain(refused.into_iter().flatten().map(|session| session.peer.id))
             .collect()
     }

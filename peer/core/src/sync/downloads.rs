@@ -5,13 +5,13 @@
 //! to arrive, so the line never waits. It has no time limit while transactions arrive, and keeps no other round from starting.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::catch_up::NEW_LINK_AGE;
 use super::round::{Round, STRAGGLERS_MAX, Side};
 use super::schedule::Schedule;
 use super::{scope, sources};
 use crate::context::{Context, Operations};
+use crate::delivery::BACKLOG_PAUSE_MAX;
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::envelope::Carried;
 use crate::event::{Output, RangeDetail, RangeQuery, RangeView, SendPriority};
@@ -25,8 +25,6 @@ use crate::types::{LinkId, OpId, PeerId, Time, TxId};
 const EMPTY_PAGES_MAX: u32 = 3;
 /// A request has room for this many prefixes where a list has room for one id.
 const PREFIXES_PER_ID: usize = 4;
-/// How long subscribers still wait for a backlog that has stopped arriving. Guess: an outage of a mobile line, and the next dial.
-const RESUMED_WITHIN: Duration = Duration::from_secs(120);
 /// Origins in `Downloads::interrupted`; subscribers do not wait for further ones.
 const INTERRUPTED_MAX: usize = 1024;
 
@@ -165,7 +163,7 @@ impl Downloads {
         let is_silent = links.get(link).is_none_or(|session| session.timeouts.awaits_pong());
         if is_silent && download.has_timed_out() && self.interrupted.len() < INTERRUPTED_MAX {
             self.interrupted
-                .extend(download.series.iter().map(|(origin, _)| (*origin, now + RESUMED_WITHIN)));
+                .extend(download.series.iter().map(|(origin, _)| (*origin, now + BACKLOG_PAUSE_MAX)));
         }
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::swarm::{CHUNK_WAIT_MIN, Swarm};
 use super::transfer::{HolderLink, Request, SUSPENDED_FOR, Transfer, VerifiedChunk};
+use crate::delivery::BACKLOG_PAUSE_MAX;
 use crate::tree::Body;
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 use crate::view::Size;
@@ -266,9 +267,12 @@ impl Bodies {
         holders
     }
 
-    /// The origins of the bodies of which a part has arrived.
-    pub(crate) fn arriving_origins(&self) -> impl Iterator<Item = PeerId> {
-        self.transfers.values().filter(|transfer| transfer.has_chunks()).map(|transfer| transfer.origin)
+    /// The origins of the bodies of which a part has arrived recently.
+    pub(crate) fn arriving_origins(&self, now: Time) -> impl Iterator<Item = PeerId> {
+        let is_arriving = move |transfer: &&Transfer| {
+            transfer.has_chunks() && now.since(transfer.progress) < BACKLOG_PAUSE_MAX
+        };
+        self.transfers.values().filter(is_arriving).map(|transfer| transfer.origin)
     }
 
     /// Returns the requests to send now. `link` gives a holder's link.
@@ -446,6 +450,8 @@ mod tests {
             panic!("one of two is progress")
         };
         assert_eq!(waiting, [LinkId(7)]);
+        assert!(bodies.arriving_origins(Time::ZERO).eq([origin]));
+        assert_eq!(bodies.arriving_origins(Time::ZERO + BACKLOG_PAUSE_MAX).count(), 0);
         assert!(bodies.piece(&id, 0).is_some() && !bodies.wait_for(&id, 0, LinkId(7)));
         let ChunkOutcome::Whole(whole, pieces, waiting) =
             bodies.chunk(&id, &head, 1, piece(&body, 1), Time::ZERO)
