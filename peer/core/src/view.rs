@@ -248,6 +248,8 @@ pub struct OutboxView {
     pub held_back_for: Duration,
     /// How often a linked peer has answered that it does not hold the transaction.
     pub denied: u32,
+    /// The same, including the answers before it was last published again.
+    pub denied_in_all: u32,
     /// Why it is considered undeliverable; empty while it waits for links or is in flight.
     pub undeliverable: String,
     /// The transaction is back in the outbox because this peer was removed as a writer. Discarding it deletes it.

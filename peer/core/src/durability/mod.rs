@@ -42,7 +42,7 @@ use crate::context::{Context, Operations, Signal};
 use crate::envelope::Envelope;
 use crate::event::{LoadWhat, OutboxList, Output, SendPriority, Submit};
 use crate::failure_domain::FailureDomains;
-use crate::links::{Links, Session};
+use crate::links::{LIST_IDS_MIN, Links, Session};
 use crate::message::Message;
 use crate::payload::Payload;
 use crate::register::{RegisterId, Scope, StoredAs};
@@ -447,7 +447,11 @@ impl Durability {
                 choose_link(|session, ctx| may_hold(session, ctx) && is_idle(session, ctx), links, ctx)
             {
                 let asked = questions.entry(session.peer.id).or_default();
-                asked.extend(ids.iter().take(session.line.list_ids(IDS_PER_FRAME_MAX) - asked.len()));
+                // A peer with a full disk denies everything for hours, and the line may be metered.
+                let is_in_vain = self.outbox.was_all_denied && session.line.is_worth_packing();
+                let ids_max =
+                    session.line.list_ids(if is_in_vain { LIST_IDS_MIN } else { IDS_PER_FRAME_MAX });
+                asked.extend(ids.iter().take(ids_max - asked.len()));
             }
             is_any_draining |= is_draining;
         }

@@ -55,6 +55,8 @@ struct OutboxEntry {
     is_returned: bool,
     /// How often a peer that was asked did not report holding it.
     denied: u32,
+    /// The denials before it was last published again.
+    denied_earlier: u32,
     /// How often it was published again.
     renewals: u32,
     /// Other peers would refuse the certificate that it is signed under.
@@ -98,6 +100,8 @@ pub(crate) struct Outbox {
     /// Removed from the outbox, but not yet from the store's list.
     pub(super) delivered: Vec<SyncKey>,
     asked: Option<Time>,
+    /// The peer that answered last held none of the ids.
+    pub(super) was_all_denied: bool,
     /// The last questions, until they are answered.
     questions: BTreeMap<PeerId, Vec<TxId>>,
 }
@@ -388,6 +392,7 @@ impl Outbox {
         let Some(mut ids) = self.questions.remove(peer) else { return };
         let (asked, held): (usize, BTreeSet<&TxId>) = (ids.len(), held.iter().collect());
         ids.retain(|id| !held.contains(id));
+        self.was_all_denied = ids.len() == asked;
         if 2 * ids.len() <= asked {
             self.asked = None;
         }
@@ -439,6 +444,7 @@ impl Outbox {
         };
         followed.is_renewed = false;
         if let Some(published) = published {
+            followed.denied_earlier = followed.denied_earlier.saturating_add(followed.denied);
             (followed.published, followed.denied, followed.is_untrusted) = (published, 0, false);
             followed.renewals += 1;
         }
@@ -487,6 +493,7 @@ impl Outbox {
                 age: age.max(in_run),
                 held_back_for: followed.map(|followed| followed.held_back_for(now.wall)).unwrap_or_default(),
                 denied,
+                denied_in_all: denied.saturating_add(followed.map_or(0, |followed| followed.denied_earlier)),
                 is_on_its_way: undeliverable.is_empty()
                     && followed.is_some_and(|followed| {
                         receivers.iter().any(|peer| ctx.registers.may_disclose(followed.private, peer))

@@ -32,7 +32,7 @@ const LOAD_BYTES_MIN: u32 = 4 * 1024;
 const PUSH_QUEUE_MAX: Duration = Duration::from_millis(500);
 const PUSH_BYTES_MIN: u32 = 48 * 1024;
 /// The ids that a message may list on any line. They take half a second at 32 kbit/s.
-pub(super) const LIST_IDS_MIN: usize = 64;
+pub(crate) const LIST_IDS_MIN: usize = 64;
 /// A line with a longer round trip leaves the building, so its bytes may cost money. Guess.
 const DISTANT_RTT_MIN: Duration = Duration::from_millis(8);
 /// From these bytes a second on, compression costs more time than it saves. On a near line, the limit is more often a busy processor.

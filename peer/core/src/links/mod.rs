@@ -29,6 +29,7 @@ mod window;
 
 pub(crate) use clock::ClockWatch;
 pub(crate) use heartbeats::Heartbeats;
+pub(crate) use line::LIST_IDS_MIN;
 pub(crate) use pings::PendingPings;
 pub(crate) use session::Session;
 pub(crate) use table::{LinkChoice, Links};

@@ -71,6 +71,7 @@ fn wait_in_outbox(facts: &mut Facts, register: Option<&str>, seconds: u64) {
         age: Duration::from_secs(seconds),
         held_back_for: Duration::ZERO,
         denied: 0,
+        denied_in_all: 0,
         undeliverable: String::new(),
         is_returned: false,
         is_on_its_way: false,

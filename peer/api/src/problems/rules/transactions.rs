@@ -63,7 +63,7 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
         } else if facts
             .outbox
             .iter()
-            .any(|entry| entry.private == oldest.private && entry.denied >= DENIALS_MIN)
+            .any(|entry| entry.private == oldest.private && entry.denied_in_all >= DENIALS_MIN)
         {
             "The line works, but the linked peers do not store them. Look in `sorcha-peer status --all` for a full disk, a quarantine or a wrong clock"
         } else {

@@ -32,6 +32,11 @@ fn floor(ms: u64) -> impl Floors {
     move |_| Some(wall(ms))
 }
 
+fn context() -> Context {
+    let store = StoreStatus::new(0, wall(0));
+    Context::new(ProtocolConfig::default(), Identity { uri: "me".into() }, 1, 1, store, Now::default())
+}
+
 fn due(outbox: &Outbox, now: Time) -> Vec<TxId> {
     outbox.due(now).into_iter().flat_map(|(_, ids)| ids).collect()
 }
@@ -183,9 +188,7 @@ fn a_transaction_that_peers_keep_denying_is_undeliverable_until_it_is_retried() 
         outbox.denied(&peer, &[]);
         outbox.denied(&peer, &[]);
     }
-    let store = StoreStatus::new(0, wall(0));
-    let ctx =
-        Context::new(ProtocolConfig::default(), Identity { uri: "me".into() }, 1, 1, store, Now::default());
+    let ctx = context();
     let stuck = |outbox: &Outbox, ms: u64| -> Vec<bool> {
         let mut views = outbox.views(9, &[], Now { time: at(ms), wall: wall(ms) }, &ctx);
         views.sort_by_key(|view| view.id != id(1));
@@ -195,4 +198,26 @@ fn a_transaction_that_peers_keep_denying_is_undeliverable_until_it_is_retried() 
     assert_eq!(stuck(&outbox, 60_001), [true, false], "the peer `other` was not asked about the second one");
     assert!(outbox.retry(&id(1)) && !outbox.retry(&id(3)));
     assert_eq!(stuck(&outbox, 60_001), [false, false]);
+}
+
+#[test]
+fn entries_of_one_moment_are_listed_by_id() {
+    let mut outbox = Outbox::new(0);
+    (1..=9).for_each(|number| outbox.accepted(key(number), None, at(5)));
+    let by_id: BTreeSet<TxId> = (1..=9).map(id).collect();
+    let views = outbox.views(4, &[], clocks(100), &context());
+    assert!(views.iter().map(|view| view.id).eq(by_id.into_iter().take(4)));
+}
+
+#[test]
+fn republishing_keeps_the_total_of_denials() {
+    let mut outbox = outbox(1);
+    let office = PeerId::of_uri("office");
+    outbox.asked(BTreeMap::from([(office, vec![id(1)])]), at(2_000));
+    outbox.denied(&office, &[]);
+    assert!(outbox.was_all_denied);
+    assert_eq!(outbox.renew(floor(100), clocks(3_000)), [id(1)]);
+    outbox.renewed(&id(1), Some(wall(3_000)));
+    let view = outbox.views(1, &[], clocks(3_000), &context()).remove(0);
+    assert_eq!((view.denied, view.denied_in_all), (0, 1));
 }
