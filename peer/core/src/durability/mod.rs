@@ -21,7 +21,8 @@ mod private_drain;
 mod republish;
 mod retention;
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -95,6 +96,12 @@ pub(crate) struct Durability {
     drain: Option<Drain>,
     pub(crate) retention: Retention,
     pub(crate) operations: Operations<DurabilityOperation>,
+}
+
+/// The transactions that are in flight on slow lines.
+fn list_queued(links: &Links) -> BTreeSet<(LinkId, TxId)> {
+    let slow = links.active().filter(|session| session.line.is_slow());
+    slow.flat_map(|session| session.ids_in_flight().map(|id| (session.link, id))).collect()
 }
 
 fn answer_holders(answers: impl IntoIterator<Item = HoldersAnswer>, ctx: &mut Context) {
@@ -381,6 +388,8 @@ impl Durability {
                 questions.extend(session.last_unacknowledged_own(is_open).map(|id| (session.link, vec![id])));
             }
         }
+        // Listed once, because thousands may be due and in flight during an overload.
+        let queued = LazyCell::new(|| list_queued(links));
         for (id, more) in self.holders.due(round_trip, ctx.now.time) {
             let is_repeat = self.holders.is_asked_again(&id);
             let private = match self.holders.presence(&id) {
@@ -392,7 +401,7 @@ impl Durability {
                 session.capabilities.keeps
                     && session.may_know(private, ctx)
                     && !self.holders.is_held_by(&id, &session.peer.id)
-                    && !(is_repeat && session.line.is_slow() && session.is_under_way(&id))
+                    && !(is_repeat && queued.contains(&(session.link, id)))
             };
             let open = links.active().filter(open);
             let mut open: Vec<(bool, LinkId, FailureDomains)> =
@@ -413,6 +422,7 @@ impl Durability {
                 }
             }
         }
+        drop(queued);
         for (link, ids) in questions {
             links.send(link, SendPriority::Push, Message::HoldsRequest { ids }, ctx);
         }

@@ -328,9 +328,9 @@ impl Session {
         self.in_flight.frames().filter_map(|(_, frame)| frame.content).chain(self.bulk.contents()).collect()
     }
 
-    /// Whether a transaction, or a chunk of it, is in flight.
-    pub(crate) fn is_under_way(&self, id: &TxId) -> bool {
-        self.in_flight.frames().any(|(_, frame)| frame.content.is_some_and(|(sent, _)| sent == *id))
+    /// The transactions that are in flight, whole or in part.
+    pub(crate) fn ids_in_flight(&self) -> impl Iterator<Item = TxId> {
+        self.in_flight.frames().filter_map(|(_, frame)| frame.content).map(|(id, _)| id)
     }
 
     /// Whether a push of this transaction is to wait in the backlog.
