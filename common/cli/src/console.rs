@@ -2,10 +2,14 @@
 
 use std::ffi::OsString;
 use std::fmt::Display;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 
 use clap::{CommandFactory, FromArgMatches, ValueEnum};
 use serde::Serialize;
+
+use crate::table::{self, Column};
+use crate::terminal::Stream;
+use crate::wrap;
 
 /// `--output`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -82,7 +86,7 @@ pub fn is_dumb_terminal() -> bool {
 pub struct Console<'a> {
     /// The program's name as people type it.
     pub program: &'static str,
-    /// For results.
+    /// For results. `writeln!` wraps its text on a terminal, so data goes through [`Self::print`].
     pub out: &'a mut dyn Write,
     /// For errors and progress.
     pub err: &'a mut dyn Write,
@@ -90,6 +94,10 @@ pub struct Console<'a> {
     pub colour: bool,
     /// Whether `err` is a terminal that can show progress.
     pub progress: bool,
+    /// The number of columns, if `out` is a terminal.
+    pub out_width: Option<usize>,
+    /// The number of columns, if `err` is a terminal.
+    pub err_width: Option<usize>,
 }
 
 /// The meaning of a text, which decides its colour.
@@ -118,20 +126,22 @@ impl Tone {
 
 impl<'a> Console<'a> {
     /// The process's own streams.
-    pub fn standard(program: &'static str, out: &'a mut dyn Write, err: &'a mut dyn Write) -> Self {
+    pub fn standard(
+        program: &'static str,
+        out: &'a mut Stream<io::Stdout>,
+        err: &'a mut Stream<io::Stderr>,
+    ) -> Self {
         // https://no-color.org: any value that is not empty.
         let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let can_move_cursor = !is_dumb_terminal();
-        let (colour, progress) = (
-            can_move_cursor && !plain && io::stdout().is_terminal(),
-            can_move_cursor && io::stderr().is_terminal(),
-        );
-        Self { program, out, err, colour, progress }
+        let colour = can_move_cursor && !plain && out.width().is_some();
+        let progress = can_move_cursor && err.width().is_some();
+        Self { program, colour, progress, out_width: out.width(), err_width: err.width(), out, err }
     }
 
     /// Streams of a test or a caller: no colours, no progress.
     pub fn plain(program: &'static str, out: &'a mut dyn Write, err: &'a mut dyn Write) -> Self {
-        Self { program, out, err, colour: false, progress: false }
+        Self { program, out, err, colour: false, progress: false, out_width: None, err_width: None }
     }
 
     /// Parses a command line, runs it, and returns the exit code.
@@ -207,22 +217,45 @@ impl<'a> Console<'a> {
             writeln!(self.out, "---")?;
             return self.value(format, value);
         }
-        Ok(writeln!(self.out, "{}", serde_json::to_string(value).expect("text and numbers"))?)
+        self.print(&(serde_json::to_string(value).expect("text and numbers") + "\n"))
     }
 
     /// Prints each name with its value, which begins in column `width`. Empty values are left out.
     pub fn fields(&mut self, width: usize, fields: &[(&str, String)]) -> Result<(), Failure> {
         for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
-            writeln!(self.out, "{name:<width$}{value}")?;
+            let name = format!("{name:<width$}");
+            let line = match self.out_width {
+                Some(columns) => wrap::hang(&name, value, columns),
+                None => name + value,
+            };
+            self.print(&(line + "\n"))?;
         }
         Ok(())
     }
 
-    /// Prints rows in aligned columns.
+    /// Prints one record of a stream in a line. If a terminal is too narrow for that, the detail goes below the summary.
+    pub fn record(&mut self, summary: &str, detail: &str) -> Result<(), Failure> {
+        let line = format!("{summary}  {detail}");
+        let text = match self.out_width.filter(|width| console::measure_text_width(&line) > *width) {
+            Some(width) => {
+                [wrap::hang("", summary, width), wrap::hang(wrap::INDENT, detail, width)].join("\n")
+            }
+            None => line,
+        };
+        self.print(&(text + "\n"))
+    }
+
+    /// Prints rows in aligned columns. A pipe gets one line for each row, however wide.
     pub fn table(&mut self, head: &[&str], rows: impl Iterator<Item = Vec<Cell>>) -> Result<(), Failure> {
         let columns = head.len();
         let head = head.iter().map(|name| Cell::toned(name, Tone::Dim)).collect();
         let rows: Vec<Vec<Cell>> = std::iter::once(head).chain(rows).collect();
+        if let Some(width) = self.out_width {
+            let paint = |cell: Option<&Cell>| cell.map(|cell| self.paint(cell)).unwrap_or_default();
+            let column = |at: usize| Column(rows.iter().map(|row| paint(row.get(at))).collect());
+            let lines = table::fit((0..columns).map(column).collect(), width);
+            return self.print(&(lines.join("\n") + "\n"));
+        }
         let mut widths = vec![0; columns];
         for row in &rows {
             for (width, cell) in widths.iter_mut().zip(row) {
@@ -233,15 +266,16 @@ impl<'a> Console<'a> {
         for row in &rows {
             for (at, cell) in row.iter().enumerate() {
                 let pad = if at + 1 == columns { 0 } else { widths[at] + 2 - cell.text.chars().count() };
-                match cell.tone {
-                    Some(tone) => lines.push_str(&self.tone(tone, &cell.text)),
-                    None => lines.push_str(&cell.text),
-                }
+                lines.push_str(&self.paint(cell));
                 lines.extend(std::iter::repeat_n(' ', pad));
             }
             lines.push('\n');
         }
         self.print(&lines)
+    }
+
+    fn paint(&self, cell: &Cell) -> String {
+        cell.tone.map_or_else(|| cell.text.clone(), |tone| self.tone(tone, &cell.text))
     }
 }
 

@@ -5,7 +5,7 @@ use clap::Command;
 /// The column at which the summaries of commands begin.
 const SUMMARY_COLUMN: usize = 15;
 /// Summaries are wrapped to this width.
-const LINE_WIDTH: usize = 100;
+const LINE_WIDTH: usize = 80;
 
 /// What an example does, and its command line without the program's name. The command line has no quotes.
 pub type Example = (&'static str, &'static str);
@@ -71,16 +71,18 @@ impl Help {
     }
 
     /// `parents` has the names of the commands above this one, each followed by a space.
-    fn add_examples(&self, command: Command, parents: &str) -> Command {
+    fn add_examples(&self, mut command: Command, parents: &str) -> Command {
         let path = format!("{parents}{} ", command.get_name());
         let is_own = |(_, line): &Example| line.starts_with(&path) || *line == path.trim_end();
         let examples: Vec<Example> = self.all_examples().filter(is_own).collect();
         if examples.is_empty() {
             return command;
         }
-        command
-            .after_help(self.format_examples(&examples))
-            .mut_subcommands(|command| self.add_examples(command, &path))
+        let examples = self.format_examples(&examples);
+        if let Some(notes) = command.get_after_long_help().map(ToString::to_string) {
+            command = command.after_long_help(format!("{examples}\n\n{notes}"));
+        }
+        command.after_help(examples).mut_subcommands(|command| self.add_examples(command, &path))
     }
 
     fn format_examples(&self, examples: &[Example]) -> String {

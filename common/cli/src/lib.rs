@@ -1,6 +1,7 @@
 //! What the command lines of all programs share: tables, JSON and YAML, errors with exit codes, progress, shell completions, and
 //! reference pages.
 
+pub mod body;
 pub mod browser;
 pub mod checks;
 pub mod completions;
@@ -14,6 +15,9 @@ pub mod problems;
 pub mod progress;
 pub mod reference;
 pub mod runtime;
+mod table;
+pub mod terminal;
 pub mod text;
+mod wrap;
 
-pub use console::{Cell, Console, Failure, Format, Tone};
+pub use self::console::{Cell, Console, Failure, Format, Tone};

@@ -4,7 +4,7 @@ use sorcha_problems::wording::count;
 use sorcha_problems::{Problem, Severity, summary};
 
 use crate::console::{Console, Failure, Tone};
-use crate::{escape, text};
+use crate::{escape, text, wrap};
 
 /// The length of "warning", the longest label.
 const LABEL_WIDTH: usize = 7;
@@ -14,11 +14,16 @@ pub fn print(console: &mut Console<'_>, name: &str, problems: &[Problem]) -> Res
     let worst = problems.iter().filter(|problem| !problem.is_muted()).map(|problem| problem.severity).max();
     let headline = console.tone(worst.map_or(Tone::Good, tone_of), &summary(problems));
     writeln!(console.out, "{}: {headline}", escape::text(name))?;
-    if !problems.is_empty() {
-        let list = lines(problems, console.colour).join("\n");
-        writeln!(console.out, "\n{list}")?;
+    print_list(console, problems)
+}
+
+/// Prints the problems after a blank line, if there are any.
+pub fn print_list(console: &mut Console<'_>, problems: &[Problem]) -> Result<(), Failure> {
+    if problems.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    let list = lines(problems, console.colour, console.out_width).join("\n");
+    console.print(&format!("\n{list}\n"))
 }
 
 /// Prints the headline of a peer or a network whose problems cannot be known.
@@ -27,8 +32,9 @@ pub fn print_unknown(console: &mut Console<'_>, name: &str, why: &str) -> Result
     Ok(writeln!(console.out, "{}: {unknown}, {}", escape::text(name), escape::text(why))?)
 }
 
-/// Each problem, with its next step below it. Lines are not wrapped, so that a command can be copied.
-pub fn lines(problems: &[Problem], colour: bool) -> Vec<String> {
+/// Each problem, with its next step below it. On a terminal of `width` columns, the sentences go below the code, and the command gets a
+/// line of its own, so that it can be copied whole.
+pub fn lines(problems: &[Problem], colour: bool, width: Option<usize>) -> Vec<String> {
     let code_width =
         problems.iter().map(|problem| escape::text(&problem.code).chars().count()).max().unwrap_or(0);
     let indent = " ".repeat(2 + LABEL_WIDTH + 2 + code_width + 2);
@@ -43,13 +49,22 @@ pub fn lines(problems: &[Problem], colour: bool) -> Vec<String> {
         let padding = " ".repeat(code_width - code.chars().count());
         let head = format!("{label:<LABEL_WIDTH$}  {code}{padding}");
         let head = if colour { tone.paint(&head) } else { head };
-        lines.push(format!("  {head}  {}", escape::text(&problem.message)));
-        let advice = escape::text(&problem.advice());
-        if !advice.is_empty() {
-            lines.push(format!("{indent}{advice}"));
-        }
-        if problem.is_muted() {
-            lines.push(format!("{indent}Muted until {}.", text::second(problem.muted_until_unix_ms)));
+        let message = escape::text(&problem.message);
+        let muted =
+            problem.is_muted().then(|| format!("Muted until {}.", text::second(problem.muted_until_unix_ms)));
+        if let Some(width) = width {
+            lines.push(format!("  {head}"));
+            let sentences =
+                [message, escape::text(&problem.next_step)].into_iter().filter(|text| !text.is_empty());
+            lines.extend(sentences.map(|text| wrap::hang(wrap::INDENT, &text, width)));
+            if !problem.command.is_empty() {
+                lines.push(wrap::indent_command(&escape::text(&problem.command), width));
+            }
+            lines.extend(muted.map(|text| wrap::hang(wrap::INDENT, &text, width)));
+        } else {
+            lines.push(format!("  {head}  {message}"));
+            let advice = Some(escape::text(&problem.advice())).filter(|advice| !advice.is_empty());
+            lines.extend(advice.into_iter().chain(muted).map(|text| format!("{indent}{text}")));
         }
     }
     lines

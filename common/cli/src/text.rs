@@ -61,7 +61,7 @@ pub fn round_trip(us: u64) -> String {
 
 /// Writes a warning about an argument to standard error. For the parsers of clap, which run before there is a console.
 pub fn warn(warning: &str) {
-    let _closed = writeln!(std::io::stderr(), "warning: {warning}");
+    let _closed = writeln!(crate::terminal::stderr(), "warning: {warning}");
 }
 
 /// Parses a duration, for clap.

@@ -122,7 +122,7 @@ impl Archive {
                 &mut console.out
             }
             Target::Output(archive) => {
-                console.out.write_all(&archive)?;
+                sorcha_cli::body::print(console, &archive)?;
                 &mut console.err
             }
         };

@@ -151,7 +151,7 @@ fn print(event: &Event, own_uri: &str, format: Format, console: &mut Console<'_>
     let kind = console.tone(tone, &format!("{:<20}", escape::text(&event.kind)));
     let peer = peer_name(&event.peer, own_uri);
     let peer = if peer.is_empty() { String::new() } else { format!("{}: ", escape::text(peer)) };
-    Ok(writeln!(console.out, "{time}  {kind}  {peer}{}", escape::text(&event.message))?)
+    console.record(&format!("{time}  {kind}"), &format!("{peer}{}", escape::text(&event.message)))
 }
 
 fn late(printed: u64, count: Option<u64>) -> Failure {

@@ -64,7 +64,7 @@ pub(crate) async fn export(
     content.push(b'\n');
     content.extend_from_slice(&body);
     if path.as_os_str() == "-" {
-        return Ok(console.out.write_all(&content)?);
+        return sorcha_cli::body::print(console, &content);
     }
     let failed =
         |error: std::io::Error| Failure::Failed(format!("{} cannot be written: {error}", path.display()));

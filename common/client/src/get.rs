@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use sorcha_cli::body::BodyWriter;
 use sorcha_cli::{Console, Failure, Format, escape};
 use sorcha_proto::v1::{BodyPart, GetTransactionRequest, Transaction};
 use tonic::Streaming;
@@ -16,6 +17,9 @@ use crate::{headers, tail, trace};
 
 /// `get`.
 #[derive(Debug, Clone, Args)]
+#[command(
+    after_long_help = "A terminal shows unprintable bytes escaped. A file or a pipe gets the exact body."
+)]
 pub struct GetArgs {
     /// Id of the transaction, or at least its first 8 digits, as shown by `tail`
     pub id: String,
@@ -38,8 +42,9 @@ pub async fn get(ask: &impl Ask, args: &GetArgs, console: &mut Console<'_>) -> R
         writeln!(console.err, "{line}")?;
     }
     let Some(path) = args.file.as_ref().filter(|path| path.as_os_str() != "-") else {
-        copy(client, source, console.out).await?;
-        return Ok(console.out.flush()?);
+        let mut body = BodyWriter::new(console);
+        copy(client, source, &mut body).await?;
+        return body.finish();
     };
     let name = path.display();
     let file = std::fs::File::create_new(path).map_err(|error| {

@@ -17,6 +17,7 @@ mod headers;
 pub mod ids;
 pub mod links;
 pub mod members;
+pub mod name_hints;
 pub mod outbox;
 pub mod participation;
 pub mod ping;

@@ -29,6 +29,14 @@ pub enum ParticipationVerb {
     },
 }
 
+impl ParticipationVerb {
+    /// The register's name, as it was typed.
+    pub fn register(&self) -> &str {
+        let (Self::Leave { name, .. } | Self::Rejoin { name }) = self;
+        name
+    }
+}
+
 /// `register leave` and `register rejoin`.
 pub async fn run(ask: &impl Ask, verb: &ParticipationVerb, console: &mut Console<'_>) -> Result<(), Failure> {
     match verb {

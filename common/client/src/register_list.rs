@@ -16,13 +16,37 @@ pub const LIST_BYTES_MAX: usize = 256 << 20;
 /// Open registers below the table of the private ones (guess: a screen).
 const OVERVIEW_ROWS_MAX: u32 = 40;
 
+const NOTES: &str = "\
+Columns of the open registers:
+  SIZE        Includes headers and indices, as the setting `retention.bytes` does
+  LAST        When the newest transaction was published
+  LOOKS LIKE  Names that differ only in case, spaces, quotes, hyphens, underscores or invisible characters
+
+The first submission to a name creates an open register, so orders, Orders and \"orders \" are three registers. A subscriber of one gets \
+nothing of the others. To find the peer whose application uses a mistyped name, run `tail --register 'orders ' --no-follow`. \
+`cursors show NAME` shows which registers a cursor reads.
+
+The register \"\" has the transactions that were submitted without a register. A register leaves the list when retention has removed its \
+last transaction.
+
+Without --open, the table has at most 40 open registers. In a script, use --open, --private or `-o json`. JSON has the private registers \
+under `registers`, and all open ones under `openRegisters`.
+
+An application's token shows only the open registers that the application may read. A peer lists at most 100,000 open registers, and the \
+command warns if there are more.
+
+The first list after a peer's start reads the index of the whole store. If the command times out, run it again: the peer finishes the \
+count, and answers later lists from memory.";
+
 /// `register list`.
 #[derive(Debug, Clone, Args)]
+#[command(after_long_help = NOTES)]
 pub struct ListArgs {
     /// List only the private registers
     #[arg(long, conflicts_with_all = ["open", "search", "sort", "limit"])]
     pub private: bool,
-    /// List only the open registers. Without this option, their table is shortened and goes to standard error
+    /// List only the open registers. Without this option, their table is shortened, and goes to standard error unless the output is a
+    /// terminal
     #[arg(long)]
     pub open: bool,
     /// List only the open registers whose name contains this text, in any case
@@ -82,16 +106,21 @@ pub(crate) async fn list(
     if is_overview { print_overview(console, &all) } else { console.value(format, &all) }
 }
 
-/// Scripts take each row on standard output for a private register, so the open ones go to standard error.
+/// Scripts take each row on standard output for a private register, so only a terminal gets the open ones there.
 fn print_overview(console: &mut Console<'_>, all: &AllRegisters) -> Result<(), Failure> {
     print_private(console, &all.registers)?;
     let Some(open) = all.open.as_ref().filter(|open| open.total > 0) else { return Ok(()) };
-    console.out.flush()?;
-    writeln!(console.err)?;
-    print_open(
-        &mut Console::plain(console.program, &mut *console.err, &mut std::io::sink()),
-        &open.open_registers,
-    )?;
+    if console.out_width.is_some() {
+        writeln!(console.out)?;
+        print_open(console, &open.open_registers)?;
+    } else {
+        console.out.flush()?;
+        writeln!(console.err)?;
+        let mut unused = std::io::sink();
+        let mut errors = Console::plain(console.program, &mut *console.err, &mut unused);
+        errors.out_width = console.err_width;
+        print_open(&mut errors, &open.open_registers)?;
+    }
     print_omissions(console, open)
 }
 

@@ -12,10 +12,12 @@ use sorcha_proto::v1::{
     ListRegistersRequest, RecoverRegisterRequest, RegisterHistoryEntry, RegisterInfo,
     RemoveFromRegisterRequest, SetRegisterRetentionRequest,
 };
+use sorcha_text::peer_name;
 
 use crate::client::{Ask, Client};
 use crate::erasures::{self, EraseArgs};
 use crate::ids::TypedId;
+use crate::name_hints::{explain_refusal, warn_of_partial_names};
 use crate::participation::{self, ParticipationVerb};
 pub use crate::register_list::{LIST_BYTES_MAX, ListArgs};
 use crate::register_list::{list, retention};
@@ -121,6 +123,43 @@ pub enum RegisterReadVerb {
     Show(ShowArgs),
 }
 
+impl RegisterVerb {
+    /// The name of the private register that must exist, as it was typed.
+    fn register(&self) -> Option<&str> {
+        match self {
+            Self::Create { .. } => None,
+            Self::Add { name, .. }
+            | Self::Remove { name, .. }
+            | Self::Set { name, .. }
+            | Self::Recover { name, .. } => Some(name),
+            Self::Erase { args, .. } => Some(&args.register),
+            Self::Participation(verb) => Some(verb.register()),
+            Self::Read(verb) => verb.register(),
+        }
+    }
+
+    /// The peers that get a role, as they were typed.
+    fn added_peers(&self) -> Vec<String> {
+        match self {
+            Self::Create { members, writers, owners, .. } => {
+                members.iter().chain(writers).chain(owners).cloned().collect()
+            }
+            Self::Add { peers, .. } => peers.clone(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl RegisterReadVerb {
+    /// The name of the private register that must exist, as it was typed.
+    pub fn register(&self) -> Option<&str> {
+        match self {
+            Self::List(_) => None,
+            Self::Show(args) => Some(&args.register),
+        }
+    }
+}
+
 /// `register show`.
 #[derive(Debug, Clone, Args)]
 pub struct ShowArgs {
@@ -168,6 +207,12 @@ fn parse_time(given: &str) -> Result<u64, String> {
 
 /// `register`.
 pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> Result<(), Failure> {
+    let name = verb.register().map(str::to_owned);
+    let result = Box::pin(run(ask, verb, console)).await;
+    explain_refusal(ask, name.as_deref(), result, console).await
+}
+
+async fn run(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> Result<(), Failure> {
     if let RegisterVerb::Erase { args, ca } = &verb {
         let authority =
             async || ca.as_deref().map(sorcha_pki::files::read_authority).transpose().map_err(Failure::usage);
@@ -177,6 +222,7 @@ pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<
         return participation::run(ask, verb, console).await;
     }
     let client = ask.connect().await?;
+    let added = verb.added_peers();
     let is_new = matches!(verb, RegisterVerb::Create { .. });
     let is_claim = matches!(verb, RegisterVerb::Recover { owner: None, .. });
     let register = match verb {
@@ -217,6 +263,7 @@ pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<
             client.answer(client.node().set_register_retention(request)).await?
         }
     };
+    warn_of_partial_names(ask, &client, &register, &added, console).await;
     if ask.output() != Format::Table {
         return console.value(ask.output(), &register);
     }
@@ -294,7 +341,12 @@ async fn show(
         (Readers { name, transaction: None, at_unix_ms, members }, heading)
     } else if format == Format::Table {
         print_register(console, &register)?;
-        print_history(console, &register.history)?;
+        // Two URIs do not fit side by side on a terminal. A pipe keeps them.
+        let own_uri = match console.out_width {
+            Some(_) => client.own_uri().await.unwrap_or_default(),
+            None => String::new(),
+        };
+        print_history(console, &register.history, &own_uri)?;
         return print_removals(console, &register);
     } else {
         return console.value(format, &register);
@@ -348,7 +400,11 @@ fn print_register(console: &mut Console<'_>, register: &RegisterInfo) -> Result<
     console.table(&["MEMBER", "WRITER", "OWNER", "LINKED"], register.members.iter().map(row))
 }
 
-fn print_history(console: &mut Console<'_>, history: &[RegisterHistoryEntry]) -> Result<(), Failure> {
+fn print_history(
+    console: &mut Console<'_>,
+    history: &[RegisterHistoryEntry],
+    own_uri: &str,
+) -> Result<(), Failure> {
     let row = |entry: &RegisterHistoryEntry| {
         let last = match (entry.last_incarnation, entry.last_sequence) {
             (_, 0) => String::new(),
@@ -358,9 +414,9 @@ fn print_history(console: &mut Console<'_>, history: &[RegisterHistoryEntry]) ->
         vec![
             Cell::new(entry.number.to_string()),
             Cell::new(text::time(entry.at_unix_ms)),
-            Cell::new(&entry.peer),
+            Cell::new(peer_name(&entry.peer, own_uri)),
             Cell::new(format!("{} {}", entry.role, entry.action)),
-            Cell::new(&entry.by),
+            Cell::new(peer_name(&entry.by, own_uri)),
             Cell::new(last),
         ]
     };

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use serde::Serialize;
+use sorcha_cli::body::BodyWriter;
 use sorcha_cli::{Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
 use sorcha_proto::v1::subscribe_event::Event;
@@ -26,7 +27,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
 use crate::client::{Ask, Client};
-use crate::tail_warnings::{warn_of_origins, warn_of_unknown_registers};
+use crate::tail_warnings::{warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers};
 use crate::{headers, wait_until};
 
 /// Characters of a body in a line.
@@ -136,15 +137,30 @@ struct Line {
 pub async fn tail(ask: &impl Ask, args: &TailArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let client = ask.connect().await?;
     let end = ask.timeout().map(|timeout| Instant::now() + timeout);
-    warn_of_unknown_registers(&client, &args.registers, console).await?;
+    let mut are_names_checked = warn_of_unknown_registers(&client, &args.registers, console).await?;
     let own = client.own_uri().await?;
     let mut tail = Subscription::open(client, args, end).await?;
     warn_of_origins(&tail.client, &args.origins, &own, console).await?;
     let mut printed = PrintedTransactions::default();
     while args.count.is_none_or(|count| printed.count < count) {
         match show_next(&mut tail, args, &own, ask.output(), &mut printed, console).await {
-            Ok(true) => {}
-            Ok(false) => break,
+            Ok(Progress::Delivering) => {}
+            Ok(Progress::CaughtUp) => {
+                // Only now, because the check may be slow and must not delay the stored transactions.
+                if !are_names_checked && (printed.count == 0 || args.registers.len() > 1) {
+                    let check = warn_of_empty_registers(
+                        &tail.client,
+                        &args.registers,
+                        args.waits_for_more(),
+                        console,
+                    );
+                    wait_until(end, check).await;
+                }
+                are_names_checked = true;
+                if !args.waits_for_more() {
+                    break;
+                }
+            }
             Err(Failure::TimedOut(_)) if end.is_some_and(|end| end <= Instant::now()) => {
                 return Err(too_few(printed.count, args.count));
             }
@@ -197,7 +213,13 @@ impl PrintedTransactions {
     }
 }
 
-/// Prints the next event. Returns `false` at the end.
+/// Whether an event was the end of the stored transactions.
+enum Progress {
+    Delivering,
+    CaughtUp,
+}
+
+/// Prints the next event.
 async fn show_next(
     tail: &mut Subscription,
     args: &TailArgs,
@@ -205,7 +227,7 @@ async fn show_next(
     format: Format,
     printed: &mut PrintedTransactions,
     console: &mut Console<'_>,
-) -> Result<bool, Failure> {
+) -> Result<Progress, Failure> {
     match tail.next().await? {
         Event::Delivery(delivery) => {
             let transaction = delivery.transaction.unwrap_or_default();
@@ -213,7 +235,9 @@ async fn show_next(
             let mut unread = delivery.more;
             if !printed.has(&id) {
                 if args.raw {
-                    tail.copy(&transaction, delivery.more, printed, console.out).await?;
+                    let mut body = BodyWriter::new(console);
+                    tail.copy(&transaction, delivery.more, printed, &mut body).await?;
+                    body.finish()?;
                     unread = false;
                 } else {
                     print(console, format, own_uri, position, transaction)?;
@@ -255,7 +279,7 @@ async fn show_next(
             )?;
         }
         Event::AckDurable(ack) => printed.settle(ack.position),
-        Event::CaughtUp(_) => return Ok(args.waits_for_more()),
+        Event::CaughtUp(_) => return Ok(Progress::CaughtUp),
         Event::Erasure(erasure) => {
             let (register, ids) =
                 (escape::text(&erasure.register), escape::text(&erasure.transactions.join(" ")));
@@ -263,7 +287,7 @@ async fn show_next(
         }
         Event::BodyPart(_) => {}
     }
-    Ok(true)
+    Ok(Progress::Delivering)
 }
 
 /// Subscribes again, retrying with backoff. Returns `None` if the deadline `end` comes first.
@@ -337,7 +361,8 @@ fn print(
     let bytes = text::bytes(transaction.body_bytes);
     let headers = headers::describe(&transaction).join(", ");
     let headers = if headers.is_empty() { headers } else { format!("[{headers}]  ") };
-    Ok(writeln!(console.out, "{time}  {origin}  {register}  {bytes:>9}  {id}  {headers}{preview}{more}")?)
+    let summary = format!("{time}  {origin}  {register}  {bytes:>9}  {id}");
+    console.record(&summary, &format!("{headers}{preview}{more}"))
 }
 
 /// An open subscription.

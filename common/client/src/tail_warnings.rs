@@ -1,26 +1,63 @@
 //! Warns of a filter of `tail` that may select less than its user expects.
 
+use std::time::Duration;
+
 use sorcha_cli::{Console, Failure, escape};
 use sorcha_proto::v1::CheckLabelsRequest;
 
 use crate::client::Client;
 use crate::links;
+use crate::name_hints::{complete_name, is_private, list_open, list_peer_names};
+use crate::register_list::quote_name;
+
+/// How long new transactions may wait for the list of open registers. A peer's first list reads the index of its whole store (guess).
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Prints the peer's warnings of names that may be mistyped. A failed call is left to the subscription, because peers before 0.2.0 lack it.
+/// Returns whether there was a warning.
 pub(crate) async fn warn_of_unknown_registers(
     client: &Client,
     registers: &[String],
     console: &mut Console<'_>,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     if registers.is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     let request = CheckLabelsRequest { registers: registers.to_vec() };
     let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;
-    for warning in checked.map(|answer| answer.into_inner().warnings).unwrap_or_default() {
-        writeln!(console.err, "{}: warning: {}", console.program, escape::text(&warning))?;
+    let warnings = checked.map(|answer| answer.into_inner().warnings).unwrap_or_default();
+    for warning in &warnings {
+        writeln!(console.err, "{}: warning: {}", console.program, escape::text(warning))?;
     }
-    Ok(())
+    Ok(!warnings.is_empty())
+}
+
+/// Warns of open registers of which the peer holds nothing. Scripts often subscribe before the first submission, so they are warned only
+/// if they wait and a similar name exists.
+pub(crate) async fn warn_of_empty_registers(
+    client: &Client,
+    registers: &[String],
+    is_waiting: bool,
+    console: &mut Console<'_>,
+) {
+    let is_terminal = console.err_width.is_some();
+    if registers.is_empty() || !(is_terminal || is_waiting) {
+        return;
+    }
+    let listed = tokio::time::timeout(LIST_TIMEOUT, list_open(client, "")).await.ok().flatten();
+    let Some(open) = listed.filter(|open| !open.incomplete) else { return };
+    let names = || open.open_registers.iter().map(|register| register.name.as_str());
+    for given in registers {
+        if names().any(|name| name == given) || is_private(client, given).await {
+            continue;
+        }
+        let advice = match sorcha_text::nearest(given, names().map(|name| (name, name))) {
+            Some(name) => format!("did you mean {}?", quote_name(name)),
+            None if is_terminal => "`register list` shows its registers".to_owned(),
+            None => continue,
+        };
+        console.warn(&format!("this peer has no transaction in register {}: {advice}", quote_name(given)));
+    }
 }
 
 /// Warns of origins that no peer can have, and of names that a partner's peer has: a name selects only within the own trust domain.
@@ -35,6 +72,17 @@ pub(crate) async fn warn_of_origins(
     }
     for warning in origins.iter().filter_map(|origin| sorcha_text::origin_warning(origin)) {
         writeln!(console.err, "{}: {warning}", console.program)?;
+    }
+    let names = list_peer_names(client, own_uri).await;
+    for origin in origins.iter().map(|origin| origin.trim().to_ascii_lowercase()) {
+        let is_unknown_name = !origin.contains('/') && !names.contains(&origin);
+        let similar =
+            || sorcha_text::nearest(&origin, names.iter().map(|name| (name.as_str(), name.as_str())));
+        // A script may well read the transactions of a former peer, whose name resembles those of the others.
+        let meant = complete_name(&origin, &names).or_else(|| console.err_width.and_then(|_| similar()));
+        if let Some(meant) = meant.filter(|_| is_unknown_name) {
+            console.warn(&format!("no known peer is named {origin}: did you mean --origin {meant}?"));
+        }
     }
     let is_given = |text: &str| origins.iter().any(|origin| origin.trim().eq_ignore_ascii_case(text));
     let partners = links::list_partners(client, own_uri).await.unwrap_or_default();

@@ -24,5 +24,6 @@ mod readers;
 mod registers;
 mod retention;
 mod submit_many;
+mod terminal;
 mod traces;
 mod trust;

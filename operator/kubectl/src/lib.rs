@@ -183,7 +183,7 @@ enum Verb {
 pub fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     let called = args.first().map(PathBuf::from);
-    let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
+    let (mut out, mut err) = (sorcha_cli::terminal::stdout(), sorcha_cli::terminal::stderr());
     let mut console = Console::standard(PROGRAM, &mut out, &mut err);
     if called.as_deref().and_then(|path| path.file_name()).is_some_and(|name| name == COMPLETER) {
         let words: Vec<String> =

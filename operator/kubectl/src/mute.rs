@@ -15,12 +15,13 @@ pub(super) async fn change_at_all_peers(
     verb: &MuteVerb,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
+    let out_width = console.out_width;
     let calls = stream::iter(cluster.peers(network).await?).map(|peer| async move {
         // Most peers warn that they do not have the problem themselves, which is usual in a network.
         let (mut output, mut warnings) = (Vec::new(), std::io::sink());
         let connection = cluster.peer_connection(&peer.name);
-        let result =
-            change_mute(&connection, verb, &mut Console::plain(PROGRAM, &mut output, &mut warnings)).await;
+        let mut captured = Console { out_width, ..Console::plain(PROGRAM, &mut output, &mut warnings) };
+        let result = change_mute(&connection, verb, &mut captured).await;
         (peer.name, result.map(|()| output))
     });
     let results: Vec<(String, Result<Vec<u8>, Failure>)> = calls.buffered(CALLS_MAX).collect().await;

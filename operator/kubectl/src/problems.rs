@@ -154,11 +154,7 @@ pub(super) fn print(console: &mut Console<'_>, network: &str, list: &NetworkProb
         return problems::print(console, network, &list.problems);
     };
     problems::print_unknown(console, network, why)?;
-    if !list.problems.is_empty() {
-        let lines = problems::lines(&list.problems, console.colour).join("\n");
-        writeln!(console.out, "\n{lines}")?;
-    }
-    Ok(())
+    problems::print_list(console, &list.problems)
 }
 
 /// `--check`: fails if a problem is not muted, or if the list may lack problems.

@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt as _};
 use sorcha_cli::{Console, Failure};
 use sorcha_client::erasures::{self, EraseArgs};
+use sorcha_client::name_hints::explain_refusal;
 use sorcha_client::participation::{self, ParticipationVerb};
 use sorcha_client::registers::{self, RegisterReadVerb};
 use sorcha_operator_plan::names;
@@ -41,13 +42,19 @@ pub(super) async fn run(
         }
         RegisterVerb::Read(_) | RegisterVerb::Erase(_) => cluster.selected_peer().await?,
     };
-    match verb {
+    let name = match verb {
+        RegisterVerb::Participation(verb) => Some(verb.register()),
+        RegisterVerb::Read(verb) => verb.register(),
+        RegisterVerb::Erase(args) => Some(args.register.as_str()),
+    };
+    let result = match verb {
         RegisterVerb::Participation(verb) => participation::run(&peer, verb, console).await,
         RegisterVerb::Read(verb) => registers::read(&peer, verb, console).await,
         RegisterVerb::Erase(args) => {
             erasures::erase(&peer, args, async || read_authority(cluster).await.map(Some), console).await
         }
-    }
+    };
+    explain_refusal(&peer, name, result, console).await
 }
 
 /// The root that signs now, with its key. The operator holds that key also if an issuer of cert-manager has signed the root.

@@ -67,7 +67,7 @@ Events of --output json, one object per line on stdout; `event` names the kind:
   stopping           reason
   stopped            seconds, killed
 
-Signals: SIGINT (Ctrl-C), SIGTERM and SIGHUP (except under nohup) stop all peers, with exit code 0. A second signal kills the
+Signals: SIGINT (Ctrl-C), SIGTERM and SIGHUP (except under nohup) stop all peers, with exit code 0. A second signal kills the \
 peers immediately, with exit code 130.";
 
 /// Longest join deadline.

@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use sorcha_operator_kube::client;
 use sorcha_operator_services::error_chain;
 
-use super::{Failure, print};
+use super::{Failure, check_written, print};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {

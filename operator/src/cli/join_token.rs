@@ -106,7 +106,7 @@ fn print(token: &JoinToken, until: Timestamp, server: Option<&str>, form: Form) 
     match form {
         Form::Table => {
             writeln!(out, "{text}")?;
-            writeln!(std::io::stderr().lock(), "{}", enrol_hint(token, until, server))
+            writeln!(sorcha_cli::terminal::stderr(), "{}", enrol_hint(token, until, server))
         }
         Form::Json => {
             let expires = format!("{until:.0}");

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use sorcha_cli::completions::{self, Shell};
-use sorcha_cli::{Failure, environment};
+use sorcha_cli::{Console, Failure, environment, terminal};
 
 /// Runs networks of Sorcha peers from SorchaPeerNetwork manifests.
 #[derive(Debug, Parser)]
@@ -62,8 +62,9 @@ pub(crate) fn main() -> ExitCode {
     let cli = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
-            let _ = error.print();
-            return ExitCode::from(if error.use_stderr() { 2 } else { 0 });
+            return Console::standard("sorcha-operator", &mut terminal::stdout(), &mut terminal::stderr())
+                .clap(&error)
+                .into();
         }
     };
     let outcome = match cli.verb {
@@ -87,15 +88,20 @@ pub(crate) fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            let _ = writeln!(std::io::stderr().lock(), "error: {failure}");
+            let _ = writeln!(terminal::stderr(), "error: {failure}");
             failure.code().into()
         }
     }
 }
 
-/// Writes a result to standard output. A closed pipe, as after `head`, is no failure.
+/// Writes a result to standard output as it is.
 fn print(text: &str, what: &str) -> Result<(), Failure> {
-    match std::io::stdout().lock().write_all(text.as_bytes()) {
+    check_written(std::io::stdout().lock().write_all(text.as_bytes()), what)
+}
+
+/// A closed pipe, as after `head`, is no failure.
+fn check_written(result: std::io::Result<()>, what: &str) -> Result<(), Failure> {
+    match result {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             Err(Failure::Failed(format!("{what} cannot be written: {error}")))
         }

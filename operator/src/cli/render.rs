@@ -41,7 +41,7 @@ pub(super) fn run(args: &RenderArgs) -> Result<(), Failure> {
     super::print(&objects, "the objects")?;
     if let Some(note) = note {
         // A closed pipe does not matter: the objects are printed already.
-        let _ = writeln!(std::io::stderr().lock(), "{note}");
+        let _ = writeln!(sorcha_cli::terminal::stderr(), "{note}");
     }
     Ok(())
 }
@@ -72,8 +72,10 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
     let sorcha_crds::Manifest { network: mut manifest, other_objects } =
         sorcha_crds::load_file(manifest).map_err(|error| input(&error))?;
     for object in other_objects {
-        let _ =
-            writeln!(std::io::stderr().lock(), "{name}: {object} is not a SorchaPeerNetwork and is ignored");
+        let _ = writeln!(
+            sorcha_cli::terminal::stderr(),
+            "{name}: {object} is not a SorchaPeerNetwork and is ignored"
+        );
     }
     check_namespace(args.namespace.as_deref(), manifest.metadata.namespace.as_deref())
         .map_err(Failure::Usage)?;
@@ -93,7 +95,7 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
         )));
     }
     for warning in warnings::find(&network) {
-        let _ = writeln!(std::io::stderr().lock(), "warning: {warning}");
+        let _ = writeln!(sorcha_cli::terminal::stderr(), "warning: {warning}");
     }
     let objects = match args.output {
         Form::Yaml => render::to_yaml(&plan),

@@ -30,7 +30,8 @@ use super::{application, bans, bundle, cert, dashboard, dev, enrol, help, nat, p
     about = "Run a peer of a Sorcha network, and manage or use a running peer",
     max_term_width = 100,
     grouped_help = &help::HELP,
-    after_help = "Exit codes: 0 ok, 1 failed, 2 usage or bad input, 3 unreachable, 4 refused, 5 timed out."
+    after_help = help::EXIT_CODES,
+    after_long_help = [help::PEER_SELECTION, help::EXIT_CODES].join("\n\n")
 )]
 pub(super) struct Cli {
     #[command(flatten)]
@@ -42,10 +43,12 @@ pub(super) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Create a network that needs no operator, and start its first peer on this machine
+    #[command(after_long_help = help::SECOND_PEER)]
     Init(membership::InitArgs),
     /// Create an invitation that lets one machine join the network. Also lists and cancels unused invitations
     Invite(membership::InviteArgs),
     /// Join a network with an invitation, and start the peer on this machine
+    #[command(after_long_help = help::SECOND_PEER)]
     Join(membership::JoinArgs),
     /// List the machines of the network, and whether each is online and up to date. If one is away, `peers` shows why
     Members,
@@ -101,6 +104,7 @@ pub(super) enum Command {
     Backup(BackupCommand),
     /// Show whether everything is all right, and the next step for each problem. The peer's connections, outbox, disk and certificate
     /// follow
+    #[command(after_long_help = help::STATUS)]
     Status(status::StatusArgs),
     /// Show why a peer is not connected: list all known peers, each with its last error. `members` shows who belongs to the network, and
     /// `links` shows the traffic

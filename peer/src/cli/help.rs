@@ -1,4 +1,4 @@
-//! The groups and examples of `sorcha-peer --help`.
+//! The groups, examples and notes of `sorcha-peer --help`.
 
 use sorcha_cli::help::Help;
 
@@ -86,7 +86,7 @@ pub(super) const HELP: Help = Help {
         ("Rehearse a restore", "backup drill /mnt/backup --key-file backup.key"),
         (
             "Serve applications on other machines",
-            "application init applications --serving-peer office=office.example.org",
+            "application init apps --serving-peer office=office.example.org",
         ),
         ("Check a file before you restart the peer", "config check peer.yaml"),
         ("Preview a removal", "remove laptop --dry-run"),
@@ -104,3 +104,48 @@ pub(super) const HELP: Help = Help {
         ("Get a certificate from an operator", "enrol --server operator.example.org:7460 --token-file token"),
     ],
 };
+
+pub(super) const EXIT_CODES: &str =
+    "Exit codes: 0 ok, 1 failed, 2 usage or bad input, 3 unreachable, 4 refused, 5 timed out.";
+
+/// The rules of `target.rs`.
+pub(super) const PEER_SELECTION: &str = "\
+Which peer a command acts on:
+  # The peer at 127.0.0.1:7451
+  sorcha-peer status
+  # A peer on another machine
+  sorcha-peer --api 10.0.0.2:7451 --token-file token status
+  # A peer in local mode
+  sorcha-peer --peer 2 status
+  # The files of a second peer on this machine
+  sudo sorcha-peer remove laptop --config /srv/two/peer.yaml
+
+The following commands do not call the selected peer. If --api or --peer selects another peer than the one that they act on, they do \
+nothing and exit with code 2.
+  invite, remove, readmit, promote, connect, audit
+      Act on the peer of --config. For another peer, run them on its machine.
+  store check|stats|repair|import, preflight, config check, cert show
+      Act on this machine's peer, unless you give a path. `cert show` also obeys --peer.
+  dashboard, bundle
+      Act on the peer of --peer, or on the admin port 127.0.0.1:7452. For another peer, give --admin.
+  ban, unban, bans, trace and bundle with --all
+      Act on the peers in local mode. For another peer, leave out --all.
+
+If only SORCHA_API selects another peer, the command warns and continues. The commands of the first group stop even then, unless --config \
+names another file than /etc/sorcha/peer.yaml.
+
+An option that has no effect gets a warning on standard error, such as --api with `init`, or `--output json` with `remove`.";
+
+pub(super) const SECOND_PEER: &str = "\
+For a second peer on this machine, give both a new --config and a new --state. The command refuses a state directory that a running peer \
+uses, or that holds the certificate of a peer with another name. An invitation stays valid after such a refusal.";
+
+pub(super) const STATUS: &str = "\
+Which command answers what:
+  status --all  Does anything in the network need me?
+  members       Which machines belong to the network, and are they up to date?
+  peers         Why is this peer not connected to another one?
+  links         How much traffic does each connection carry?
+
+If a peer does not use /etc/sorcha/peer.yaml, `status` adds --config to the commands that it advises for the peer's own machine. A peer \
+does not know the files of other peers, so add --config yourself when you run the advice on another machine.";

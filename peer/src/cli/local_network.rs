@@ -60,16 +60,31 @@ pub(super) fn has_network(endpoints: Option<&Path>) -> bool {
     groups(endpoints).iter().any(|group| !group.is_empty())
 }
 
+/// Whether a network has an `endpoints.json`, which local mode removes when it stops.
+pub(super) fn is_running(endpoints: Option<&Path>) -> bool {
+    groups(endpoints).iter().flatten().any(|file| file.is_file())
+}
+
+/// Whether `endpoints` is given, or local mode has left a network's lock file in one of the default directories.
+pub(super) fn was_started(endpoints: Option<&Path>) -> bool {
+    let mut networks = default_roots().filter_map(|root| std::fs::read_dir(root).ok()).flatten().flatten();
+    endpoints.is_some() || networks.any(|network| network.path().join("supervisor.lock").is_file())
+}
+
 /// Groups of `endpoints.json` files in order of preference: those of `endpoints`, or of networks started from this directory, then of this
 /// user.
 fn groups(endpoints: Option<&Path>) -> Vec<Vec<PathBuf>> {
     if let Some(path) = endpoints {
         return vec![endpoints_files(path)];
     }
+    default_roots().map(|root| files_under(&root)).collect()
+}
+
+fn default_roots() -> impl Iterator<Item = PathBuf> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let home = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".local/state"));
-    let state = state.or_else(home).map(|state| files_under(&state.join("sorcha")));
-    std::iter::once(files_under(Path::new("target/sorcha"))).chain(state).collect()
+    let state = state.or_else(home).map(|state| state.join("sorcha"));
+    std::iter::once(PathBuf::from("target/sorcha")).chain(state)
 }
 
 /// `path`: an `endpoints.json`, the directory of a network, or a directory of several networks.

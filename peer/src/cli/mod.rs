@@ -51,7 +51,7 @@ use self::config_file::FILE_DEFAULT;
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
     // Not locked, because other threads write the log of `run`.
-    let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
+    let (mut out, mut err) = (sorcha_cli::terminal::stdout(), sorcha_cli::terminal::stderr());
     ExitCode::from(run(std::env::args_os(), &mut Console::standard("sorcha-peer", &mut out, &mut err)))
 }
 
@@ -141,7 +141,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
 fn metrics(format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
     let list = sorcha_peer_node::telemetry::metrics::Metrics::default().list();
     match format {
-        Format::Table => console.print(&sorcha_metrics::format_columns(&list)),
+        Format::Table => Ok(write!(console.out, "{}", sorcha_metrics::format_columns(&list))?),
         Format::Json | Format::Yaml => console.value(format, &list),
     }
 }

@@ -154,7 +154,7 @@ impl Ask for GlobalOptions {
                     "check that `sorcha-operator local` is running; its output says why a peer has stopped"
                         .to_owned()
                 }
-                (Failure::Unreachable(_), None, None) => own_peer::advise_start(),
+                (Failure::Unreachable(_), None, None) => own_peer::advise_start(self.endpoints.as_deref()),
                 _ => return failure,
             };
             Failure::Unreachable(format!("no peer answers at {address}: {advice}"))

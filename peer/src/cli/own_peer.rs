@@ -9,6 +9,7 @@ use sorcha_text::api_address::ApiAddress;
 use sorcha_text::environment::read_variable;
 
 use super::config_file::{self, FILE_DEFAULT};
+use super::local_network;
 use super::membership::has_service;
 
 /// The default address of the local API.
@@ -34,13 +35,19 @@ pub(super) fn reaches(address: &str, listen: &str) -> bool {
 }
 
 /// What to do if no peer listens at the default address.
-pub(super) fn advise_start() -> String {
+pub(super) fn advise_start(endpoints: Option<&Path>) -> String {
     let file = Path::new(FILE_DEFAULT);
     let listen = listen_address(config_file::peek(file).as_ref());
     if !reaches(API_DEFAULT, &listen) {
         return format!("this machine's peer has another address, so add --api {}", shell_word(&listen));
     }
-    let advice = if matches!(file.try_exists(), Ok(false)) {
+    let is_unconfigured = matches!(file.try_exists(), Ok(false));
+    let advice = if is_unconfigured && local_network::is_running(endpoints) {
+        "select a peer of the local network with --peer, such as `--peer 0`, and check that `sorcha-operator local` is running"
+    } else if is_unconfigured && local_network::was_started(endpoints) {
+        "the local network has stopped. Start it again with `sorcha-operator local -f MANIFEST`, or name a running peer with --api. To set \
+         up a permanent peer instead, see `sorcha-peer --help`"
+    } else if is_unconfigured {
         "set one up with `sudo sorcha-peer init NETWORK` or `sudo sorcha-peer join INVITATION`, start one with `sorcha-peer run --config \
          FILE`, or name a running one with --peer or --api. If a peer does not start, `sorcha-peer preflight FILE` says why"
     } else if has_service() {

@@ -55,12 +55,11 @@ pub(super) async fn show(
     let Some(account) = &application.service_account else {
         let api = outside_address(cluster, network, spec, pool, console).await?;
         if output == Format::Table {
-            writeln!(
-                console.out,
-                "export SORCHA_API={}\nexport SORCHA_CA={}",
+            console.print(&format!(
+                "export SORCHA_API={}\nexport SORCHA_CA={}\n",
                 shell_word(&api),
                 shell_word(&roots)
-            )?;
+            ))?;
         } else {
             console.value(output, &json!({"SORCHA_API": api, "SORCHA_CA": roots}))?;
         }

@@ -7,6 +7,7 @@ use indicatif::ProgressBar;
 use sorcha_cli::console::is_dumb_terminal;
 use sorcha_cli::escape::shell_word;
 use sorcha_cli::progress::spinner;
+use sorcha_cli::terminal;
 use sorcha_problems::{Problem, summary};
 
 use crate::event::{AuthorityStep, Event, UnlinkedPeer};
@@ -34,22 +35,9 @@ impl HumanOutput {
         {
             bar.finish_and_clear();
         }
-        let text = describe(event);
-        if text.is_empty() {
-            return Ok(());
-        }
-        let write = || {
-            if matches!(event, Event::Ready { .. }) {
-                let mut out = io::stdout().lock();
-                out.write_all(text.as_bytes())?;
-                out.flush()
-            } else {
-                io::stderr().lock().write_all(text.as_bytes())
-            }
-        };
         match &self.moving {
-            Some(bar) => bar.suspend(write),
-            None => write(),
+            Some(bar) => bar.suspend(|| print(event)),
+            None => print(event),
         }
     }
 
@@ -63,8 +51,26 @@ impl HumanOutput {
     }
 }
 
-/// An event as text; empty for events that are not shown to people.
-pub(super) fn describe(event: &Event) -> String {
+/// Writes an event to its stream.
+pub(super) fn print(event: &Event) -> io::Result<()> {
+    if matches!(event, Event::Ready { .. }) {
+        let mut out = terminal::stdout();
+        let text = describe(event, out.width());
+        write!(out, "{text}")?;
+        return out.flush();
+    }
+    let mut err = terminal::stderr();
+    let text = describe(event, err.width());
+    // A list of problems has been wrapped already.
+    if matches!(event, Event::Problems { .. }) {
+        err.write_all(text.as_bytes())
+    } else {
+        write!(err, "{text}")
+    }
+}
+
+/// An event as text; empty for events that are not shown to people. `width` is that of the terminal, if there is one.
+fn describe(event: &Event, width: Option<usize>) -> String {
     match event {
         Event::Planned { network, peers, directory, .. } => {
             format!("network {network}: {} in {}\n", count(*peers), directory.display())
@@ -131,7 +137,7 @@ pub(super) fn describe(event: &Event) -> String {
                 summary(&problems)
             };
             let mut lines = vec![format!("{network}: {headline}")];
-            lines.extend(sorcha_cli::problems::lines(&problems, false));
+            lines.extend(sorcha_cli::problems::lines(&problems, false, width));
             lines.join("\n") + "\n"
         }
         Event::Authority { step } => String::from(match step {
@@ -151,18 +157,19 @@ pub(super) fn describe(event: &Event) -> String {
                 count(*killed)
             ),
         },
-        Event::Ready { .. } => ready(event),
+        Event::Ready { .. } => ready(event, width.is_some()),
         Event::Started { .. } | Event::Progress { .. } => String::new(),
     }
 }
 
-fn ready(event: &Event) -> String {
+fn ready(event: &Event, is_terminal: bool) -> String {
     let Event::Ready { network, seconds, endpoints, binary, manifest, dashboard, peers } = event else {
         return String::new();
     };
     let width = peers.iter().map(|peer| peer.name.len()).max().unwrap_or(0).max("PEER".len());
+    let address_width = if is_terminal { "127.0.0.1:65535".len() } else { "255.255.255.255:65535".len() };
     let row = |name: &str, tls: &str, api: &str, admin: &str| {
-        format!("  {name:width$}  {tls:21}  {api:21}  {admin}")
+        format!("  {name:width$}  {tls:address_width$}  {api:address_width$}  {admin}")
     };
     let mut lines = vec![
         String::new(),
@@ -263,7 +270,7 @@ mod tests {
             dashboard: Some("127.0.0.1:7462".into()),
             peers: vec![peer(0), peer(1)],
         };
-        insta::assert_snapshot!(describe(&ready));
+        insta::assert_snapshot!(describe(&ready, None));
     }
 
     #[test]
@@ -278,7 +285,7 @@ mod tests {
             peers: vec![],
         };
         assert_eq!(
-            describe(&ready),
+            describe(&ready, None),
             "\nNetwork quickstart has no peers: spec.replicas is 0.\n\n\
              To scale, change spec.replicas in quickstart.yaml; saved changes are followed.\n\
              To stop, press Ctrl-C.\n\n"
@@ -297,7 +304,7 @@ mod tests {
         let changing =
             Event::Changing { from: 1, to: 8, added: names(1..8), removed: vec![], restarted: names(0..1) };
         assert_eq!(
-            describe(&changing),
+            describe(&changing, None),
             "the manifest changed: 1 peer -> 8; starting: n-1, n-2, n-3, n-4, n-5 and 2 more; \
              restarting in turn: n-0\n"
         );

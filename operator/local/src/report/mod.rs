@@ -44,7 +44,7 @@ fn repeat_problem(event: &Event) -> io::Result<()> {
         Event::ManifestRejected { .. }
         | Event::CrashLoop { .. }
         | Event::NotLinked { .. }
-        | Event::Warning { .. } => io::stderr().lock().write_all(human::describe(event).as_bytes()),
+        | Event::Warning { .. } => human::print(event),
         _ => Ok(()),
     }
 }

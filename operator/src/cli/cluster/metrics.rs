@@ -1,5 +1,9 @@
 //! `sorcha-operator metrics`: lists the metrics of port 7461, without a running operator.
 
+use std::io::Write as _;
+
+use sorcha_cli::terminal;
+
 use super::Failure;
 
 /// Arguments of `sorcha-operator metrics`.
@@ -22,9 +26,14 @@ enum Form {
 /// Prints the list.
 pub(super) fn run(args: &MetricsArgs) -> Result<(), Failure> {
     let list = sorcha_operator_controller::metrics::Metrics::default().list();
-    let text = match args.output {
-        Form::Table => sorcha_metrics::format_columns(&list),
-        Form::Json => serde_json::to_string_pretty(&list).map_err(Failure::failed)? + "\n",
-    };
-    super::print(&text, "the list")
+    match args.output {
+        Form::Table => {
+            let columns = sorcha_metrics::format_columns(&list);
+            super::check_written(write!(terminal::stdout(), "{columns}"), "the list")
+        }
+        Form::Json => {
+            let json = serde_json::to_string_pretty(&list).map_err(Failure::failed)?;
+            super::print(&(json + "\n"), "the list")
+        }
+    }
 }

@@ -31,9 +31,9 @@ pub(in crate::cli) struct RunArgs {
 }
 
 const NOTES: &str = "\
-Signals: on SIGINT (Ctrl-C) or SIGTERM, the operator finishes its current work, releases the Lease and exits with code 0
+Signals: on SIGINT (Ctrl-C) or SIGTERM, the operator finishes its current work, releases the Lease and exits with code 0 \
 within 20 s. A second signal makes it exit immediately with code 130.
-If the API server is unreachable, or the CRD or a permission is missing, the operator keeps running and retries. It
+If the API server is unreachable, or the CRD or a permission is missing, the operator keeps running and retries. It \
 reports the problem in its log and at /readyz.";
 
 /// Runs the verb.

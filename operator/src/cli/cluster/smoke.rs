@@ -54,7 +54,7 @@ pub(in crate::cli) struct SmokeArgs {
 }
 
 const NOTES: &str = "\
-In the test namespace, you need permission to create, get and delete SorchaPeerNetworks, to list pods, and to create and
+In the test namespace, you need permission to create, get and delete SorchaPeerNetworks, to list pods, and to create and \
 get pods/portforward. `helm test` runs this command in a pod that has exactly these permissions.";
 
 /// Runs the verb.
@@ -65,7 +65,7 @@ pub(super) fn run(args: &SmokeArgs) -> Result<(), Failure> {
         steps::run(client, args, &|line| {
             let seconds = began.elapsed().as_secs_f64();
             // The test continues if its output is closed.
-            let _ = writeln!(std::io::stdout().lock(), "{seconds:>6.1} s  {line}");
+            let _ = writeln!(sorcha_cli::terminal::stdout(), "{seconds:>6.1} s  {line}");
         })
         .await
     })

@@ -157,7 +157,7 @@ enum ConfigCommand {
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
-    let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
+    let (mut out, mut err) = (sorcha_cli::terminal::stdout(), sorcha_cli::terminal::stderr());
     let console = &mut Console::standard("sorcha-bridge", &mut out, &mut err);
     ExitCode::from(console.execute(std::env::args_os(), dispatch))
 }
@@ -188,7 +188,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Metrics => {
             let list = Metrics::default().list();
             match cli.output {
-                Format::Table => console.print(&sorcha_metrics::format_columns(&list)),
+                Format::Table => Ok(write!(console.out, "{}", sorcha_metrics::format_columns(&list))?),
                 format => console.value(format, &list),
             }
         }

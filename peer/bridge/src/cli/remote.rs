@@ -144,9 +144,10 @@ impl Target {
         loop {
             let SavedPage { dockets, next } = self.post("save", &request).await?;
             // Line breaks can stand only between the tokens of JSON.
-            dockets
-                .iter()
-                .try_for_each(|docket| writeln!(console.out, "{}", docket.get().replace(['\r', '\n'], "")))?;
+            for docket in &dockets {
+                let line = docket.get().replace(['\r', '\n'], "") + "\n";
+                sorcha_cli::body::print(console, line.as_bytes())?;
+            }
             (request.next, count) = (next, count + dockets.len());
             if next.is_none() {
                 console.out.flush()?;

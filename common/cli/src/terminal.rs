@@ -1,0 +1,56 @@
+//! The standard streams, which fit messages to the width of a terminal.
+
+use std::fmt;
+use std::io::{self, IsTerminal as _, Write};
+
+use console::Term;
+
+use crate::wrap;
+
+/// On a terminal, `write!` and `writeln!` wrap their text, so they are for people. Data goes through `write_all`, which changes nothing.
+/// A pipe or a file gets everything unchanged.
+#[derive(Debug)]
+pub struct Stream<W> {
+    inner: W,
+    width: Option<usize>,
+}
+
+/// Standard output.
+pub fn stdout() -> Stream<io::Stdout> {
+    let inner = io::stdout();
+    Stream { width: inner.is_terminal().then(|| Term::stdout().size().1.into()), inner }
+}
+
+/// Standard error.
+pub fn stderr() -> Stream<io::Stderr> {
+    let inner = io::stderr();
+    Stream { width: inner.is_terminal().then(|| Term::stderr().size().1.into()), inner }
+}
+
+impl<W> Stream<W> {
+    /// The number of columns, if the stream is a terminal. A terminal that reports no size has 80.
+    pub fn width(&self) -> Option<usize> {
+        self.width
+    }
+}
+
+impl<W: Write> Write for Stream<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.inner.write(bytes)
+    }
+
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.inner.write_all(bytes)
+    }
+
+    fn write_fmt(&mut self, text: fmt::Arguments<'_>) -> io::Result<()> {
+        match self.width {
+            Some(width) => self.inner.write_all(wrap::fit(&text.to_string(), width).as_bytes()),
+            None => self.inner.write_fmt(text),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}

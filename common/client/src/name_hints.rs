@@ -1,0 +1,97 @@
+//! Explains names that do not mean what the caller expects: an open register in place of a private one, or only the end of a peer's name.
+
+use sorcha_cli::escape::shell_word;
+use sorcha_cli::{Console, Failure, text};
+use sorcha_proto::v1::{GetRegisterRequest, ListOpenRegistersRequest, OpenRegisters, RegisterInfo};
+use sorcha_text::peer_name;
+
+use crate::client::{Ask, Client};
+use crate::links;
+use crate::register_list::{LIST_BYTES_MAX, quote_name};
+
+/// The open registers whose names contain `search`. `None` if the peer cannot list them.
+pub(crate) async fn list_open(client: &Client, search: &str) -> Option<OpenRegisters> {
+    let request =
+        ListOpenRegistersRequest { search: search.to_owned(), ..ListOpenRegistersRequest::default() };
+    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
+    Some(client.answer_within(client.timeout(), node.list_open_registers(request)).await.ok()?.into_inner())
+}
+
+/// Whether the peer has a private register of this name, with or without its trust domain.
+pub(crate) async fn is_private(client: &Client, name: &str) -> bool {
+    let request = GetRegisterRequest { name: name.to_owned() };
+    client.answer_within(client.timeout(), client.node().get_register(request)).await.is_ok()
+}
+
+/// If a command for private registers was refused, and `name` is only an open register, describes that register before the refusal.
+pub async fn explain_refusal(
+    ask: &impl Ask,
+    name: Option<&str>,
+    result: Result<(), Failure>,
+    console: &Console<'_>,
+) -> Result<(), Failure> {
+    let (Err(Failure::Refused(refusal)), Some(name)) = (&result, name) else { return result };
+    let Ok(client) = ask.connect().await else { return result };
+    if is_private(&client, name).await {
+        return result;
+    }
+    let found = list_open(&client, name).await.unwrap_or_default().open_registers;
+    let Some(open) = found.iter().find(|open| open.name == name) else { return result };
+    let noun = if open.transactions == 1 { "transaction" } else { "transactions" };
+    Err(Failure::Refused(format!(
+        "{} is an open register with {} {noun} ({}, the last at {}). It has no members, and every peer can read it: {}\n\
+         This command needs a private register, but {refusal}",
+        quote_name(name),
+        open.transactions,
+        text::bytes(open.bytes),
+        text::second(open.last_published_unix_ms),
+        console.verb(&ask.options(), &format!("tail --register {}", shell_word(name))),
+    )))
+}
+
+/// The names of this peer and the peers that it knows. Empty if the caller may not list them.
+pub(crate) async fn list_peer_names(client: &Client, own_uri: &str) -> Vec<String> {
+    let Ok(peers) = links::known(client).await else { return Vec::new() };
+    let uris = peers.iter().map(|peer| peer.uri.as_str()).chain([own_uri]);
+    uris.map(|uri| peer_name(uri, own_uri).to_owned()).collect()
+}
+
+/// The only name that ends in `given`, as `--peer` would select it. `None` if `given` is a whole name.
+pub(crate) fn complete_name<'a>(given: &str, names: &'a [String]) -> Option<&'a str> {
+    if names.iter().any(|name| name == given) {
+        return None;
+    }
+    // A partner's peer is listed by its URI, and is never suggested.
+    let mut found = names.iter().filter(|name| !name.contains('/') && text::is_end_of(given, name));
+    found.next().filter(|_| found.next().is_none()).map(String::as_str)
+}
+
+/// Warns of new members that were given by the end of a peer's name, with the commands that correct them. The name is not completed,
+/// because it may belong to a peer that joins later, and a wrong member would get the register's history at once.
+pub(crate) async fn warn_of_partial_names(
+    ask: &impl Ask,
+    client: &Client,
+    register: &RegisterInfo,
+    given: &[String],
+    console: &mut Console<'_>,
+) {
+    if given.is_empty() {
+        return;
+    }
+    let Ok(own_uri) = client.own_uri().await else { return };
+    let names = list_peer_names(client, &own_uri).await;
+    for member in &register.members {
+        let short = peer_name(member, &own_uri);
+        let is_given = given.iter().any(|name| name.trim().eq_ignore_ascii_case(short));
+        let Some(full) = complete_name(short, &names).filter(|_| is_given) else { continue };
+        let writer = if register.writers.contains(member) { " --writer" } else { "" };
+        let owner = if register.owners.contains(member) { " --owner" } else { "" };
+        let name = shell_word(&register.name);
+        let remove = console.verb(&ask.options(), &format!("register remove {name} {}", shell_word(short)));
+        let add =
+            console.verb(&ask.options(), &format!("register add {name} {}{writer}{owner}", shell_word(full)));
+        console.warn(&format!(
+            "no known peer is named {short}, and a member needs its full name. If you meant {full}, run {remove} and {add}"
+        ));
+    }
+}

@@ -1,0 +1,87 @@
+//! A command says what its caller has probably meant.
+
+use std::path::Path;
+
+use anyhow::ensure;
+use rustix::process::Signal;
+use sorcha_e2e::client::SOON;
+use sorcha_e2e::network::Network;
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::{network, start_linked};
+use sorcha_e2e::{needs, programs, skip, wait};
+
+use super::screen::{show, start, unwrap_lines};
+
+#[test]
+fn a_command_for_private_registers_describes_an_open_one() -> anyhow::Result<()> {
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    peer.cli(&["submit", "--register", "orders", "--text", "a"])?.ok()?;
+    for command in
+        ["show orders", "show orders --erasures", "add orders bob", "set orders --retention-age 9d"]
+    {
+        let output = peer.cli(&["register"].into_iter().chain(command.split(' ')).collect::<Vec<_>>())?;
+        ensure!(output.code == Some(4) && output.out.is_empty(), "{output:?}");
+        ensure!(output.err.contains("orders is an open register with 1 transaction "), "{output:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_end_of_a_peers_name_gets_a_warning_whose_commands_correct_it() -> anyhow::Result<()> {
+    let [first, second] = &network(["demo-peers-0", "demo-peers-1"])?;
+    let _running = start_linked([first, second])?;
+    let warning = first.cli(&["register", "create", "wages", "--members", "peers-1"])?.ok()?.err;
+    for command in warning.split('`').skip(1).step_by(2) {
+        start(command)?.finish(SOON)?.ok()?;
+    }
+    let register = first.cli(&["register", "show", "wages", "-o", "json"])?.ok()?.json()?;
+    for role in ["members", "writers"] {
+        assert_eq!(register[role], serde_json::json!([first.uri(), second.uri()]), "{warning}");
+    }
+    let warning = first.cli(&["tail", "--no-follow", "--origin", "peers-1"])?.ok()?.err;
+    ensure!(warning.contains("did you mean --origin demo-peers-1?"), "{warning}");
+    Ok(())
+}
+
+#[test]
+fn tail_suggests_a_similar_register_and_keeps_waiting() -> anyhow::Result<()> {
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    peer.cli(&["submit", "--register", "orders", "--text", "a"])?.ok()?;
+    let tail = format!("sorcha-peer --api {} tail", peer.api());
+    let screen = show(&format!("{tail} --register orders --register news --no-follow"))?;
+    ensure!(screen.matches("warning").count() == 1 && screen.contains("news"), "{screen}");
+    let waiting = start(&format!("{tail} --register order --from latest --count 1"))?;
+    wait::until("tail warns", SOON, || {
+        unwrap_lines(&waiting.output()).contains("did you mean orders?").then_some(())
+    })?;
+    peer.cli(&["submit", "--register", "order", "--text", "the first"])?.ok()?;
+    ensure!(waiting.finish(SOON)?.ok()?.text().contains("the first"));
+    Ok(())
+}
+
+#[test]
+fn status_advises_local_mode_after_it_has_stopped() -> anyhow::Result<()> {
+    if let Err(reason) = needs::root() {
+        skip!("status_advises_local_mode_after_it_has_stopped", reason);
+    }
+    let mut network = Network::start("demo", 1)?;
+    let home = network.path().to_owned();
+    std::os::unix::fs::symlink("state", home.join("sorcha"))?;
+    let check = |advice: &str| {
+        // In a new network namespace, no other test's peer can have the default port.
+        let mut status = programs::command_of(Path::new("unshare"));
+        status.arg("--net").arg(programs::directory().join("sorcha-peer")).arg("status");
+        let output = programs::run(status.current_dir(&home).env("XDG_STATE_HOME", &home))?;
+        ensure!(
+            output.code == Some(3) && output.err.contains(advice) && !output.err.contains("sudo"),
+            "{output:?}"
+        );
+        Ok(())
+    };
+    check("`--peer 0`")?;
+    network.signal(Signal::TERM);
+    network.await_end()?;
+    check("Start it again with `sorcha-operator local")
+}
