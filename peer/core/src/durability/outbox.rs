@@ -467,6 +467,7 @@ impl Outbox {
     pub(crate) fn retry(&mut self, id: &TxId) -> bool {
         let Some(followed) = self.followed.get_mut(id) else { return false };
         followed.denied = 0;
+        followed.denied_earlier = 0;
         true
     }
 

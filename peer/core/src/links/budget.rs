@@ -230,9 +230,12 @@ impl Bulk {
         if self.loading > 0 { None } else { self.backlog.take_page_start(is_member) }
     }
 
-    /// When the chunks held back by `small_frames_until` are tried.
-    pub(crate) fn tries_at(&self) -> Option<Time> {
-        self.small_frames_until.filter(|_| self.has_chunks())
+    /// When more may be sent although nothing is acknowledged: the chunks held back by `small_frames_until`, or a group in a stall.
+    pub(crate) fn tries_at(&self, line: &LineEstimate, now: Time) -> Option<Time> {
+        match self.small_frames_until {
+            Some(until) => self.has_chunks().then_some(until),
+            None => line.next_stall_step(now).filter(|_| self.has_more()),
+        }
     }
 
     fn has_chunks(&self) -> bool {
@@ -263,7 +266,8 @@ impl Bulk {
         } else {
             0
         };
-        let window = self.window_bytes(line).max(least);
+        let stall_bytes = line.stall_bytes(now);
+        let window = self.window_bytes(line).max(line.window_bytes() + stall_bytes).max(least);
         let frames = u32::from(self.frames + self.loading);
         if live {
             return self.under_way() < window && frames < FRAMES_MAX;
@@ -276,8 +280,8 @@ impl Bulk {
             return self.loading_bytes() < line.group_bytes();
         }
         // Probes do not show a queue for the remote peer's processor or disk, which would delay new transactions too.
-        let needed =
-            line.bytes_per_round_trip(line.round_trip() / 4 + QUEUE_DELAY_TARGET) / self.envelope_bytes();
+        let needed = (line.bytes_per_round_trip(line.round_trip() / 4 + QUEUE_DELAY_TARGET) + stall_bytes)
+            / self.envelope_bytes();
         self.under_way() < window && frames < needed.clamp(FRAMES_MIN, FRAMES_MAX)
     }
 
@@ -463,7 +467,7 @@ mod tests {
             (
                 bulk.next(false, &LineEstimate::default(), NOW),
                 bulk.next(true, &LineEstimate::default(), NOW),
-                bulk.tries_at()
+                bulk.tries_at(&LineEstimate::default(), NOW)
             ),
             (None, None, Some(until))
         );

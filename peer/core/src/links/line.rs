@@ -3,6 +3,7 @@
 //!
 //! Bytes are counted before the transport packs them, so the rate is higher for data that compresses well.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::window::{QUEUE_DELAY_TARGET, RecentMinimum};
@@ -35,7 +36,8 @@ const PUSH_BYTES_MIN: u32 = 48 * 1024;
 pub(crate) const LIST_IDS_MIN: usize = 64;
 /// A line with a longer round trip leaves the building, so its bytes may cost money. Guess.
 const DISTANT_RTT_MIN: Duration = Duration::from_millis(8);
-/// From these bytes a second on, compression costs more time than it saves. On a near line, the limit is more often a busy processor.
+/// From these bytes a second on, compression costs more time than it saves. On a near line, the limit is more often a busy processor,
+/// which all near links share.
 const FAST_RATE_DISTANT: u64 = 8_000_000;
 const FAST_RATE_NEAR: u64 = 1_000_000;
 
@@ -44,6 +46,8 @@ const FAST_RATE_NEAR: u64 = 1_000_000;
 pub(super) struct SendMark {
     pub(super) at: Time,
     delivered_bytes: u64,
+    /// How long the acknowledgements had stalled. Those that are missing will arrive while the frame is in flight.
+    stalled: Duration,
 }
 
 /// The estimate for one link.
@@ -53,6 +57,12 @@ pub(crate) struct LineEstimate {
     rate: u64,
     in_flight_bytes: u32,
     delivered_bytes: u64,
+    /// When a sample last lowered the rate.
+    lowered_at: Time,
+    /// Since when the next acknowledgement is expected.
+    ack_expected_at: Time,
+    /// How many other near links of this peer were loaded at the last pong under load.
+    pub(super) other_loaded_links: u64,
 
     idle_rtt: RecentMinimum,
     /// The least difference between the time in a pong and that of its ping: the delay on the way out, plus the offset of the clocks.
@@ -67,8 +77,11 @@ pub(crate) struct LineEstimate {
 
 impl LineEstimate {
     pub(super) fn note_sent(&mut self, bytes: u32, now: Time) -> SendMark {
+        if self.in_flight_bytes == 0 {
+            self.ack_expected_at = now + self.round_trip();
+        }
         self.in_flight_bytes = self.in_flight_bytes.saturating_add(bytes);
-        SendMark { at: now, delivered_bytes: self.delivered_bytes }
+        SendMark { at: now, delivered_bytes: self.delivered_bytes, stalled: self.stall_time(now) }
     }
 
     pub(super) fn note_lost(&mut self, bytes: u32) {
@@ -80,17 +93,21 @@ impl LineEstimate {
     pub(super) fn note_delivered(&mut self, bytes: u32, newest: SendMark, has_more: bool, now: Time) {
         self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
         self.delivered_bytes += u64::from(bytes);
+        self.ack_expected_at = now;
 
         let bytes = self.delivered_bytes - newest.delivered_bytes;
         let elapsed =
             now.since(newest.at).max(if bytes < BURST_BYTES { GROUP_TIME } else { Duration::from_millis(1) });
-        let sample = bytes.saturating_mul(1_000_000) / elapsed.as_micros() as u64;
+        let sample = bytes.saturating_mul(1_000_000) / (elapsed + newest.stalled).as_micros() as u64;
+        let was_queued = elapsed > self.round_trip() + LONG_QUEUE;
+        // The many acknowledgements that end a stall count as one sample.
+        let may_lower = now.since(self.lowered_at) >= self.idle_rtt().unwrap_or_default();
         if sample >= self.rate {
             self.rate = sample;
-        } else if elapsed > self.round_trip() + LONG_QUEUE {
-            self.rate = u64::midpoint(self.rate, sample);
-        } else if has_more {
-            self.rate = (7 * self.rate + sample) / 8;
+        } else if may_lower && (was_queued || has_more) {
+            self.rate =
+                if was_queued { u64::midpoint(self.rate, sample) } else { (7 * self.rate + sample) / 8 };
+            self.lowered_at = now;
         }
     }
 
@@ -105,9 +122,9 @@ impl LineEstimate {
             outward.saturating_sub(self.idle_outward.measured(outward, may_expire, now)).min(queued)
         });
         self.queued_back = queued.saturating_sub(queued_outward).min(QUEUED_BACK_MAX);
-        let is_loaded = self.in_flight_bytes >= LOAD_BYTES_MIN;
+
         let is_late = queued_outward > QUEUE_DELAY_TARGET;
-        if is_loaded == is_late {
+        if self.is_loaded() == is_late {
             self.is_congested = is_late;
             self.is_measured |= is_late;
         }
@@ -161,6 +178,32 @@ impl LineEstimate {
         self.bytes_per_round_trip(ACK_TIME) + 2 * self.group_bytes()
     }
 
+    /// The bytes that may be sent beyond the window, because acknowledgements stall.
+    ///
+    /// While TCP repairs a lost packet, the remote peer gets nothing for a round trip, and then everything at once. A sender that
+    /// paused would then release its whole window in one burst, which overflows the router's buffer and causes the next loss. So the
+    /// sender keeps its pace, as TCP's fast recovery does (RFC 5681, section 3.2).
+    pub(super) fn stall_bytes(&self, now: Time) -> u32 {
+        self.bytes_in(self.stall_time(now))
+    }
+
+    /// When a stall would allow the next group.
+    pub(super) fn next_stall_step(&self, now: Time) -> Option<Time> {
+        self.bridged_stall().filter(|stall| now < stall.end).map(|stall| stall.start.max(now) + GROUP_TIME)
+    }
+
+    fn stall_time(&self, now: Time) -> Duration {
+        self.bridged_stall().map_or(Duration::ZERO, |stall| now.min(stall.end).since(stall.start))
+    }
+
+    /// The period in which the sender keeps its pace if no acknowledgement arrives. `None` where the burst would be harmless.
+    fn bridged_stall(&self) -> Option<Range<Time>> {
+        let rtt =
+            self.idle_rtt().filter(|rtt| *rtt > GROUP_TIME && self.is_measured && self.is_worth_packing())?;
+        let start = self.ack_expected_at + self.time_for(self.group_bytes().into())?;
+        Some(start..start + rtt)
+    }
+
     /// How many ids to list in one message, at most `max`.
     pub(crate) fn list_ids(&self, max: usize) -> usize {
         (self.bytes_per_round_trip(LONG_QUEUE) as usize / 32).clamp(LIST_IDS_MIN, max)
@@ -174,7 +217,20 @@ impl LineEstimate {
     }
 
     fn is_fast(&self) -> bool {
-        self.rate >= if self.is_distant() { FAST_RATE_DISTANT } else { FAST_RATE_NEAR }
+        self.rate
+            >= if self.is_distant() {
+                FAST_RATE_DISTANT
+            } else {
+                FAST_RATE_NEAR / (1 + self.other_loaded_links)
+            }
+    }
+
+    fn is_loaded(&self) -> bool {
+        self.in_flight_bytes >= LOAD_BYTES_MIN
+    }
+
+    pub(super) fn is_near_and_loaded(&self) -> bool {
+        self.is_loaded() && !self.is_distant()
     }
 
     fn is_distant(&self) -> bool {
@@ -189,5 +245,46 @@ impl LineEstimate {
     /// Whether to spend processor time on saving bytes.
     pub(crate) fn is_worth_packing(&self) -> bool {
         !self.is_fast() && (self.is_distant() || self.is_congested)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::session::tests::at;
+    use super::*;
+
+    /// A congested line that has carried 400 kB/s until second 3, and has as much in flight.
+    fn busy_line(rtt_ms: u64) -> LineEstimate {
+        let mut line = LineEstimate::default();
+        line.note_pong(at(0), None, at(rtt_ms));
+        let mark = line.note_sent(800_000, at(2_000));
+        line.note_pong(at(2_000), None, at(3_000));
+        line.note_delivered(400_000, mark, true, at(3_000));
+        line
+    }
+
+    #[test]
+    fn a_sender_on_a_long_line_keeps_its_pace_for_one_round_trip_without_acknowledgements() {
+        let line = busy_line(600);
+        assert_eq!([3_100, 3_400, 9_000].map(|ms| line.stall_bytes(at(ms))), [0, 120_000, 240_000]);
+        assert_eq!([3_400, 9_000].map(|ms| line.next_stall_step(at(ms))), [Some(at(3_500)), None]);
+        assert_eq!(busy_line(40).stall_bytes(at(3_400)), 0);
+    }
+
+    #[test]
+    fn the_acknowledgements_that_end_a_stall_lower_the_rate_once() {
+        let mut line = busy_line(600);
+        let mark = line.note_sent(0, at(3_000));
+        for _ in 0..10 {
+            line.note_delivered(10_000, mark, true, at(4_400));
+        }
+        assert!((200_000..400_000).contains(&line.rate), "{}", line.rate);
+    }
+
+    #[test]
+    fn near_links_that_together_carry_much_are_not_slow() {
+        let is_slow =
+            |rtt_ms, other_loaded_links| LineEstimate { other_loaded_links, ..busy_line(rtt_ms) }.is_slow();
+        assert_eq!([is_slow(1, 0), is_slow(1, 3), is_slow(40, 3)], [true, false, true]);
     }
 }

@@ -113,15 +113,15 @@ impl QuietLink {
         if self.has_double_turns && self.is_watch_link() { 2 } else { 1 }
     }
 
-    /// Handles a ping of the remote peer. `counts`: it counts as later than this side's last ping.
-    pub(super) fn note_ping_received(&mut self, notice: Option<PingNotice>, counts: bool) {
+    /// Handles a ping of the remote peer. `is_latest`: it counts as later than this side's last ping.
+    pub(super) fn note_ping_received(&mut self, notice: Option<PingNotice>, is_latest: bool) {
         match notice {
             Some(PingNotice::Watch) => self.is_watched = true,
             Some(PingNotice::Unwatch) => self.is_watched = false,
             Some(PingNotice::Alarm) => self.alarm = None,
             None => {}
         }
-        if counts {
+        if is_latest {
             self.count_ping(Turn::Remote, Turn::Local);
         }
     }

@@ -47,7 +47,7 @@ use super::rtt::Rtt;
 use super::window::RequestWindow;
 use crate::context::Context;
 use crate::envelope::Header;
-use crate::event::{LinkOrigin, LinkUp, TransportKind};
+use crate::event::{LinkOrigin, LinkUp, Output, TransportKind};
 use crate::failure_domain::FailureDomains;
 use crate::message::{Frame, LinkPeer, Message, Push};
 use crate::path::{LinkEnds, LinkPath};
@@ -117,7 +117,7 @@ pub(crate) struct Session {
     pub(crate) line: LineEstimate,
     pub(crate) timeouts: LinkTimeouts,
     /// What the transport was last told with `Output::SetPacking`.
-    pub(super) is_packing: bool,
+    is_packing: bool,
     pub(crate) liveness: Liveness,
     /// The sequence number of the last numbered frame that was sent.
     sent: u64,
@@ -350,6 +350,14 @@ impl Session {
     pub(super) fn receive_ack(&mut self, ack: u64, bits: u64, now: Now) -> Acknowledged {
         self.liveness.note_received(now);
         self.in_flight.acknowledge(ack, bits, &mut self.bulk, &mut self.line, self.rtt, now.time)
+    }
+
+    /// Tells the transport if the line has become worth packing for, or no longer is.
+    pub(super) fn update_packing(&mut self, ctx: &mut Context) {
+        let is_on = self.line.is_worth_packing();
+        if std::mem::replace(&mut self.is_packing, is_on) != is_on {
+            ctx.output(Output::SetPacking { link: self.link, is_on });
+        }
     }
 
     /// See [`InFlight::take_overdue`].

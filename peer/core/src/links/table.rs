@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::event::{EvidenceKind, Output, SendPriority, TransportKind};
 use crate::message::{Frame, GoodbyeReason, Message};
 use crate::timers::Timer;
-use crate::types::{LinkId, Now, PeerId, Time, TxId, WallTime};
+use crate::types::{LinkId, PeerId, Time, TxId, WallTime};
 use crate::view::Size;
 
 /// A replaced link is still read for this long, so that frames in flight are not lost.
@@ -319,9 +319,10 @@ impl Links {
     }
 
     /// Records a received frame as a sign of life. Returns what it acknowledges.
-    pub(crate) fn receive(&mut self, link: LinkId, frame: &Frame, now: Now) -> Acknowledged {
+    pub(crate) fn receive(&mut self, link: LinkId, frame: &Frame, ctx: &mut Context) -> Acknowledged {
         let Some(session) = self.sessions.get_mut(&link) else { return Acknowledged::default() };
-        let acknowledged = session.receive_ack(frame.ack, frame.ack_bits, now);
+        let acknowledged = session.receive_ack(frame.ack, frame.ack_bits, ctx.now);
+        session.update_packing(ctx);
         if acknowledged.bulk {
             self.bulk.recount(session);
         }
@@ -338,6 +339,7 @@ impl Links {
         ctx: &mut Context,
     ) {
         let now = ctx.now.time;
+        self.count_loaded_links(link);
         let Some(session) = self.sessions.get_mut(&link).filter(|_| sent <= now) else { return };
         if rtt.is_some() || session.bulk.is_probe(sent) {
             session.line.note_pong(sent, clock, now);
@@ -352,9 +354,14 @@ impl Links {
                 ctx.wake_in(timer, ANSWER_AFTER_PONG);
             }
         }
-        let is_on = session.line.is_worth_packing();
-        if std::mem::replace(&mut session.is_packing, is_on) != is_on {
-            ctx.output(Output::SetPacking { link, is_on });
+        session.update_packing(ctx);
+    }
+
+    /// Tells a near link under load how many others compete with it for this peer's processors.
+    fn count_loaded_links(&mut self, link: LinkId) {
+        if self.get(link).is_some_and(|session| session.line.is_near_and_loaded()) {
+            let loaded = self.sessions.values().filter(|session| session.line.is_near_and_loaded()).count();
+            self.sessions[&link].line.other_loaded_links = loaded as u64 - 1;
         }
     }
 
@@ -485,6 +492,7 @@ mod tests {
     use crate::message::LinkPeer;
     use crate::path::LinkPath;
     use crate::types::Address;
+    use crate::types::Now;
 
     fn open(links: &mut Links, link: u64, peer: &str, dialled: bool, incarnation: u64) {
         let up = LinkUp {

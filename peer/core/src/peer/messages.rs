@@ -16,7 +16,7 @@ use crate::{erasures, registers};
 pub(super) fn receive_frame(local: &mut Peer, link: LinkId, frame: Frame) {
     let Peer { context: ctx, links, membership, dissemination, durability, .. } = local;
     let Some(peer) = links.get(link).map(|session| session.peer.id) else { return };
-    let acknowledged = links.receive(link, &frame, ctx.now);
+    let acknowledged = links.receive(link, &frame, ctx);
     if acknowledged.bulk {
         dissemination.bulk_acknowledged(link, &mut membership.network(links, ctx));
     }

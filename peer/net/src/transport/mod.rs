@@ -145,6 +145,11 @@ impl Transport {
         }
     }
 
+    /// Notes how long work waits for the processor at present. Links pack less while it is short.
+    pub fn note_processor_wait(&self, wait: Duration) {
+        self.context.links.shared.budget.note_processor_wait(wait);
+    }
+
     /// Releases the frames that are to be packed. The driver calls this at the end of each turn, so that a burst is packed as a whole.
     pub fn flush(&self) {
         self.context.links.shared.end_turn();

@@ -221,6 +221,7 @@ impl Driver {
         if let Some(delay) = self.effects.completions.take_delay() {
             self.pressure.note_delay(delay);
             self.effects.signer.note_processor_wait(self.pressure.wait());
+            self.effects.transport.note_processor_wait(self.pressure.wait());
         }
         // While this guard lives the store starts no commit, so that the writes of this turn share one.
         let _one_group = self.effects.store.gather();

@@ -137,7 +137,7 @@ impl Server {
         while let Some((link, item)) = net.links.next_bulk(now) {
             self.load(link, item, tables, net);
         }
-        let tries_at = net.links.get(link).and_then(|session| session.bulk.tries_at());
+        let tries_at = net.links.get(link).and_then(|session| session.bulk.tries_at(&session.line, now));
         net.ctx.wake_at(Timer::Resend, tries_at.filter(|at| *at > now));
     }
 

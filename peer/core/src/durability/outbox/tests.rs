@@ -220,4 +220,6 @@ fn republishing_keeps_the_total_of_denials() {
     outbox.renewed(&id(1), Some(wall(3_000)));
     let view = outbox.views(1, &[], clocks(3_000), &context()).remove(0);
     assert_eq!((view.denied, view.denied_in_all), (0, 1));
+    outbox.retry(&id(1));
+    assert_eq!(outbox.views(1, &[], clocks(3_000), &context())[0].denied_in_all, 0);
 }

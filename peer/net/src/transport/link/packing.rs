@@ -22,14 +22,24 @@ use super::send_queue::{SendQueue, UnpackedFrame};
 const PROCESSOR_SHARE: u32 = 10;
 /// The period over which that share is averaged (guess).
 const BUDGET_PERIOD: Duration = Duration::from_secs(2);
+/// While work waits this long for the processor, packing new pushes would lower the throughput, so its time counts
+/// `SHORTAGE_FACTOR` times. Guesses: that still leaves enough for the sales of a busy till.
+const SHORTAGE_WAIT_MIN: Duration = Duration::from_micros(500);
+const SHORTAGE_FACTOR: u32 = 10;
 
 /// Limits the time that all links together spend on packing new pushes and chunks, which a peer may send to many links at once.
 #[derive(Debug)]
-pub(crate) struct PackingBudget(Mutex<RateLimit>);
+pub(crate) struct PackingBudget {
+    time: Mutex<RateLimit>,
+    is_processor_short: AtomicBool,
+}
 
 impl Default for PackingBudget {
     fn default() -> Self {
-        Self(Mutex::new(RateLimit::new(Duration::ZERO, Instant::now())))
+        Self {
+            time: Mutex::new(RateLimit::new(Duration::ZERO, Instant::now())),
+            is_processor_short: AtomicBool::new(false),
+        }
     }
 }
 
@@ -40,11 +50,16 @@ impl PackingBudget {
     }
 
     fn has_time(&self, now: Instant) -> bool {
-        self.0.lock().used(now) < BUDGET_PERIOD
+        self.time.lock().used(now) < BUDGET_PERIOD
     }
 
-    pub(crate) fn charge(&self, work: Duration, now: Instant) {
-        self.0.lock().charge(work * PROCESSOR_SHARE, now);
+    pub(crate) fn note_processor_wait(&self, wait: Duration) {
+        self.is_processor_short.store(wait >= SHORTAGE_WAIT_MIN, Ordering::Relaxed);
+    }
+
+    pub(crate) fn charge(&self, class: SendPriority, work: Duration, now: Instant) {
+        let is_costly = class == SendPriority::Push && self.is_processor_short.load(Ordering::Relaxed);
+        self.time.lock().charge(work * PROCESSOR_SHARE * if is_costly { SHORTAGE_FACTOR } else { 1 }, now);
     }
 }
 
@@ -112,7 +127,7 @@ impl LinkPacking {
             _ => encode_chunk(&first.frame, budget.has_time(start)),
         };
         if PackingBudget::applies_to(first.class, &first.frame.message) {
-            budget.charge(start.elapsed(), start);
+            budget.charge(first.class, start.elapsed(), start);
         }
         packed
     }
@@ -146,18 +161,26 @@ fn encode_chunk(frame: &Frame, may_deflate: bool) -> (v1::Frame, BodyBytes) {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_budget_allows_a_tenth_of_a_processor() {
+    /// The seconds of packing that the budget allows within 100 s.
+    fn count_allowed_seconds(class: SendPriority, processor_wait: Duration) -> u64 {
         let budget = PackingBudget::default();
+        budget.note_processor_wait(processor_wait);
         let start = Instant::now();
         let step = Duration::from_millis(1);
         let mut worked = Duration::ZERO;
         for now in (0..100_000).map(|count| start + step * count) {
             if budget.has_time(now) {
-                budget.charge(step, now);
+                budget.charge(class, step, now);
                 worked += step;
             }
         }
-        assert_eq!(worked.as_secs(), 10);
+        worked.as_secs()
+    }
+
+    #[test]
+    fn the_budget_allows_a_tenth_of_a_processor_and_less_for_new_pushes_while_that_is_short() {
+        assert_eq!(count_allowed_seconds(SendPriority::Push, Duration::ZERO), 10);
+        assert_eq!(count_allowed_seconds(SendPriority::Push, Duration::from_millis(2)), 1);
+        assert_eq!(count_allowed_seconds(SendPriority::Bulk, Duration::from_millis(2)), 10);
     }
 }

@@ -186,7 +186,11 @@ async fn beyond_the_processor_budget_only_a_backlog_is_packed() {
     let mut link = PackingLink::open([Codings::ALL; 2]).await;
     let frames = link.sign_each(1, 21);
     assert!(link.transfer(SendPriority::Bulk, &[chunk(1, 9_000)]).await[0] < 200);
-    link.shop.transport.context.links.shared.budget.charge(Duration::from_secs(3_600), Instant::now());
+    link.shop.transport.context.links.shared.budget.charge(
+        SendPriority::Bulk,
+        Duration::from_secs(3_600),
+        Instant::now(),
+    );
     assert!(link.transfer(SendPriority::Bulk, &[chunk(1, 9_000)]).await[0] > 9_000);
     assert_eq!(link.transfer(SendPriority::Push, &frames).await, [frame_len(&frames[0])]);
     assert!(link.transfer(SendPriority::Bulk, &frames).await[0] < 1_000);
