@@ -1,4 +1,4 @@
-# Three peers with a private register, backed up to a bucket every minute (docs/operating/backup-kubernetes.md).
+# Three peers with a private register, backed up to a bucket every minute (docs/operating/backup.md).
 #
 #   kubectl create secret generic bucket --from-literal AWS_ACCESS_KEY_ID=... --from-literal AWS_SECRET_ACCESS_KEY=...
 #   sorcha-peer backup key > backup.key        # keep a copy outside the cluster

@@ -1,4 +1,5 @@
-# Teaches Argo CD the health of a SorchaPeerNetwork. This file is a patch for the ConfigMap argocd-cm: see docs/operating/gitops.md.
+# Teaches Argo CD the health of a SorchaPeerNetwork. This file is a patch for the ConfigMap argocd-cm.
+# See docs/operating/install-operator.md#deploy-with-flux-or-argo-cd.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -15,7 +15,8 @@ spec:
   - expression: "!variables.dropsFields"
     message: >-
       This CRD is older than the installed one, and would delete fields from your networks. To go back, run helm upgrade with the
-      earlier chart, which keeps the installed CRD. With other tools, set crds.install=false. See docs/operating/rollback.md.
+      earlier chart, which keeps the installed CRD. With other tools, set crds.install=false.
+      See docs/operating/install-operator.md#roll-back-the-operator.
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

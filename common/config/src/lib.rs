@@ -23,7 +23,7 @@ pub use problem::{Origin, Problem, Problems};
 pub use reference::{bridge_reference_markdown, reference_markdown};
 use sorcha_settings::{PEER, Program};
 
-/// Name of the file beside the configuration file that lists bans and revocations (docs/operating/access.md).
+/// Name of the file beside the configuration file that lists bans and revocations (docs/operating/remove-access.md).
 pub const DENIED_FILE: &str = "denied";
 /// Name of the file beside the configuration file that lists the addresses of partners (docs/operating/partners.md).
 pub const PARTNERS_FILE: &str = "partners";

@@ -21,7 +21,7 @@ use crate::{PemError, certificate, certificates_from_pem, constraints, names};
 
 /// Validity of a leaf certificate (docs/operating/certificates.md).
 pub const LEAF_VALIDITY: SignedDuration = SignedDuration::from_hours(30 * 24);
-/// Default validity of a root: ten years (a guess; roots are replaced in stages, see docs/operating/replace-ca.md).
+/// Default validity of a root: ten years (a guess; roots are replaced in stages, see docs/operating/certificates.md).
 pub const ROOT_VALIDITY: SignedDuration = SignedDuration::from_hours(10 * 365 * 24);
 /// The validity of a certificate begins this long before it is issued, for clocks that are behind.
 pub const BACKDATED: SignedDuration = SignedDuration::from_mins(5);

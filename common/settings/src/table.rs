@@ -224,7 +224,7 @@ pub const SETTINGS: &[SettingDefinition] = &[
         "Directory with the peer's certificate (`tls.crt`), its key (`tls.key`) and the root certificates that it trusts \
          (`ca.crt`), all in PEM format. If `tls.crt` and `tls.key` are both missing, the peer reads `<name>.crt` and \
          `<name>.key`. The peer reloads changed files within 2 seconds. Bans and revocations are kept separately, in the file \
-         `denied` next to the configuration file, which the peer also reloads (docs/operating/access.md).",
+         `denied` next to the configuration file, which the peer also reloads (docs/operating/remove-access.md).",
     ),
     of_file(
         "tls.enrolment",

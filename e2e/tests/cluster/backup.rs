@@ -1,5 +1,5 @@
 //! A network is backed up to a real S3 server and deleted with its namespace and volumes. The commands of
-//! docs/operating/backup-kubernetes.md then restore it under a new certificate authority.
+//! docs/operating/backup.md then restore it under a new certificate authority.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -130,7 +130,7 @@ fn restore(network: &ClusterNetwork, server: &S3Server, lost: &Lost) -> anyhow::
     spec["backup"]["restore"] = json!({});
     network.apply(&spec)?;
     network.await_ready()?;
-    let printed = follow_guide(network, "Restore", &lost.fingerprint)?;
+    let printed = follow_guide(network, "Restore on Kubernetes", &lost.fingerprint)?;
     let fingerprint = lost.fingerprint.replace(':', "").to_lowercase();
     ensure!(printed.contains(&fingerprint), "the status does not name the root {fingerprint}:\n{printed}");
     await_condition(network, "RegistersDeclared", "True", Some("AllDeclared"))?;
@@ -211,7 +211,7 @@ pub(crate) fn follow_guide(
     section: &str,
     fingerprint: &str,
 ) -> anyhow::Result<String> {
-    let page = std::fs::read_to_string(clone("docs/operating/backup-kubernetes.md"))?;
+    let page = std::fs::read_to_string(clone("docs/operating/backup.md"))?;
     let section =
         page.split("\n## ").find(|it| it.starts_with(section)).context("the guide has the section")?;
     let commands = section.lines().filter(|line| line.starts_with("    "));

@@ -157,7 +157,7 @@ fn lose_and_restore(
     spec["backup"]["restore"] = json!({});
     network.apply(&spec)?;
     network.await_ready()?;
-    follow_guide(network, "Restore", fingerprint)?;
+    follow_guide(network, "Restore on Kubernetes", fingerprint)?;
     for peer in network.peers(2) {
         await_exactly(network, &peer, &acknowledged)?;
     }

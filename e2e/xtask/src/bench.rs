@@ -1,8 +1,8 @@
 //! `cargo xtask bench`: the table of named benchmarks, and the code that starts one. Each prints its results with the conditions they were
 //! taken under; with `--check` a missed limit fails the command.
 //!
-//! The measuring is done by other programs, see `Kind`. Limits come from docs/internals/benchmarks.md and are only ever tightened; those of
-//! the simulator are in its scenario files.
+//! The measuring is done by other programs, see `Kind`. Limits are only ever tightened; those of the simulator
+//! are in its scenario files.
 
 mod instructions;
 mod jetstream;

@@ -56,11 +56,17 @@ fn resolve(page: &Path, relative: &str) -> PathBuf {
 }
 
 /// The anchors that GitHub and mdBook give to the headings of a page. A repeated heading gets `-1`, `-2` and so on.
+/// Explicit anchors, written as `<a id="name">`, are included.
 pub(crate) fn find_anchors(page: &str) -> BTreeSet<String> {
     let (mut anchors, mut is_code) = (BTreeSet::new(), false);
     for line in page.lines() {
         is_code ^= line.starts_with("```");
-        if is_code || !line.starts_with('#') {
+        if is_code {
+            continue;
+        }
+        let tags = line.split("<a id=\"").skip(1).filter_map(|rest| rest.split_once('"'));
+        anchors.extend(tags.map(|(id, _)| id.to_owned()));
+        if !line.starts_with('#') {
             continue;
         }
         let mut name = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
@@ -92,5 +98,11 @@ mod tests {
     fn anchors_come_from_headings_outside_code() {
         let page = "# A peer's `store_bytes`?\n```sh\n# comment\n```\n## Limits\n### Limits\n";
         assert_eq!(Vec::from_iter(find_anchors(page)), ["a-peers-store_bytes", "limits", "limits-1"]);
+    }
+
+    #[test]
+    fn explicit_anchors_count_outside_code() {
+        let page = "<a id=\"one\"></a>One, <a id=\"two\"></a>two\n```\n<a id=\"code\"></a>\n```\n";
+        assert_eq!(Vec::from_iter(find_anchors(page)), ["one", "two"]);
     }
 }

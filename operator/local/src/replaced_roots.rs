@@ -61,7 +61,7 @@ pub(super) fn update(
                 kept.push(old.clone());
                 warnings.push(format!(
                     "{} has a new root. Its former root is kept as a retired root in {}, so that its earlier transactions stay valid \
-                     (docs/operating/lost-site.md).",
+                     (docs/operating/restore.md#a-site-is-lost).",
                     old.trust_domain,
                     file.display()
                 ));

@@ -20,7 +20,7 @@ pub enum Subject {
 /// The authority that issued the ban.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum BannedBy {
-    /// The peer itself, based on evidence (docs/operating/access.md). Temporary.
+    /// The peer itself, based on evidence (docs/operating/remove-access.md). Temporary.
     Evidence,
     /// A user, by command line, API or dashboard.
     Person,

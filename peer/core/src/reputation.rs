@@ -26,7 +26,7 @@ const BAN_HISTORY_TTL: Duration = Duration::from_secs(48 * 3600);
 /// Maximum number of scored peers; beyond it the lowest score is dropped. Guess: the number of certificates that one attacker holds.
 const SCORED_MAX: usize = 1024;
 
-/// Points that one piece of evidence costs: what an honest peer never does costs most. Documented in docs/operating/access.md.
+/// Points that one piece of evidence costs: what an honest peer never does costs most. Documented in docs/operating/remove-access.md.
 pub(crate) const fn points(kind: EvidenceKind) -> f64 {
     match kind {
         EvidenceKind::BadSignature => 40.0,

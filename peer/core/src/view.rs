@@ -311,7 +311,7 @@ pub struct PeerView {
     pub last_seen: Option<WallTime>,
     /// What the last dial failed with, since the last link.
     pub last_error: Option<String>,
-    /// Penalty points: from 50 on it is graylisted, at 100 it is banned temporarily (docs/operating/access.md).
+    /// Penalty points: from 50 on it is graylisted, at 100 it is banned temporarily (docs/operating/remove-access.md).
     pub points: u32,
     pub is_banned: bool,
 }

@@ -1,7 +1,5 @@
 //! The codes and their runbooks agree.
 
-use std::collections::BTreeMap;
-
 use sorcha_problems::Code;
 use sorcha_problems::wording::count;
 
@@ -9,20 +7,25 @@ const RUNBOOKS: &str = include_str!("../../../../docs/runbooks.md");
 
 #[test]
 fn every_code_has_a_runbook_that_says_when_it_appears() {
-    let sections = RUNBOOKS.split("\n### ").skip(1).filter_map(|section| section.split_once('\n'));
-    // The names of alerts start with "Sorcha".
-    let mut runbooks: BTreeMap<&str, &str> =
-        sections.filter(|(name, _)| !name.starts_with("Sorcha")).collect();
+    let tags = RUNBOOKS.split("<a id=\"").skip(1).filter_map(|rest| rest.split_once('"'));
+    // The anchors of alerts start with "sorcha".
+    let mut anchors: Vec<&str> = tags.map(|(id, _)| id).filter(|id| !id.starts_with("sorcha")).collect();
     for code in Code::ALL {
-        let runbook = runbooks.remove(code.as_str()).unwrap_or_else(|| panic!("{code} has no runbook"));
+        let anchor = code.as_str().to_lowercase();
+        let mark = format!("<a id=\"{anchor}\"></a>`{code}`");
+        assert_eq!(RUNBOOKS.matches(mark.as_str()).count(), 1, "{code} needs exactly one runbook");
+        let mut sections = RUNBOOKS.split("\n### ").skip(1);
+        let runbook = sections.find(|section| section.contains(mark.as_str())).unwrap_or_default();
         let appears = match code.appears_after().as_secs() {
-            0 => "**Appears** at once".to_owned(),
-            seconds @ 1..60 => format!("**Appears** after {}", count(seconds, "second")),
-            seconds => format!("**Appears** after {}", count(seconds / 60, "minute")),
+            0 => format!("{mark} appears at once"),
+            seconds @ 1..60 => format!("{mark} appears after {}", count(seconds, "second")),
+            seconds => format!("{mark} appears after {}", count(seconds / 60, "minute")),
         };
-        for part in ["**Meaning**", appears.as_str(), "**Fix**"] {
-            assert!(runbook.contains(part), "the runbook of {code} lacks '{part}'");
-        }
+        assert!(runbook.contains(appears.as_str()), "the runbook of {code} lacks '{appears}'");
+        let (meaning, fix) = runbook.split_once("**Fix**").unwrap_or_default();
+        assert!(!fix.trim().is_empty(), "the runbook of {code} lacks '**Fix**'");
+        assert!(meaning.trim().contains('\n'), "the runbook of {code} explains nothing before its fix");
+        anchors.retain(|id| *id != anchor);
     }
-    assert!(runbooks.is_empty(), "runbooks without a code: {:?}", runbooks.keys());
+    assert!(anchors.is_empty(), "runbooks without a code: {anchors:?}");
 }

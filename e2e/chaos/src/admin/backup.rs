@@ -55,7 +55,7 @@ fn is_expected_refusal(refusal: &Value, entries: &[Entry]) -> bool {
     match text(&refusal["cause"]) {
         // The peer or the publisher has lost a role.
         "register" | "writer" => true,
-        // The backed-up peer keeps what it accepted before it learned of a removal (docs/operating/members.md).
+        // The backed-up peer keeps what it accepted before it learned of a removal (docs/operating/machines.md).
         "untrusted" => text(&refusal["reason"]).contains("after it or its issuer was removed"),
         // Ordinary expiry is no refusal. A run never changes a retention, so only a clock that was ahead expires anything early.
         "retention" => entries.iter().any(|entry| {

@@ -167,7 +167,7 @@ fn check_crashes(facts: &Facts, verdict: &mut Verdict) {
         let recently = Period::at(*at_ms).with_lead(NOTICE_MS);
         match facts.peers.get(name.as_str()) {
             Some(peer) if peer.ran_release(recently) => verdict.excuse(RELEASED),
-            // A peer refuses to start if it cannot read its store (docs/operating/damaged-disk.md).
+            // A peer refuses to start if it cannot read its store (docs/runbooks.md#a-disk-is-damaged).
             Some(peer) if peer.had(Impairment::ReadErrors, recently) && !output.contains("panicked") => {
                 verdict.excuse("the store was unreadable");
             }

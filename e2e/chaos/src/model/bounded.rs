@@ -11,7 +11,7 @@ use crate::journal::{Entry, Event, Role};
 const MIB: u64 = 1 << 20;
 /// A new process fills its caches and its retention first (a guess).
 const WARM_UP_MS: u64 = 120_000;
-/// The first and the last window of a process are compared. A small store compacts about once a minute (docs/operating/storage.md).
+/// The first and the last window of a process are compared. A small store compacts about once a minute (docs/operating/production.md).
 const WINDOW_MS: u64 = 60_000;
 /// How long a peer may take to remove an expired transaction (a guess).
 const REMOVAL_MS: u64 = 30_000;

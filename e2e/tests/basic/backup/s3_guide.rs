@@ -14,7 +14,7 @@ use sorcha_e2e::worker::Worker;
 use crate::backup::harness::{History, MARKER, ORDERS, SOON, create_orders, erase_and_wait, lose_disks};
 use crate::backup::location::{BUCKET, Location};
 
-const GUIDE: &str = include_str!("../../../../docs/operating/backup-s3.md");
+const GUIDE: &str = include_str!("../../../../docs/operating/backup.md");
 
 fn read_section(heading: &str) -> anyhow::Result<&'static str> {
     GUIDE

@@ -1,6 +1,6 @@
 //! What registers cost: disk and traffic of a partial peer, memory for many registers, and the rate of a private one.
 //!
-//! Small and with loose limits by default; with `SORCHA_MEASURE=1` at full size against the targets (docs/internals/benchmarks.md).
+//! Small and with loose limits by default; with `SORCHA_MEASURE=1` at full size against the targets.
 
 use std::time::{Duration, Instant};
 

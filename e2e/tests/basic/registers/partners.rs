@@ -1,4 +1,4 @@
-//! Several firms in one network: naming their peers, renewing certificates, and a firm that leaves (docs/operating/partner-leaves.md).
+//! Several firms in one network: naming their peers, renewing certificates, and a firm that leaves (docs/operating/partners.md).
 
 use std::fs;
 

@@ -42,7 +42,10 @@ pub(super) fn the_authority_is_ten_years_old(scenario: &mut Scenario<'_>) -> any
     let berlin = scenario.start(berlin.by(&clock.program))?;
     let problem = scenario.await_problem(&berlin, "AuthorityEnds", "solo.test")?;
 
-    ensure_says(&problem.step, "Replace it, as docs/operating/replace-ca.md describes")?;
+    ensure_says(
+        &problem.step,
+        "Replace it, as docs/operating/certificates.md#replace-a-certificate-authority describes",
+    )?;
     run(&berlin, "sorcha-peer cert create-ca --trust-domain solo.test --out new-ca")?;
     run(&berlin, &format!("{issue} --ca new-ca"))?;
     scenario.await_cure(&berlin, &problem)

@@ -13,9 +13,10 @@ const TESTS: &str = "e2e/fixtures/monitoring/alerts.test.yaml";
 #[test]
 fn every_alert_has_a_severity_a_description_and_a_runbook() -> anyhow::Result<()> {
     let runbooks = read("docs/runbooks.md")?;
-    let headings = runbooks.lines().filter_map(|line| line.strip_prefix("### "));
-    // The tests of sorcha-problems check the other sections against the problem codes.
-    let sections: Vec<&str> = headings.filter(|heading| heading.starts_with("Sorcha")).collect();
+    ensure!(runbooks.contains("alert ends with its cause"), "the runbooks do not say when alerts resolve");
+    let tags = runbooks.split("<a id=\"").skip(1).filter_map(|rest| rest.split_once('"'));
+    // The tests of sorcha-problems check the other anchors against the problem codes.
+    let mut anchors: Vec<&str> = tags.map(|(id, _)| id).filter(|id| id.starts_with("sorcha")).collect();
     let mut rules = rules()?;
     rules.retain(|rule| rule["record"].is_null());
     for rule in &rules {
@@ -26,21 +27,19 @@ fn every_alert_has_a_severity_a_description_and_a_runbook() -> anyhow::Result<()
             let annotation = rule["annotations"][text].as_str().unwrap_or_default();
             ensure!(annotation.ends_with('.'), "{name}: its {text} is no sentence: {annotation}");
         }
-        let url = format!("docs/runbooks.md#{}", name.to_lowercase());
+        let anchor = name.to_lowercase();
+        let url = format!("docs/runbooks.md#{anchor}");
         ensure!(rule["annotations"]["runbook_url"] == *url, "{name}: its runbook is {url}");
-        let section = runbooks
-            .split(&format!("\n### {name}\n"))
-            .nth(1)
-            .with_context(|| format!("no section {name}"))?;
-        let section = section.split("\n### ").next().unwrap_or_default();
-        for part in ["**Meaning**", "**Diagnosis**", "**Resolves when**"] {
-            ensure!(section.contains(part), "the runbook of {name} has no {part}");
-        }
-        ensure!(section.contains("**Fix**"), "{name}: what is to be done?");
+        let mark = format!("<a id=\"{anchor}\"></a>`{name}`");
+        ensure!(runbooks.matches(mark.as_str()).count() == 1, "{name} needs exactly one runbook");
+        let mut sections = runbooks.split("\n### ").skip(1);
+        let section = sections.find(|section| section.contains(mark.as_str())).unwrap_or_default();
+        let (meaning, fix) = section.split_once("**Fix**").unwrap_or_default();
+        ensure!(!fix.trim().is_empty(), "{name}: what is to be done?");
+        ensure!(meaning.trim().contains('\n'), "the runbook of {name} explains nothing before its fix");
+        anchors.retain(|id| *id != anchor);
     }
-    let alerts: Vec<&str> = rules.iter().filter_map(|rule| rule["alert"].as_str()).collect();
-    let left: Vec<&&str> = sections.iter().filter(|section| !alerts.contains(section)).collect();
-    ensure!(left.is_empty(), "runbooks of alerts that are gone: {left:?}");
+    ensure!(anchors.is_empty(), "runbooks of alerts that are gone: {anchors:?}");
     Ok(())
 }
 

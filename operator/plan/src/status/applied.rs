@@ -69,7 +69,7 @@ pub(super) fn report_lost_fields(observed: &ObservedNetwork) -> Option<Finding> 
     }
     let message = format!(
         "The manifest has lost {}, probably because a rollback installed an older CRD. Install the chart of this operator's version, \
-         and apply the manifest again (docs/operating/rollback.md).",
+         and apply the manifest again (docs/operating/install-operator.md#if-a-manifest-has-lost-fields).",
         observed.lost_fields.join(", ")
     );
     Some(Finding::new(FindingKind::Degraded, "FieldsLost", message))

@@ -232,7 +232,7 @@ fn find_quarantined(
     let message = format!(
         "Transactions are quarantined at {}, because this network does not trust the authority that they were signed \
          under: {} has quarantined transactions from {origin}. If it is the network's former authority, add its root to \
-         retiredRoots of this network's own entry in spec.partners (docs/operating/lost-site.md). `sorcha-peer \
+         retiredRoots of this network's own entry in spec.partners (docs/operating/restore.md#a-site-is-lost). `sorcha-peer \
          quarantine` lists them.",
         count_peers(keeping.len()),
         first.name
@@ -254,7 +254,7 @@ fn find_quarantined_of_partners(network: &Validated, members: &Members<'_>) -> O
     let message = format!(
         "Transactions of {domain} are quarantined, probably because it has replaced its certificate authority: add what `kubectl sorcha \
          partner show` prints there. If that changes nothing, they are signed under a former root: add that root to retiredRoots of its \
-         entry in spec.partners (docs/operating/lost-site.md). `sorcha-peer quarantine` lists them with the reason."
+         entry in spec.partners (docs/operating/restore.md#a-site-is-lost). `sorcha-peer quarantine` lists them with the reason."
     );
     Some(trouble("PartnerQuarantined", message).with_subject(domain))
 }

@@ -9,8 +9,9 @@ use sorcha_problems::{Problem, Severity};
 use super::agreement::Agreement;
 use crate::network::messages::{Cause, Fork};
 
-const RESTORE_PAGE: &str = "docs/operating/bridge-restore.md";
 const PROBLEMS_PAGE: &str = "docs/operating/bridge-problems.md";
+const FORK_SECTION: &str = "docs/operating/bridge-problems.md#the-register-has-forked";
+const TWO_HOMES_SECTION: &str = "docs/operating/bridge-problems.md#the-register-has-two-homes";
 const ROUTES_SECTION: &str = "docs/guides/sorcha.md#send-every-submission-to-the-bridge";
 
 /// A problem, and what is wrong as the fields `error` and `warnings` of the register's status say it.
@@ -109,7 +110,7 @@ fn describe_fork(fork: Fork, cause: Cause, other_side: &str) -> String {
 /// At a home that differs from `other_side`, and may be at fault itself.
 pub(super) fn home_forked(id: &str, fork: Fork, cause: Cause, other_side: &str) -> Finding {
     Finding::new("RegisterForked", Severity::Error, id, describe_fork(fork, cause, other_side)).with_save(
-        format!("Save the dockets on both sides, and then choose a side as {RESTORE_PAGE} says:"),
+        format!("Save the dockets on both sides, and then choose a side as {FORK_SECTION} says:"),
         id,
     )
 }
@@ -211,7 +212,7 @@ pub(super) fn two_homes(
             "{claim} remove the register from the settings `share` and `registers`, add {id}={rival} to `subscribe`, and restart the bridge."
         )),
         Succession::Unknown => finding.with_step(format!(
-            "Decide which home stays, and run `sorcha-bridge subscribe {id} --from HOME` at the other: see {RESTORE_PAGE}."
+            "Decide which home stays, and run `sorcha-bridge subscribe {id} --from HOME` at the other: see {TWO_HOMES_SECTION}."
         )),
     }
 }

@@ -65,14 +65,16 @@ impl<'a> OrderCase<'a> {
             && (peer.lost_write(stored_ms, period) || !facts.had_role(peer, order, Role::Member, period))
     }
 
-    /// Force voids only the copies of members that have not reported, and those members list them (docs/operating/register-removal.md).
+    /// Force voids only the copies of members that have not reported, and those members list them
+    /// (docs/runbooks.md#a-member-never-returns).
     pub(super) fn is_void_at(&self, peer: &PeerFacts) -> bool {
         let Self { facts, calm, order, life, .. } = *self;
         facts.was_passed_over(peer, order, life.to_ms)
             && (calm.listed(peer.name, order) == Some(Listed::Void) || peer.ran_release(calm.period))
     }
 
-    /// A removed writer cannot pass on its own transactions, so its copy does not count (docs/operating/register-removal.md).
+    /// A removed writer cannot pass on its own transactions, so its copy does not count
+    /// (docs/runbooks.md#transactions-of-a-removed-writer-are-missing).
     pub(super) fn is_former_writer(&self, peer: &PeerFacts, period: Period) -> bool {
         self.order.submission.peers.contains(peer.name)
             && !self.facts.had_role(peer, self.order, Role::Writer, period)

@@ -116,7 +116,8 @@ fn authority_ends(facts: &Facts) -> Option<Problem> {
     } else {
         (
             AUTHORITY_WARNING_MS,
-            "Replace it, as docs/operating/replace-ca.md describes.".to_owned(),
+            "Replace it, as docs/operating/certificates.md#replace-a-certificate-authority describes."
+                .to_owned(),
             String::new(),
         )
     };

@@ -76,7 +76,7 @@ fn damaged(facts: &Facts) -> Option<Problem> {
         let start = format!("{name} has trouble with the files of its store");
         (
             explain(facts, &start, &status.disk_warning, "files"),
-            "Correct that. Read docs/operating/damaged-disk.md before you restart the peer.",
+            "Correct that. Read docs/runbooks.md#a-disk-is-damaged before you restart the peer.",
         )
     } else if status.damaged > 0 {
         (

@@ -224,7 +224,7 @@ impl Gauges {
             reach: registry.gauges(
                 "reach",
                 "Whether other peers can connect to this peer. `reach` is `reachable`, `unreachable` or `unknown`. The series \
-                 for the current value is 1, and the others are 0 (docs/operating/nat.md).",
+                 for the current value is 1, and the others are 0 (docs/operating/connectivity.md).",
                 &["reach"],
             ),
             cursor_behind: registry.gauges(

@@ -155,7 +155,7 @@ impl Default for Metrics {
             ),
             evidence: registry.counters(
                 "evidence_total",
-                "Protocol violations by other peers, which can lead to an automatic ban (docs/operating/access.md).",
+                "Protocol violations by other peers, which can lead to an automatic ban (docs/operating/remove-access.md).",
                 &["kind"],
             ),
             bans: registry.counters(
