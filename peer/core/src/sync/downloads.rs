@@ -45,8 +45,7 @@ impl Downloads {
             if side.is_download() || round.is_exchanging || round.is_sweep || round.is_deferred {
                 continue;
             }
-            let wants_pages = round.is_truncated
-                && round.asked > STRAGGLERS_MAX
+            let wants_pages = round.has_begun_backlog()
                 && links.get(link).is_some_and(|session| session.capabilities.sends_pages);
             let is_arriving = round.received > round.pushed;
             if wants_pages && is_arriving || round.has_worked_long() && !round.waiting.is_empty() {
@@ -60,14 +59,7 @@ impl Downloads {
                 self.interrupted
                     .retain(|origin, _| download.series.iter().all(|(arriving, _)| arriving != origin));
                 if wants_pages {
-                    // On a new link, so many missing transactions cannot be pushes on their way, however young they are.
-                    if links
-                        .get(link)
-                        .is_some_and(|session| ctx.now.time.since(session.since.time) < NEW_LINK_AGE)
-                    {
-                        download.backlog = download.missing_from.map(|from| from.register..=from.register);
-                    }
-                    self.list_held(link, download, links, ctx);
+                    self.begin_pages(link, download, links, ctx);
                 }
             }
         }
@@ -75,6 +67,36 @@ impl Downloads {
             let is_wasteful = download.wasted > download.received / 4 + 2 * STRAGGLERS_MAX as u64;
             download.is_abandoned |= is_wasteful || ctx.store.fault.is_some();
         }
+    }
+
+    /// Saves the backlog that an answered round has found, before the remote peer's next round replaces that one. On a long line, the
+    /// next opening overtakes the first transactions.
+    pub(super) fn continue_answered(
+        &mut self,
+        link: LinkId,
+        schedule: &mut Schedule,
+        links: &Links,
+        ctx: &mut Context,
+    ) {
+        let Some((round, session)) = schedule.get(link, Side::Answer).zip(links.get(link)) else { return };
+        if !round.awaits_backlog() || !session.capabilities.sends_pages {
+            return;
+        }
+        // Until a transaction has arrived, any other download may be bringing the same backlog.
+        let wants_pages = !sources::overlaps_download(schedule, round);
+        if let Some(download) = schedule.begin_download(link, Side::Answer, ctx.now.time)
+            && wants_pages
+        {
+            self.begin_pages(link, download, links, ctx);
+        }
+    }
+
+    fn begin_pages(&mut self, link: LinkId, download: &mut Round, links: &Links, ctx: &mut Context) {
+        // On a new link, so many missing transactions cannot be pushes on their way, however young they are.
+        if links.get(link).is_some_and(|session| ctx.now.time.since(session.since.time) < NEW_LINK_AGE) {
+            download.backlog = download.missing_from.map(|from| from.register..=from.register);
+        }
+        self.list_held(link, download, links, ctx);
     }
 
     /// Asks the store what the next page can leave out.

@@ -204,7 +204,8 @@ impl Reconciliation {
             } else if round.is_truncated {
                 sources::review(&mut self.schedule, link, &round, links, now);
             }
-            let may_sweep = !sources::overlaps_download(&self.schedule, &round);
+            let may_sweep = !sources::overlaps_download(&self.schedule, &round)
+                && !sources::expects_download(&self.schedule, link, &round);
             let has_settled =
                 side == Side::Own && self.sweeps.round_ended(&mut round, may_sweep, transactions, ctx);
             if has_settled || round.has_brought_many() || round.has_worked_long() {
@@ -450,13 +451,14 @@ impl Reconciliation {
     }
 
     /// Starts to answer a round that the remote peer has opened. Returns `false` if there is no room, or nothing to compare.
-    fn start_answering(&mut self, link: LinkId, opening: &Sync, links: &Links, ctx: &Context) -> bool {
+    fn start_answering(&mut self, link: LinkId, opening: &Sync, links: &Links, ctx: &mut Context) -> bool {
         let Some(session) = links.get(link) else { return false };
         let compared = scope::of(session, opening.scope == Scope::Private, ctx);
         let Some(compared) = compared.filter(|(scope, _)| *scope == opening.scope) else { return false };
         if sources::is_paused(&self.schedule, session, opening.scope == Scope::Private, ctx.now.time) {
             return false;
         }
+        self.downloads.continue_answered(link, &mut self.schedule, links, ctx);
         let is_started =
             self.schedule.start(link, Side::Answer, session.peer.id, opening.round, ctx.now.time);
         if let Some(round) = self.schedule.get_mut(link, Side::Answer).filter(|_| is_started) {

@@ -165,6 +165,16 @@ impl Round {
         self.sweep_result.unwrap_or(self.is_complete() && self.waiting.is_empty() && !self.unsettled)
     }
 
+    /// Whether it has requested many transactions, and more are missing.
+    pub(super) fn has_begun_backlog(&self) -> bool {
+        self.is_truncated && self.asked > STRAGGLERS_MAX
+    }
+
+    /// Whether it only waits for the start of a backlog to arrive.
+    pub(super) fn awaits_backlog(&self) -> bool {
+        self.has_begun_backlog() && !self.is_exchanging && !self.is_deferred && !self.waiting.is_empty()
+    }
+
     /// Whether the round has brought many transactions that no push has brought.
     pub(super) fn has_brought_many(&self) -> bool {
         self.received > self.pushed + STRAGGLERS_MAX as u64
