@@ -5,6 +5,12 @@
 groups:
 - name: sorcha-peers
   rules:
+  # The codes of which a peer has only muted problems. The metric names no subject, so one unmuted problem keeps the code's alerts on.
+  - record: sorcha:peer_problems_muted
+    expr: |
+      sum by (job, instance, code) (
+        sorcha_peer_problems{muted="true"} > 0 unless on (job, instance, code) sorcha_peer_problems{muted="false"} > 0
+      ) * on (job, instance) group_left (network) sorcha_peer_info
   - alert: SorchaPeerDown
     expr: |
       (up == 0) * on (job, instance) group_left (network)
@@ -18,7 +24,9 @@ groups:
         answered Prometheus for 5 minutes.
       runbook_url: docs/runbooks.md#sorchapeerdown
   - alert: SorchaPeerStuck
-    expr: (sorcha_peer_driver_up == 0) * on (job, instance) group_left (network, name) sorcha_peer_info
+    expr: |
+      (sorcha_peer_driver_up == 0) * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="PeerStuck"}
     for: 2m
     labels: {severity: critical}
     annotations:
@@ -36,7 +44,9 @@ groups:
         Peer {{ $labels.name }} of network {{ $labels.network }} has started {{ $value }} times within 30 minutes.
       runbook_url: docs/runbooks.md#sorchapeerrestarts
   - alert: SorchaPeerNoLinks
-    expr: (sorcha_peer_state{state="offline"} == 1) * on (job, instance) group_left (network, name) sorcha_peer_info
+    expr: |
+      (sorcha_peer_state{state="offline"} == 1) * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code=~"NoLinks|PeerRemoved|CertificateInvalid"}
     for: 2m
     labels: {severity: critical}
     annotations:
@@ -49,6 +59,7 @@ groups:
     expr: |
       (sorcha_peer_peers_linked and on (job, instance) sorcha_peer_state{state="degraded"} == 1)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="FewLinks"}
     for: 30m
     labels: {severity: warning}
     annotations:
@@ -57,7 +68,9 @@ groups:
         Peer {{ $labels.name }} of network {{ $labels.network }} has had too few links for 30 minutes. It now has {{ $value }}.
       runbook_url: docs/runbooks.md#sorchapeerfewlinks
   - alert: SorchaPeerIdentityShared
-    expr: (sorcha_peer_identity_shared == 1) * on (job, instance) group_left (network, name) sorcha_peer_info
+    expr: |
+      (sorcha_peer_identity_shared == 1) * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="DuplicateIdentity"}
     for: 1m
     labels: {severity: critical}
     annotations:
@@ -69,6 +82,7 @@ groups:
     expr: |
       (sorcha_peer_outbox_oldest_age_seconds > 900 and on (job, instance) sorcha_peer_peers_known > 0)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="TransactionsNotDelivered"}
     for: 1m
     labels: {severity: critical}
     annotations:
@@ -93,6 +107,7 @@ groups:
     expr: |
       (sum by (job, instance) (rate(sorcha_peer_transactions_refused_total{reason=~"busy|store|unsigned"}[5m])) * 60 > 0)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code=~"PeerOverloaded|StoreRefuses"}
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -101,7 +116,9 @@ groups:
         Peer {{ $labels.name }} of network {{ $labels.network }} refuses {{ printf "%.1f" $value }} valid submissions per minute.
       runbook_url: docs/runbooks.md#sorchapeerrefusessubmissions
   - alert: SorchaPeerQuarantine
-    expr: (sorcha_peer_quarantine_transactions > 0) * on (job, instance) group_left (network, name) sorcha_peer_info
+    expr: |
+      (sorcha_peer_quarantine_transactions > 0) * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="TransactionsQuarantined"}
     for: 30m
     labels: {severity: warning}
     annotations:
@@ -111,7 +128,9 @@ groups:
         signer. Transactions affected: {{ $value }}.
       runbook_url: docs/runbooks.md#sorchapeerquarantine
   - alert: SorchaPeerStoreRefuses
-    expr: (sorcha_peer_store_writable == 0) * on (job, instance) group_left (network, name) sorcha_peer_info
+    expr: |
+      (sorcha_peer_store_writable == 0) * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="StoreRefuses"}
     for: 1m
     labels: {severity: critical}
     annotations:
@@ -123,6 +142,7 @@ groups:
     expr: |
       (sorcha_peer_store_device_free_bytes / sorcha_peer_store_device_size_bytes < 0.1)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="DiskNearlyFull"}
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -159,6 +179,7 @@ groups:
       (sorcha_peer_certificate_expiry_timestamp_seconds - time()
           < 0.25 * (sorcha_peer_certificate_expiry_timestamp_seconds - sorcha_peer_certificate_begin_timestamp_seconds))
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="CertificateEnds"}
     for: 1h
     labels: {severity: warning}
     annotations:
@@ -172,6 +193,7 @@ groups:
       (sorcha_peer_certificate_expiry_timestamp_seconds - time()
           < 0.05 * (sorcha_peer_certificate_expiry_timestamp_seconds - sorcha_peer_certificate_begin_timestamp_seconds))
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code=~"CertificateEnds|CertificateInvalid"}
     labels: {severity: critical}
     annotations:
       summary: A peer will lose all its links because its certificate is expiring.
@@ -183,6 +205,7 @@ groups:
     expr: |
       min by (network, member) (
         sorcha_peer_member_away_seconds * on (job, instance) group_left (network) sorcha_peer_info) > 86400
+        unless on (network) sorcha:peer_problems_muted{code="PeerAway"}
     labels: {severity: warning}
     annotations:
       summary: A peer has been unreachable for a day.
@@ -194,6 +217,7 @@ groups:
       (min_over_time(sorcha_peer_cursor_behind_transactions[15m]) > 1000
           and delta(sorcha_peer_cursor_behind_transactions[15m]) >= 0)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="CursorBehind"}
     labels: {severity: warning}
     annotations:
       summary: An application does not keep up with the transactions.
@@ -204,7 +228,8 @@ groups:
   - alert: SorchaTransactionsParked
     expr: |
       max by (namespace, network, cursor) (
-        sorcha_peer_cursor_parked_transactions * on (job, instance) group_left (network) sorcha_peer_info) > 0
+        sorcha_peer_cursor_parked_transactions * on (job, instance) group_left (network) sorcha_peer_info
+          unless on (job, instance) sorcha:peer_problems_muted{code="CursorParked"}) > 0
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -229,6 +254,7 @@ groups:
     expr: |
       (abs(sorcha_peer_clock_timestamp_seconds - timestamp(sorcha_peer_clock_timestamp_seconds)) > 5)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="ClockWrong"}
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -240,6 +266,7 @@ groups:
   - alert: SorchaPeerClockFarOff
     expr: |
       (abs(sorcha_peer_clock_offset_seconds) > 240) * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="ClockWrong"}
     for: 2m
     labels: {severity: critical}
     annotations:
@@ -274,6 +301,7 @@ groups:
     expr: |
       (sorcha_peer_private_registers{condition="single_holder"} > 0)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="RegisterSingleHolder"}
     for: 1h
     labels: {severity: warning}
     annotations:
@@ -286,6 +314,7 @@ groups:
     expr: |
       (sorcha_peer_private_registers{condition="unlinked"} > 0)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="RegisterNotShared"}
     for: 15m
     labels: {severity: critical}
     annotations:
@@ -298,6 +327,7 @@ groups:
     expr: |
       (sorcha_peer_private_registers{condition="conflict"} > 0)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="RegisterConflict"}
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -313,6 +343,7 @@ groups:
         > 3 * (max_over_time(sorcha_peer_backup_interval_seconds[1d]) > 0) + 60
         unless on (namespace) sorcha_operator_network_peers_wanted)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="BackupFails"}
     for: 15m
     labels: {severity: warning}
     annotations:
@@ -325,6 +356,7 @@ groups:
     expr: |
       (sorcha_peer_backup_problems > 0 unless on (namespace) sorcha_operator_network_peers_wanted)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="BackupNotWhole"}
     for: 15m
     labels: {severity: warning}
     annotations:
@@ -334,7 +366,9 @@ groups:
         Problems: {{ $value }}.
       runbook_url: docs/runbooks.md#sorchabackupnotwhole
   - alert: SorchaBackupKeepsErasedBodies
-    expr: (sorcha_peer_backup_locked_objects > 0) * on (job, instance) group_left (network, name) sorcha_peer_info
+    expr: |
+      (sorcha_peer_backup_locked_objects > 0) * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="BackupNotWhole"}
     for: 15m
     labels: {severity: warning}
     annotations:
@@ -361,19 +395,51 @@ groups:
         Peers of network {{ $labels.network }}{{ with $labels.namespace }} in namespace {{ . }}{{ end }} are running, but do not
         all know each other. Running peers that are unknown to another peer: {{ $value }}.
       runbook_url: docs/runbooks.md#sorchanetworkpartitionsuspected
-  # Leaves out the codes that another alert covers, so that one cause pages once.
+  # A problem is left out only while its own alert is active, so that it alerts once and is never missed. An alert that waits for 15
+  # minutes or more counts while it is pending. PeerAway has SorchaPeerDown and SorchaMemberAway: a laptop may be off for the night.
   - alert: SorchaPeerProblem
     expr: |
       max by (namespace, network, code) (
         (
-          sorcha_peer_problems{muted="false",
-            code!~"PeerAway|NoLinks|FewLinks|PeerRemoved|PeerBanned|PeerStuck|PeerOverloaded|DuplicateIdentity|ClockWrong",
-            code!~"StoreRefuses|DiskNearlyFull|TransactionsNotDelivered|TransactionsQuarantined|CertificateInvalid|CertificateEnds",
-            code!~"CursorParked|CursorBehind|RegisterSingleHolder|RegisterConflict|BackupFails|BackupNotWhole"} > 0
-          unless (sorcha_peer_problems{code=~"PartnerNotLinked|AuthorityEnds"} and on (namespace) sorcha_operator_network_peers_wanted)
-          unless (sorcha_peer_problems{code="RegisterNotShared"}
-            and on (job, instance) sorcha_peer_private_registers{condition="unlinked"} > 0)
+          sorcha_peer_problems{muted="false", code!="PeerAway"} > 0
+          unless (sorcha_peer_problems{code="PeerStuck"} and on (job, instance) ALERTS{alertname="SorchaPeerStuck", alertstate="firing"})
+          unless (sorcha_peer_problems{code=~"NoLinks|PeerRemoved|PeerBanned|CertificateInvalid"}
+            and on (job, instance) ALERTS{alertname="SorchaPeerNoLinks", alertstate="firing"})
+          unless (sorcha_peer_problems{code="FewLinks"} and on (job, instance) ALERTS{alertname="SorchaPeerFewLinks"})
+          unless (sorcha_peer_problems{code="DuplicateIdentity"}
+            and on (job, instance) ALERTS{alertname="SorchaPeerIdentityShared", alertstate="firing"})
+          unless (sorcha_peer_problems{code="TransactionsNotDelivered"}
+            and on (job, instance) ALERTS{alertname="SorchaPeerTransactionsNotDelivered", alertstate="firing"})
+          unless (sorcha_peer_problems{code=~"PeerOverloaded|StoreRefuses"}
+            and on (job, instance) ALERTS{alertname="SorchaPeerRefusesSubmissions", alertstate="firing"})
+          unless (sorcha_peer_problems{code="TransactionsQuarantined"} and on (job, instance) ALERTS{alertname="SorchaPeerQuarantine"})
+          unless (sorcha_peer_problems{code="StoreRefuses"}
+            and on (job, instance) ALERTS{alertname="SorchaPeerStoreRefuses", alertstate="firing"})
+          unless (sorcha_peer_problems{code="DiskNearlyFull"}
+            and on (job, instance) ALERTS{alertname="SorchaPeerDiskNearlyFull", alertstate="firing"})
+          unless (sorcha_peer_problems{code="CertificateEnds"} and on (job, instance) ALERTS{alertname="SorchaPeerCertificateNotRenewed"})
+          unless (sorcha_peer_problems{code=~"CertificateEnds|CertificateInvalid"}
+            and on (job, instance) ALERTS{alertname="SorchaPeerCertificateEnds"})
+          unless (sorcha_peer_problems{code="CursorBehind"} and on (job, instance) ALERTS{alertname="SorchaSubscriberBehind"})
+          unless (sorcha_peer_problems{code="ClockWrong"}
+            and on (job, instance) ALERTS{alertname="SorchaPeerClockWrong", alertstate="firing"})
+          unless (sorcha_peer_problems{code="ClockWrong"}
+            and on (job, instance) ALERTS{alertname="SorchaPeerClockFarOff", alertstate="firing"})
+          unless (sorcha_peer_problems{code="RegisterSingleHolder"}
+            and on (job, instance) ALERTS{alertname="SorchaPrivateRegisterSingleHolder"})
+          unless (sorcha_peer_problems{code="RegisterNotShared"} and on (job, instance) ALERTS{alertname="SorchaPrivateRegisterUnlinked"})
+          unless (sorcha_peer_problems{code="RegisterConflict"}
+            and on (job, instance) ALERTS{alertname="SorchaPrivateRegisterConflict", alertstate="firing"})
+          unless (sorcha_peer_problems{code="BackupFails"} and on (job, instance) ALERTS{alertname="SorchaPeerBackupTooOld"})
+          unless (sorcha_peer_problems{code="BackupNotWhole"} and on (job, instance) ALERTS{alertname="SorchaBackupNotWhole"})
+          unless (sorcha_peer_problems{code="BackupNotWhole"} and on (job, instance) ALERTS{alertname="SorchaBackupKeepsErasedBodies"})
+          unless (sorcha_peer_problems{code="PartnerNotLinked"}
+            and on (namespace) ALERTS{alertname="SorchaNetworkPartnerNotLinked", alertstate="firing"})
+          unless (sorcha_peer_problems{code=~"BackupFails|BackupNotWhole"} and on (namespace) ALERTS{alertname="SorchaNetworkNotBackedUp"})
+          unless (sorcha_peer_problems{code="AuthorityEnds"} and on (namespace) ALERTS{alertname="SorchaNetworkAuthorityEnds"})
         ) * on (job, instance) group_left (network) sorcha_peer_info)
+        unless on (namespace, network, code)
+          label_replace(ALERTS{alertname="SorchaTransactionsParked", alertstate="firing"}, "code", "CursorParked", "", "")
     for: 15m
     labels: {severity: warning}
     annotations:
@@ -393,8 +459,35 @@ groups:
           and on (job, instance) sorcha_peer_store_writable == 1
           and on (job, instance) sorcha_peer_driver_up == 1
       ) or 0 * max by (namespace, network) (last_over_time(sorcha_peer_info[1d]))
+  # Three cases. The operator counts no ready peer. Or the peers of a degraded network have vanished: the operator does not count while
+  # the manifest is invalid. Or no operator reports, and all targets of the network are down.
+  - alert: SorchaNetworkDown
+    expr: |
+      max by (namespace, network) (sorcha_operator_network_peers_wanted > 0 and sorcha_operator_network_peers_ready == 0)
+      or (
+        max by (namespace, network) (sorcha_operator_network_peers_wanted > 0 and sorcha_operator_network_degraded == 1)
+          and on (namespace, network) sorcha:network_available == 0
+          unless on (namespace, network) sorcha_peer_info
+      ) or (
+        max by (namespace, network) (last_over_time(sorcha_peer_info[1d]) and on (job, instance) up == 0)
+          unless on (namespace, network) sorcha_peer_info
+          unless on (namespace) sorcha_operator_network_peers_wanted
+      )
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: A network has no available peer.
+      description: >-
+        No peer of network {{ $labels.network }}{{ with $labels.namespace }} in namespace {{ . }}{{ end }} has been available for
+        2 minutes.
+      runbook_url: docs/runbooks.md#sorchanetworkdown
 - name: sorcha-operator
   rules:
+  # The codes of which a network has only muted problems.
+  - record: sorcha:network_problems_muted
+    expr: |
+      sum by (namespace, network, code) (sorcha_operator_network_problems{muted="true"} > 0)
+        unless on (namespace, network, code) sorcha_operator_network_problems{muted="false"} > 0
   - alert: SorchaOperatorGone
     expr: |
       max by (job) (last_over_time(sorcha_operator_leader[1d])) unless on (job) sorcha_operator_leader == 1
@@ -419,7 +512,9 @@ groups:
         peers: {{ $value }}.
       runbook_url: docs/runbooks.md#sorchanetworkpeersmissing
   - alert: SorchaNetworkDegraded
-    expr: max by (namespace, network) (sorcha_operator_network_degraded) == 1
+    expr: |
+      max by (namespace, network) (sorcha_operator_network_degraded) == 1
+        unless on (namespace, network) sorcha:network_problems_muted{code=~"NetworkDegraded|ChangeStuck"}
     for: 10m
     labels: {severity: warning}
     annotations:
@@ -429,7 +524,9 @@ groups:
         Degraded condition for the reason.
       runbook_url: docs/runbooks.md#sorchanetworkdegraded
   - alert: SorchaNetworkPartnerNotLinked
-    expr: max by (namespace, network, partner) (sorcha_operator_network_partner_linked) == 0
+    expr: |
+      max by (namespace, network, partner) (sorcha_operator_network_partner_linked) == 0
+        unless on (namespace, network) sorcha:network_problems_muted{code="PartnerNotLinked"}
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -439,7 +536,9 @@ groups:
         {{ $labels.partner }}; its condition PartnersLinked says why.
       runbook_url: docs/runbooks.md#sorchanetworkpartnernotlinked
   - alert: SorchaNetworkNotBackedUp
-    expr: max by (namespace, network) (sorcha_operator_network_backed_up) == 0
+    expr: |
+      max by (namespace, network) (sorcha_operator_network_backed_up) == 0
+        unless on (namespace, network) sorcha:network_problems_muted{code=~"BackupFails|BackupNotWhole"}
     for: 15m
     labels: {severity: warning}
     annotations:
@@ -459,7 +558,9 @@ groups:
         failed.
       runbook_url: docs/runbooks.md#sorchanetworkreconcilefails
   - alert: SorchaNetworkAuthorityChangeStuck
-    expr: max by (namespace, network) (sorcha_operator_network_authority_changing) == 1
+    expr: |
+      max by (namespace, network) (sorcha_operator_network_authority_changing) == 1
+        unless on (namespace, network) sorcha:network_problems_muted{code="ChangeStuck"}
     for: 1h
     labels: {severity: warning}
     annotations:
@@ -469,7 +570,9 @@ groups:
         an hour. A rotation normally takes minutes.
       runbook_url: docs/runbooks.md#sorchanetworkauthoritychangestuck
   - alert: SorchaNetworkAuthorityEnds
-    expr: max by (namespace, network) (sorcha_operator_network_authority_expiry_timestamp_seconds) - time() < 60 * 86400
+    expr: |
+      max by (namespace, network) (sorcha_operator_network_authority_expiry_timestamp_seconds) - time() < 60 * 86400
+        unless on (namespace, network) sorcha:network_problems_muted{code="AuthorityEnds"}
     labels: {severity: warning}
     annotations:
       summary: A network's certificate authority expires soon.
@@ -477,6 +580,32 @@ groups:
         The root that signs the certificates of network {{ $labels.network }} in namespace {{ $labels.namespace }}
         {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
       runbook_url: docs/runbooks.md#sorchanetworkauthorityends
+  # As SorchaPeerProblem, for the operator's own problems and those of peers that Prometheus does not scrape.
+  - alert: SorchaNetworkProblem
+    expr: |
+      max by (namespace, network, code) (
+        sorcha_operator_network_problems{muted="false", code!="PeerAway"} > 0
+        unless (sorcha_operator_network_problems{code=~"NetworkDegraded|ChangeStuck"}
+          and on (namespace, network) ALERTS{alertname="SorchaNetworkDegraded", alertstate="firing"})
+        unless (sorcha_operator_network_problems{code="PartnerNotLinked"}
+          and on (namespace, network) ALERTS{alertname="SorchaNetworkPartnerNotLinked", alertstate="firing"})
+        unless (sorcha_operator_network_problems{code=~"BackupFails|BackupNotWhole"}
+          and on (namespace, network) ALERTS{alertname="SorchaNetworkNotBackedUp"})
+        unless (sorcha_operator_network_problems{code="ChangeStuck"}
+          and on (namespace, network) ALERTS{alertname="SorchaNetworkAuthorityChangeStuck"})
+        unless (sorcha_operator_network_problems{code="AuthorityEnds"}
+          and on (namespace, network) ALERTS{alertname="SorchaNetworkAuthorityEnds"})
+        unless (sorcha_operator_network_problems{code="LocalProblem"} and on (namespace) sorcha_peer_problems{muted="false"} > 0)
+        unless on (namespace, network, code)
+          (sorcha_peer_problems{muted="false"} > 0) * on (job, instance) group_left (network) sorcha_peer_info)
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: The operator reports a problem that no other alert covers.
+      description: >-
+        Network {{ $labels.network }} in namespace {{ $labels.namespace }} has had the problem {{ $labels.code }} for 15 minutes.
+        Run kubectl sorcha status for the next step.
+      runbook_url: docs/runbooks.md#sorchanetworkproblem
 - name: sorcha-bridges
   rules:
   - alert: SorchaRegisterFailed
@@ -529,3 +658,16 @@ groups:
         For the last 15 minutes, at least {{ $value }} transactions submitted at the bridge {{ $labels.instance }} have been
         waiting for the home installation of register {{ $labels.register }}.
       runbook_url: docs/runbooks.md#sorchasubmissionswait
+  - alert: SorchaBridgeProblem
+    expr: |
+      max by (job, instance, register, code) (sorcha_bridge_problems > 0)
+        unless on (job, instance, register)
+          ALERTS{alertname=~"SorchaRegisterFailed|SorchaRegisterTwoHomes|SorchaHomeUnheard", alertstate="firing"}
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A bridge reports a problem that no other alert covers.
+      description: >-
+        Register {{ $labels.register }} has had the problem {{ $labels.code }} for 15 minutes at the bridge {{ $labels.instance }}.
+        Run sorcha-bridge status for the next step.
+      runbook_url: docs/runbooks.md#sorchabridgeproblem

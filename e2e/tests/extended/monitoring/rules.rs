@@ -3,12 +3,15 @@
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
+use serde_json::{Value, json};
 use sorcha_e2e::prometheus::{alerts_file, is_installed};
 use sorcha_e2e::{helm, skip};
 
 use crate::monitoring::{read, repository, rules};
 
 const TESTS: &str = "e2e/fixtures/monitoring/alerts.test.yaml";
+/// Problems of a peer that raise no alert. A laptop may be off for the night, so `SorchaMemberAway` waits for a day.
+const NOT_ALERTING: [&str; 1] = ["PeerAway"];
 
 #[test]
 fn every_alert_has_a_severity_a_description_and_a_runbook() -> anyhow::Result<()> {
@@ -71,4 +74,45 @@ fn each_alert_fires_when_it_should_and_not_otherwise() -> anyhow::Result<()> {
         ensure!(output.status.success(), "promtool {verb} rules: {}", String::from_utf8_lossy(&printed));
     }
     Ok(())
+}
+
+/// Only the problem's own series exists, so no code can rely on an alert that needs other metrics.
+#[test]
+fn every_problem_alerts_unless_it_is_muted() -> anyhow::Result<()> {
+    if !is_installed() {
+        skip!("every_problem_alerts_unless_it_is_muted", "no promtool here (Debian: prometheus)");
+    }
+    let source = read("common/problems/src/code.rs")?;
+    let rows = source.lines().skip_while(|line| *line != "codes! {").take_while(|line| *line != "}");
+    let codes: Vec<&str> = rows.filter_map(|row| Some(row.trim().split_once(',')?.0)).collect();
+    ensure!(codes.len() > 30, "the table of codes was not found: {codes:?}");
+    let tests = ["sorcha_peer_problems", "sorcha_operator_network_problems"]
+        .map(|metric| build_problem_test(metric, &codes));
+    let file = tempfile::NamedTempFile::new()?;
+    let content = json!({"rule_files": [alerts_file()], "evaluation_interval": "5m", "tests": tests});
+    std::fs::write(file.path(), content.to_string())?;
+    let output = Command::new("promtool").args(["test", "rules"]).arg(file.path()).output()?;
+    let printed = [output.stdout, output.stderr].concat();
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&printed));
+    Ok(())
+}
+
+/// A test for promtool with two networks for each code. In one of them the problem is muted.
+fn build_problem_test(metric: &str, codes: &[&str]) -> Value {
+    let mut series = Vec::new();
+    let mut checks = Vec::new();
+    for (code, is_muted) in codes.iter().flat_map(|code| [(code, false), (code, true)]) {
+        let name = format!("{code}-muted-{is_muted}");
+        let labels = format!(r#"job="j",instance="{name}",namespace="{name}",network="{name}""#);
+        let problem = format!(r#"{metric}{{{labels},code="{code}",severity="warning",muted="{is_muted}"}}"#);
+        series.push(json!({"series": problem, "values": "1+0x12"}));
+        series.push(json!({"series": format!("sorcha_peer_info{{{labels}}}"), "values": "1+0x12"}));
+        let alerts = u8::from(!is_muted && !NOT_ALERTING.contains(code));
+        checks.push(json!({
+            "expr": format!(r#"count(ALERTS{{alertstate="firing",network="{name}"}}) or vector(0)"#),
+            "eval_time": "1h",
+            "exp_samples": [{"labels": "{}", "value": alerts}],
+        }));
+    }
+    json!({"name": metric, "interval": "5m", "input_series": series, "promql_expr_test": checks})
 }
