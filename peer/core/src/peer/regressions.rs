@@ -617,11 +617,11 @@ fn a_backlog_is_downloaded_although_the_next_round_overtakes_its_first_transacti
     let Message::Hello(hello) = hello("test") else { panic!("it is a hello") };
     receive(&mut peer, 0, 1, Message::Hello(Hello { backlog_pages: true, ..hello }), now);
     outputs(&mut peer);
-    let opening = |round, content| {
+    let opening = |round, scope, content| {
         Message::Sync(Sync {
             round,
             ranges: vec![SyncRange { lower: SyncBound::MIN, upper: SyncBound::MAX, content }],
-            scope: Scope::Open,
+            scope,
             floor: WallTime::default(),
             want: Vec::new(),
             opening: true,
@@ -630,10 +630,16 @@ fn a_backlog_is_downloaded_although_the_next_round_overtakes_its_first_transacti
         })
     };
     let ids: Vec<TxId> = (0..64).map(|number| TxId::from_bytes([number; 32])).collect();
-    receive(&mut peer, 0, 2, opening(1, SyncContent::Ids(ids.clone())), now);
+    receive(&mut peer, 0, 2, opening(1, Scope::Open, SyncContent::Ids(ids.clone())), now);
     assert_eq!(inspect(&mut peer, now).expect("it answers").want, ids);
 
-    receive(&mut peer, 0, 3, opening(2, SyncContent::Fingerprint(Fingerprint::default())), now);
+    receive(
+        &mut peer,
+        0,
+        3,
+        opening(2, Scope::Private, SyncContent::Fingerprint(Fingerprint::default())),
+        now,
+    );
     summarize_empty_store(&mut peer, now);
     let requests_page = |output: &Output| {
         matches!(output, Output::Send { frame: Frame { message: Message::Backlog(_), .. }, .. })

@@ -17,6 +17,7 @@ use crate::envelope::Carried;
 use crate::event::{Output, RangeDetail, RangeQuery, RangeView, SendPriority};
 use crate::links::Links;
 use crate::message::{BacklogMessage, BacklogPage, BacklogRequest, Message, SyncBound};
+use crate::register::Scope;
 use crate::timers::Timer;
 use crate::types::bounds::{BACKLOG_HELD_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, OpId, PeerId, Time, TxId};
@@ -69,17 +70,18 @@ impl Downloads {
         }
     }
 
-    /// Saves the backlog that an answered round has found, before the remote peer's next round replaces that one. On a long line, the
-    /// next opening overtakes the first transactions.
+    /// Saves the backlog that an answered round has found, before the remote peer's next round, about `next_scope`, replaces that one.
+    /// On a long line, the next opening overtakes the first transactions. A round of the same scope finds the backlog again.
     pub(super) fn continue_answered(
         &mut self,
         link: LinkId,
+        next_scope: Scope,
         schedule: &mut Schedule,
         links: &Links,
         ctx: &mut Context,
     ) {
         let Some((round, session)) = schedule.get(link, Side::Answer).zip(links.get(link)) else { return };
-        if !round.awaits_backlog() || !session.capabilities.sends_pages {
+        if round.scope == next_scope || !round.awaits_backlog() || !session.capabilities.sends_pages {
             return;
         }
         // Until a transaction has arrived, any other download may be bringing the same backlog.

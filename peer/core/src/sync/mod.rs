@@ -204,8 +204,7 @@ impl Reconciliation {
             } else if round.is_truncated {
                 sources::review(&mut self.schedule, link, &round, links, now);
             }
-            let may_sweep = !sources::overlaps_download(&self.schedule, &round)
-                && !sources::expects_download(&self.schedule, link, &round);
+            let may_sweep = !sources::overlaps_download(&self.schedule, &round);
             let has_settled =
                 side == Side::Own && self.sweeps.round_ended(&mut round, may_sweep, transactions, ctx);
             if has_settled || round.has_brought_many() || round.has_worked_long() {
@@ -295,7 +294,9 @@ impl Reconciliation {
         }
         if round.is_sweep {
             // The sweep goes on by itself.
-        } else if has_brought {
+        } else if has_brought || side.is_download() && round.received == 0 {
+            // A download that has brought nothing may have kept a sweep from beginning.
+
             self.schedule.enqueue(round.peer, round.is_private());
         } else if side == Side::Own && round.has_timed_out() && round.is_private() {
             self.enqueue_co_members(links, ctx);
@@ -398,6 +399,9 @@ impl Reconciliation {
         }
         let nothing = Step { partial: true, ..Step::default() };
         let scope = sync.scope;
+        if sync.opening {
+            self.downloads.continue_answered(link, scope, &mut self.schedule, links, ctx);
+        }
         if sync.opening && !self.start_answering(link, &sync, links, ctx) {
             // Nothing was compared.
             send_step(link, (number, scope), nothing, false, links, ctx);
@@ -451,14 +455,13 @@ impl Reconciliation {
     }
 
     /// Starts to answer a round that the remote peer has opened. Returns `false` if there is no room, or nothing to compare.
-    fn start_answering(&mut self, link: LinkId, opening: &Sync, links: &Links, ctx: &mut Context) -> bool {
+    fn start_answering(&mut self, link: LinkId, opening: &Sync, links: &Links, ctx: &Context) -> bool {
         let Some(session) = links.get(link) else { return false };
         let compared = scope::of(session, opening.scope == Scope::Private, ctx);
         let Some(compared) = compared.filter(|(scope, _)| *scope == opening.scope) else { return false };
         if sources::is_paused(&self.schedule, session, opening.scope == Scope::Private, ctx.now.time) {
             return false;
         }
-        self.downloads.continue_answered(link, &mut self.schedule, links, ctx);
         let is_started =
             self.schedule.start(link, Side::Answer, session.peer.id, opening.round, ctx.now.time);
         if let Some(round) = self.schedule.get_mut(link, Side::Answer).filter(|_| is_started) {

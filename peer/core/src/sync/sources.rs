@@ -40,13 +40,6 @@ pub(super) fn overlaps_download(schedule: &Schedule, round: &Round) -> bool {
     })
 }
 
-/// Whether the remote peer's round on this link has already requested the start of the backlog that `round` has found.
-pub(super) fn expects_download(schedule: &Schedule, link: LinkId, round: &Round) -> bool {
-    schedule
-        .get(link, Side::Answer)
-        .is_some_and(|answer| answer.scope == round.scope && answer.awaits_backlog())
-}
-
 /// Whether a round that has found so many transactions missing requests only a sample.
 pub(super) fn takes_sample(schedule: &Schedule, round: &Round, missing: usize, session: &Session) -> bool {
     let is_unknown = session.downloads.last_series[usize::from(round.is_private())].is_none();
