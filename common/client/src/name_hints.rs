@@ -39,7 +39,7 @@ pub async fn explain_refusal(
     let Some(open) = found.iter().find(|open| open.name == name) else { return result };
     let noun = if open.transactions == 1 { "transaction" } else { "transactions" };
     Err(Failure::Refused(format!(
-        "{} is an open register with {} {noun} ({}, the last at {}). It has no members, and every peer can read it: {}\n\
+        "{} is an open register with {} {noun} ({}, the last at {}). It has no members, and every peer can read it with {}. \
          This command needs a private register, but {refusal}",
         quote_name(name),
         open.transactions,
