@@ -19,7 +19,6 @@ mod outside;
 mod partners;
 mod peers;
 mod plugin;
-mod pools;
 mod quiet;
 mod rights;
 mod rollback;
