@@ -102,6 +102,21 @@ fn apply_known_differences(release: Release, object: &mut Value, manifest: &Valu
     }
 }
 
+/// Removes the line with the seeds of the network's other pools from a ConfigMap. No release wrote it, so their pools could stay apart.
+/// Peers read the file while they run.
+fn remove_own_seeds(object: &mut Value, manifest: &Value) {
+    let Some(text) = object["data"]["partners"].as_str() else { return };
+    let domain = manifest["spec"]["tls"]["trustDomain"].as_str().unwrap_or("sorcha.local");
+    let of_partners: String =
+        text.split_inclusive('\n').filter(|line| line.split_whitespace().next() != Some(domain)).collect();
+    let files = object["data"].as_object_mut().expect("it has a file");
+    if of_partners.is_empty() {
+        files.remove("partners");
+    } else {
+        files.insert("partners".to_owned(), of_partners.into());
+    }
+}
+
 /// Compares today's objects with those of a release. Where the releases differ, the later one counts.
 fn compare(
     release: Release,
@@ -119,6 +134,7 @@ fn compare(
         ensure!(digests.0 == digests.1 || is_read_otherwise, "the pods of {name} would be replaced");
         if release >= Release::Second {
             apply_known_differences(release, &mut before, manifest);
+            remove_own_seeds(&mut now, manifest);
             ensure!(before == now, "{name} was\n{before}\nand is\n{now}");
         } else if is_latest {
             ensure!(before["data"]["denied"] == now["data"]["denied"], "{name} denies other peers:\n{now}");
