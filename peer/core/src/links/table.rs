@@ -491,8 +491,7 @@ mod tests {
     use crate::event::{LinkOrigin, LinkUp};
     use crate::message::LinkPeer;
     use crate::path::LinkPath;
-    use crate::types::Address;
-    use crate::types::Now;
+    use crate::types::{Address, Now};
 
     fn open(links: &mut Links, link: u64, peer: &str, dialled: bool, incarnation: u64) {
         let up = LinkUp {

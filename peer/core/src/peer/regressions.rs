@@ -344,8 +344,7 @@ fn a_round_that_only_sent_is_not_opened_again_at_once() {
     assert_eq!(inspect(&mut peer, now), None, "the other side may be unable to keep what it asked for");
 }
 
-/// Answers the store queries of a round as an empty store; returns the `Sync` message that the peer then sends.
-fn inspect(peer: &mut Peer, now: Now) -> Option<Sync> {
+fn summarize_empty_store(peer: &mut Peer, now: Now) {
     for output in outputs(peer) {
         if let Output::SummarizeRanges { op, queries, .. } = output {
             let detail = RangeDetail::Ids(Vec::<TxId>::new());
@@ -353,6 +352,11 @@ fn inspect(peer: &mut Peer, now: Now) -> Option<Sync> {
             peer.handle(now, Input::RangesSummarized { op, views: vec![view; queries.len()] });
         }
     }
+}
+
+/// Answers the store queries of a round as an empty store; returns the `Sync` message that the peer then sends.
+fn inspect(peer: &mut Peer, now: Now) -> Option<Sync> {
+    summarize_empty_store(peer, now);
     outputs(peer).into_iter().find_map(|output| match output {
         Output::Send { frame: Frame { message: Message::Sync(sync), .. }, .. } => Some(sync),
         _ => None,
@@ -603,4 +607,43 @@ fn a_link_is_renewed_if_the_certificate_of_its_peer_changed_while_it_was_dialled
         outputs(&mut peer).into_iter().filter(is_renewal).count()
     };
     assert_eq!((renewals(500), renewals(60_000)), (1, 0));
+}
+
+#[test]
+fn a_backlog_is_downloaded_although_the_next_round_overtakes_its_first_transactions() {
+    let now = now_at(0);
+    let mut peer = peer(ProtocolConfig::default());
+    link_up(&mut peer, 0, "shop", None, now);
+    let Message::Hello(hello) = hello("test") else { panic!("it is a hello") };
+    let hello = Hello { backlog_pages: true, holds: Some(ProtocolConfig::default().holds), ..hello };
+    receive(&mut peer, 0, 1, Message::Hello(hello), now);
+    outputs(&mut peer);
+    let opening = |round, scope, content| {
+        Message::Sync(Sync {
+            round,
+            ranges: vec![SyncRange { lower: SyncBound::MIN, upper: SyncBound::MAX, content }],
+            scope,
+            floor: WallTime::default(),
+            want: Vec::new(),
+            opening: true,
+            partial: true,
+            lists: 0,
+        })
+    };
+    let ids: Vec<TxId> = (0..64).map(|number| TxId::from_bytes([number; 32])).collect();
+    receive(&mut peer, 0, 2, opening(1, Scope::Open, SyncContent::Ids(ids.clone())), now);
+    assert_eq!(inspect(&mut peer, now).expect("it answers").want, ids);
+
+    receive(
+        &mut peer,
+        0,
+        3,
+        opening(2, Scope::Private, SyncContent::Fingerprint(Fingerprint::default())),
+        now,
+    );
+    summarize_empty_store(&mut peer, now);
+    let requests_page = |output: &Output| {
+        matches!(output, Output::Send { frame: Frame { message: Message::Backlog(_), .. }, .. })
+    };
+    assert!(outputs(&mut peer).iter().any(requests_page));
 }
