@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 
 use crate::lab::Host;
 use crate::object_cache::ObjectCache;
+pub use crate::pod_files::address_of;
 use crate::pod_files::{self, text};
-pub use crate::pod_peer::address_of;
 use crate::pod_peer::{self, probe_readiness};
 use crate::rest::{Rest, path, runtime};
 

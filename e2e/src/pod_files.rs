@@ -1,10 +1,12 @@
 //! The files that a kubelet mounts into a pod, written for a peer that runs as a local process.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 use anyhow::Context as _;
 use base64::Engine as _;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
 use crate::rest::{Rest, path};
 
@@ -53,6 +55,7 @@ pub(crate) fn write(
                 };
                 let content = match resource {
                     "secrets" => base64::engine::general_purpose::STANDARD.decode(text(content))?,
+                    _ if name == "partners" => resolve_pods(namespace, &text(content)).into_bytes(),
                     _ => text(content).into_bytes(),
                 };
                 put(&folder.join(name), content)?;
@@ -60,6 +63,23 @@ pub(crate) fn write(
         }
     }
     Ok(())
+}
+
+/// The address of a pod, derived from its namespace and name so that no DNS is needed.
+pub fn address_of(namespace: &str, pod: &str) -> Ipv4Addr {
+    let hash = Sha256::digest(format!("{namespace}/{pod}"));
+    // 127.0.0.x and 127.255.x.x are reserved for other uses.
+    Ipv4Addr::new(127, 1 + hash[0] % 250, hash[1], 1 + hash[2] % 250)
+}
+
+/// Replaces names such as `<peer>.<pool>.<namespace>.svc:7450` by pod addresses.
+fn resolve_pods(namespace: &str, file: &str) -> String {
+    let suffix = format!(".{namespace}.svc:7450");
+    let resolve = |word: &str| match word.strip_suffix(&suffix).and_then(|host| host.split_once('.')) {
+        Some((pod, _)) => format!("{}:7450", address_of(namespace, pod)),
+        None => word.to_owned(),
+    };
+    file.lines().map(|line| line.split(' ').map(resolve).collect::<Vec<_>>().join(" ") + "\n").collect()
 }
 
 /// Requests a pod-bound token, as a kubelet does. It is not renewed: tests finish before it expires.

@@ -6,18 +6,10 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
 
 use crate::lab::Host;
-use crate::pod_files::text;
+use crate::pod_files::{address_of, text};
 use crate::programs;
-
-/// The address of a pod, derived from its namespace and name so that no DNS is needed.
-pub fn address_of(namespace: &str, pod: &str) -> Ipv4Addr {
-    let hash = Sha256::digest(format!("{namespace}/{pod}"));
-    // 127.0.0.x and 127.255.x.x are reserved for other uses.
-    Ipv4Addr::new(127, 1 + hash[0] % 250, hash[1], 1 + hash[2] % 250)
-}
 
 /// Starts the peer of a pod whose files are in `at`.
 pub(crate) fn spawn(at: &Path, pod: &Value, host: Option<&Host>) -> anyhow::Result<Child> {

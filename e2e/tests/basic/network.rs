@@ -230,3 +230,22 @@ fn the_supervisors_end_is_every_peers_end() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn pools_find_each_other_without_the_default_pool_and_hand_over_to_a_new_pool() -> anyhow::Result<()> {
+    let with_pools = |pools: &str| format!("{}  pools: [{pools}]\n", manifest("zones", 0));
+    let directory = tempfile::tempdir()?;
+    std::fs::write(
+        directory.path().join("network.yaml"),
+        with_pools("{name: a, replicas: 2}, {name: b, replicas: 1}"),
+    )?;
+    let network = Network::start_in(directory)?;
+    let ids = [network.submit("a-0", "hello")?];
+    network.await_held("b-0", &ids, SOON)?;
+
+    std::fs::write(network.manifest_file(), with_pools("{name: c, replicas: 1}"))?;
+    wait::until("only the new pool is left", SOON, || (network.endpoints().ok()?.len() == 1).then_some(()))?;
+    network.await_held("c-0", &ids, SOON)?;
+    assert_eq!(network.events("started").len(), 4, "no peer has restarted");
+    Ok(())
+}

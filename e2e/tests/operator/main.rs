@@ -19,6 +19,7 @@ mod outside;
 mod partners;
 mod peers;
 mod plugin;
+mod pools;
 mod quiet;
 mod rights;
 mod rollback;

@@ -10,7 +10,8 @@ use sorcha_cli::escape::shell_word;
 use sorcha_crds::{PartnerStatus, ProblemStatus, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::observed::{ObservedPeer, SigningRoot};
 use sorcha_operator_plan::problems::{
-    CommandStyle, NetworkProblems, PeerAnswer, PeerAnswers, SLOW_CHANGE, describe_finding, describe_registers,
+    CommandStyle, NetworkProblems, PARTITION_DELAY, PeerAnswer, PeerAnswers, SLOW_CHANGE, describe_finding,
+    describe_registers, find_partition,
 };
 use sorcha_operator_plan::rotation::{self, RotatingPeer, RotationState};
 use sorcha_operator_plan::step::RotationStep;
@@ -192,6 +193,9 @@ impl Monitor {
             let problem = Problem::new(Code::PeerAway, peer, format!("{peer} does not answer."));
             results.add_problem(problem.with_command("See why in its log:", self.commands.show_log(peer)));
         }
+        let answering =
+            seen.reports.iter().filter_map(|(peer, report)| Some((peer.as_str(), report.as_ref()?)));
+        results.problems.extend(find_partition(answering).map(|problem| (problem, PARTITION_DELAY)));
         for &(peer, reason) in &seen.stuck_handovers {
             let message =
                 sentence(&format!("{peer} cannot hand over its transactions before it leaves: {reason}"));
@@ -280,5 +284,8 @@ mod tests {
         assert_eq!(run_round(200, false, None), None);
         assert_eq!(run_round(202, true, Some("it is empty")).unwrap()["health"], "failing");
         assert_eq!(run_round(204, true, None).unwrap()["problems"], serde_json::json!([]));
+        let apart =
+            run_round(382, true, None).expect("a and b have answered for three minutes without meeting");
+        assert_eq!(apart["problems"][0]["subject"], "PeersApart");
     }
 }

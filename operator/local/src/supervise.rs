@@ -291,6 +291,12 @@ impl Supervisor {
         for peer in self.fleet.planned().iter().filter(|peer| !stays.contains(peer.name.as_str())) {
             PeerFolder(&peer.directory).set_leaving(true)?;
         }
+        let pools: BTreeSet<&str> = plan.peers.iter().map(|peer| peer.pool.as_str()).collect();
+        if self.fleet.planned().iter().any(|peer| !pools.contains(peer.pool.as_str())) {
+            // The peers of a removed pool may know no peer that stays. Now that they are marked, a plan has files with new seeds for them.
+            let with_leaving = self.plan(&self.manifest.clone(), None)?;
+            self.prepare(&with_leaving)?;
+        }
         let difference = self.fleet.set_plan(plan, self.manifest.shutdown_deadline());
         let has_changed = difference != Difference::default();
         if has_changed {

@@ -20,8 +20,8 @@ pub(crate) const DECLARED_BY: &str = "registers.declaredBy";
 /// The register of test transactions, which every peer must hold for a test to succeed.
 const TEST_REGISTER: &str = "sorcha.test";
 
-/// Pool and ordinal of the seeds for a pool's peers: the first peers of the default pool, then the first of their own pool, so that a
-/// network with an empty default pool works too.
+/// Pool and ordinal of the seeds for a pool's peers: the first peers of the default pool, then the first of their own pool. The seeds
+/// of other pools come and go with those pools, so they are in the file `partners`, whose changes restart no peer.
 pub(crate) fn seeds(pool: &str) -> Vec<(&str, u32)> {
     let mut seeds: Vec<(&str, u32)> = (0..SEEDS).map(|ordinal| (names::POOL, ordinal)).collect();
     if pool != names::POOL {

@@ -132,12 +132,16 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
     let is_declaring = machine.has_declared_registers || !network.spec.registers.is_empty();
     let denied = denied::text(network);
     let federated = network.federated_roots();
+    let all_seeds: Vec<(&str, u32)> =
+        wanted.iter().copied().filter(|(_, ordinal)| *ordinal < peer_config::SEEDS).collect();
     let peers = members.iter().map(|&(pool, ordinal)| {
         let name = names::peer(&network.name, pool, ordinal);
         let ports = given[&(pool, ordinal)];
         let seeds = peer_config::seeds(pool).into_iter();
         let seeds = seeds.filter(|seed| stays.contains(seed)).filter_map(|seed| given.get(&seed));
         let seeds = seeds.map(|ports| address(ports.peer));
+        let other_seeds = all_seeds.iter().filter(|(other, _)| *other != pool);
+        let other_seeds: Vec<String> = other_seeds.map(|seed| address(given[seed].peer)).collect();
         let directory = machine.state_directory.join(&name);
         let config = peer_config::with_registers(shared.clone(), network.pool(pool), is_declaring)
             .with("name", name.as_str())
@@ -163,7 +167,7 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
             denied,
             federated,
             retired_partner_roots: network.retired_partner_roots(),
-            partners: partners::file_text(network),
+            partners: partners::file_text(network, &other_seeds),
         })
     });
     let mut peers = peers.collect::<Result<Vec<_>, _>>()?;

@@ -1,6 +1,6 @@
 //! Builds the ConfigMap of a pool (a group of peers with the same settings). It holds the configuration file `peer.yaml`, the file
-//! `denied` if anything is banned or revoked, the file `partners` if there are any, and for each peer the address that its load balancer
-//! was given. All peers of the pool share it; name and advertised address come from each pod's environment.
+//! `denied` if anything is banned or revoked, the file `partners` if there are partners or other pools, and for each peer the address that
+//! its load balancer was given. All peers of the pool share it; name and advertised address come from each pod's environment.
 
 use serde_json::{Value, json};
 use sorcha_config::ConfigFile;
@@ -37,7 +37,7 @@ pub(super) fn build(
             }
         }
     }
-    let partners = partners::file_text(network);
+    let partners = partners::file_text(network, &list_other_seeds(network, observed, pool));
     if !partners.is_empty() {
         data[partners::FILE] = partners.into();
     }
@@ -46,13 +46,30 @@ pub(super) fn build(
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
 }
 
+/// The addresses of the seeds of all other pools. Leaving seeds are included, because they need a link to hand over their transactions.
+fn list_other_seeds(network: &Validated, observed: &ObservedNetwork, own: &Pool) -> Vec<String> {
+    let mut addresses = Vec::new();
+    for (pool, wanted) in observed.pools_with_removed(network).filter(|(pool, _)| *pool != own.name) {
+        let current = observed.pools.get(pool);
+        let exists = |ordinal: &u32| {
+            *ordinal < wanted
+                || current.is_some_and(|set| *ordinal < set.replicas || set.pods.contains_key(ordinal))
+        };
+        let ordinals = (0..peer_config::SEEDS).filter(exists);
+        addresses.extend(ordinals.map(|ordinal| peer_address(network, observed, pool, ordinal)));
+    }
+    addresses
+}
+
+fn peer_address(network: &Validated, observed: &ObservedNetwork, pool: &str, ordinal: u32) -> String {
+    let peer = names::peer(&network.name, pool, ordinal);
+    format!("{}:{PORT_PEER}", names::host(&peer, &network.name, pool, &observed.namespace))
+}
+
 /// The configuration file of a pool's peers. It lists the seeds (the peers to contact first) whether they run or not, so that neither
 /// scaling nor another pool changes the file.
 pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> ConfigFile {
-    let seed = |(pool, ordinal): (&str, u32)| {
-        let peer = names::peer(&network.name, pool, ordinal);
-        format!("{}:{PORT_PEER}", names::host(&peer, &network.name, pool, &observed.namespace))
-    };
+    let seed = |(pool, ordinal): (&str, u32)| peer_address(network, observed, pool, ordinal);
     let seeds = peer_config::seeds(&pool.name).into_iter().map(seed);
     let mut file = peer_config::shared(network)
         // Probes use the pod's first address, of either family. `[::]` is avoided because earlier images do not start with it on nodes

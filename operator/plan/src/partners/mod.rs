@@ -22,9 +22,15 @@ pub(crate) fn show_command(network: &Validated) -> String {
     format!("kubectl sorcha partner show {}", network.name)
 }
 
-/// Content of the file: a line for each partner that may link, with its addresses. Empty if there is none.
-pub fn file_text(network: &Validated) -> String {
+/// Content of the file: a line for each partner that may link, with its addresses.
+///
+/// `other_seeds`, the addresses of the seeds of the network's other pools, get a line with the network's own trust domain. A peer dials
+/// them like the other addresses, and does not take its own trust domain for a partner.
+pub fn file_text(network: &Validated, other_seeds: &[String]) -> String {
     let mut text = String::new();
+    if !other_seeds.is_empty() {
+        let _ = writeln!(text, "{} {}", network.spec.tls.trust_domain, other_seeds.join(" "));
+    }
     for partner in network.active_partners() {
         let words: Vec<&str> =
             std::iter::once(&partner.trust_domain).chain(&partner.addresses).map(String::as_str).collect();

@@ -13,7 +13,8 @@ use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 use crate::problems::{
-    CommandStyle, NetworkProblems, PeerAnswer, PeerAnswers, SLOW_CHANGE, describe_finding, describe_registers,
+    CommandStyle, NetworkProblems, PARTITION_DELAY, PeerAnswer, PeerAnswers, SLOW_CHANGE, describe_finding,
+    describe_registers, find_partition,
 };
 use crate::warnings;
 
@@ -38,6 +39,7 @@ impl ProblemSources<'_> {
         own.extend(
             ["Exposed", "BackedUp", "Restored"].into_iter().filter_map(|type_| self.select_condition(type_)),
         );
+        own.extend(self.select_partition());
         let registers = self.observed.registers.as_ref().and_then(describe_registers);
         own.extend(
             registers
@@ -73,6 +75,17 @@ impl ProblemSources<'_> {
         delay.is_zero()
             || since_unix_ms
                 .is_some_and(|since| self.observed.now_unix_ms - since >= delay.as_millis() as i64)
+    }
+
+    /// Peers that became ready recently are left out, because `Linked` can stay false throughout a long rollout or scale-up.
+    fn select_partition(&self) -> Option<Problem> {
+        if self.status.condition("Linked")?.status != "False" || !self.has_lasted("Linked", PARTITION_DELAY) {
+            return None;
+        }
+        let settled = self.members.wanted().filter(|member| {
+            member.readiness_age_ms(self.observed.now_unix_ms) >= PARTITION_DELAY.as_millis() as i64
+        });
+        find_partition(settled.filter_map(|member| Some((member.name.as_str(), member.report()?))))
     }
 
     fn find_member(&self, name: &str) -> Option<&Member<'_>> {

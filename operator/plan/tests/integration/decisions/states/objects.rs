@@ -105,3 +105,18 @@ fn both_roots_outlive_the_network_if_the_manifest_retains_them() {
         assert_eq!(roots.map(|it| it.is_deleted_with_network), [!retain; 2]);
     }
 }
+
+#[test]
+fn a_pool_gets_the_seeds_of_new_and_leaving_pools_and_keeps_its_pods() {
+    let plan_pool =
+        |state: &State| state.plan().objects.pools.into_iter().find(|pool| pool.pool == "a").expect("pool a");
+    let before = State::at_rest("replicas: 0\npools: [{name: a, replicas: 2}, {name: old, replicas: 1}]");
+    let after =
+        plan_pool(&before.spec("replicas: 0\npools: [{name: a, replicas: 2}, {name: b, replicas: 5}]"));
+    assert_eq!(
+        after.referenced[0]["data"]["partners"],
+        "sorcha.local net-b-0.net-b.here.svc:7450 net-b-1.net-b.here.svc:7450 net-b-2.net-b.here.svc:7450 \
+         net-old-0.net-old.here.svc:7450\n"
+    );
+    assert_eq!(after.stateful_set, plan_pool(&before).stateful_set);
+}

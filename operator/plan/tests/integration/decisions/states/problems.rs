@@ -222,3 +222,28 @@ fn a_peer_that_the_reader_cannot_reach_does_not_look_healthy() {
     explained.note_silent_peers(&peers);
     assert_eq!(explained.health(), "working");
 }
+
+#[test]
+fn peers_that_stay_apart_are_an_error() {
+    let healthy = State::at_rest("replicas: 4").after(600_000);
+    let reaching = |others: u32| {
+        (0..4).fold(healthy.clone(), |state, ordinal| {
+            state.peer(ordinal, |peer| (peer.peers_known, peer.peers_linked) = (others, others))
+        })
+    };
+    let split = reaching(1);
+    assert_eq!(list_names(&split.status_after_lasting(179)), "");
+    let shown = split.status_after_lasting(180);
+    assert_eq!(list_names(&shown), "NetworkDegraded PeersApart");
+    assert_eq!(shown.health.as_deref(), Some("failing"));
+    assert_eq!(list_names(&healthy.status_following(&shown)), "");
+    assert_eq!(list_names(&reaching(2).status_after_lasting(180)), "", "a ring is connected");
+
+    let own = OwnPeers { known: 3, ..OwnPeers::default() };
+    let alone = healthy.peer(3, |peer| (peer.own_peers, peer.peers_linked) = (Some(own), 0));
+    assert_eq!(list_names(&alone.status_after_lasting(180)), "NetworkDegraded PeersApart");
+    let explained = alone.reporting(3, Problem::new(Code::NoLinks, "net-peers-3", ""));
+    assert_eq!(list_names(&explained.status_after_lasting(180)), "NoLinks net-peers-3");
+    let started = alone.pod(3, |pod| pod.ready_changed_unix_ms = Some(NOW_MS + 700_000));
+    assert_eq!(list_names(&started.status_after_lasting(180)), "");
+}
