@@ -64,3 +64,30 @@ fn a_writer_restores_once_from_a_location_that_it_only_reads() -> anyhow::Result
     ensure!(production.read_all()? == objects);
     ensure_delivers(peer, &[&order, &test_order])
 }
+
+#[test]
+fn a_restarted_writer_restores_again_only_with_other_options_or_into_a_new_disk() -> anyhow::Result<()> {
+    let production = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
+    let running = peer.start()?;
+    submit(peer, "news", b"real")?;
+    production.back_up(peer, &[])?;
+    drop(running);
+    // The peer is killed too, so that it forgets the previous writer's report.
+    let restart = |options: &[&str], expected: &str| {
+        let _running = peer.start()?;
+        let writer = production.follow(peer, &[&["--restore-only"], options].concat())?;
+        let status = await_answer(peer, "/v1/status", |status| status["backup"]["restorePhase"] == "done")
+            .with_context(|| writer.errors())?;
+        ensure!(text(&status["backup"]["restoreMessage"]).starts_with(expected), "{}", status["backup"]);
+        anyhow::Ok(())
+    };
+
+    std::fs::remove_dir_all(peer.state())?;
+    restart(&[], "Restored 1 ")?;
+    // A second restore would report that it has stored nothing.
+    restart(&[], "Restored 1 ")?;
+    restart(&["--no-cursors"], "Restored 0 ")?;
+    std::fs::remove_dir_all(peer.state())?;
+    restart(&["--no-cursors"], "Restored 1 ")
+}
