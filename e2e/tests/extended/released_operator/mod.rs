@@ -117,6 +117,13 @@ fn remove_own_seeds(object: &mut Value, manifest: &Value) {
     }
 }
 
+/// Removes the file that tells a lone peer to expect no other. No release wrote it, and released peers do not read it.
+fn remove_vacant_seeds(object: &mut Value) {
+    if let Some(files) = object.get_mut("data").and_then(Value::as_object_mut) {
+        files.remove("vacant");
+    }
+}
+
 /// Compares today's objects with those of a release. Where the releases differ, the later one counts.
 fn compare(
     release: Release,
@@ -135,6 +142,7 @@ fn compare(
         if release >= Release::Second {
             apply_known_differences(release, &mut before, manifest);
             remove_own_seeds(&mut now, manifest);
+            remove_vacant_seeds(&mut now);
             ensure!(before == now, "{name} was\n{before}\nand is\n{now}");
         } else if is_latest {
             ensure!(before["data"]["denied"] == now["data"]["denied"], "{name} denies other peers:\n{now}");
