@@ -91,10 +91,12 @@ groups:
         Peer {{ $labels.name }} of network {{ $labels.network }} accepted a transaction {{ $value | humanizeDuration }} ago, and
         no other peer has confirmed it yet.
       runbook_url: docs/runbooks.md#sorchapeertransactionsnotdelivered
+  # The only peer of a network keeps every transaction in its outbox.
   - alert: SorchaPeerOutboxGrows
     expr: |
       (sorcha_peer_outbox_transactions > 1000 and deriv(sorcha_peer_outbox_transactions[10m]) > 0)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) (sorcha_peer_peers_known == 0 and on (job, instance) sorcha_peer_state{state="online"} == 1)
     for: 10m
     labels: {severity: warning}
     annotations:
@@ -166,6 +168,7 @@ groups:
     expr: |
       (rate(sorcha_peer_store_commit_seconds_total[5m]) / rate(sorcha_peer_store_commits_total[5m]) > 0.25)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="PeerOverloaded"}
     for: 10m
     labels: {severity: warning}
     annotations:
@@ -212,10 +215,12 @@ groups:
       description: >-
         Peer {{ $labels.member }} of network {{ $labels.network }} has been unreachable for {{ $value | humanizeDuration }}.
       runbook_url: docs/runbooks.md#sorchamemberaway
+  # A range of 15 minutes also matches a series that has just begun. The offset requires a sample from before that range.
   - alert: SorchaSubscriberBehind
     expr: |
       (min_over_time(sorcha_peer_cursor_behind_transactions[15m]) > 1000
-          and delta(sorcha_peer_cursor_behind_transactions[15m]) >= 0)
+          and delta(sorcha_peer_cursor_behind_transactions[15m]) >= 0
+          and last_over_time(sorcha_peer_cursor_behind_transactions[15m] offset 15m))
         * on (job, instance) group_left (network, name) sorcha_peer_info
         unless on (job, instance) sorcha:peer_problems_muted{code="CursorBehind"}
     labels: {severity: warning}
@@ -279,6 +284,7 @@ groups:
     expr: |
       (sum by (job, instance) (increase(sorcha_peer_bans_total{by="evidence"}[15m])) > 0)
         * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="PeerBanned"}
     labels: {severity: warning}
     annotations:
       summary: A peer has banned peers for invalid data.
@@ -289,6 +295,7 @@ groups:
   - alert: SorchaPeerFilesNearlyOut
     expr: |
       (process_open_fds / process_max_fds > 0.8) * on (job, instance) group_left (network, name) sorcha_peer_info
+        unless on (job, instance) sorcha:peer_problems_muted{code="PeerOverloaded"}
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -629,7 +636,9 @@ groups:
         it too. Run sorcha-bridge status for the next step.
       runbook_url: docs/runbooks.md#sorcharegistertwohomes
   - alert: SorchaRegisterBehind
-    expr: min_over_time((max by (job, instance, register) (sorcha_bridge_register_behind_dockets))[15m:1m]) > 0
+    expr: |
+      min_over_time((max by (job, instance, register) (sorcha_bridge_register_behind_dockets))[15m:1m]) > 0
+        and on (job, instance, register) last_over_time(sorcha_bridge_register_behind_dockets[15m] offset 15m)
     for: 1m
     labels: {severity: warning}
     annotations:
@@ -649,7 +658,9 @@ groups:
         minutes, so its copy may be out of date.
       runbook_url: docs/runbooks.md#sorchahomeunheard
   - alert: SorchaSubmissionsWait
-    expr: min_over_time((max by (job, instance, register) (sorcha_bridge_submissions{state="sent"}))[15m:1m]) > 0
+    expr: |
+      min_over_time((max by (job, instance, register) (sorcha_bridge_submissions{state="sent"}))[15m:1m]) > 0
+        and on (job, instance, register) last_over_time(sorcha_bridge_submissions{state="sent"}[15m] offset 15m)
     for: 1m
     labels: {severity: warning}
     annotations:
