@@ -55,7 +55,9 @@ pub(crate) fn write(
                 };
                 let content = match resource {
                     "secrets" => base64::engine::general_purpose::STANDARD.decode(text(content))?,
-                    _ if name == "partners" => resolve_pods(namespace, &text(content)).into_bytes(),
+                    _ if name == "partners" || name == "vacant" => {
+                        resolve_pods(namespace, &text(content)).into_bytes()
+                    }
                     _ => text(content).into_bytes(),
                 };
                 put(&folder.join(name), content)?;

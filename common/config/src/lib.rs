@@ -28,6 +28,12 @@ pub const DENIED_FILE: &str = "denied";
 /// Name of the file beside the configuration file that lists the addresses of partners (docs/operating/partners.md).
 pub const PARTNERS_FILE: &str = "partners";
 
+/// The address of the local API that commands call by default.
+pub const API_DEFAULT: &str = "127.0.0.1:7451";
+
+/// Name of the file beside the configuration file that lists the bootstrap addresses at which no peer is meant to run, one on each line.
+pub const VACANT_FILE: &str = "vacant";
+
 /// Name of the file beside the configuration file that lists further addresses for a peer to advertise, one `host:port` a line.
 pub fn addresses_file(peer: &str) -> String {
     format!("{peer}.addresses")

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::json;
+use sorcha_e2e::node::address_of;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::prometheus::{self, Prometheus, dashboard, queries};
 use sorcha_e2e::{plain, skip, wait};
@@ -94,5 +95,48 @@ fn the_operators_dashboard_has_data_and_its_alerts_fire() -> anyhow::Result<()> 
         space.world.rest.delete(&space.path("resourcequotas", "few"), &json!({}))?.ok()?;
         operator.stop()?;
         prometheus.fires("SorchaOperatorGone", "job", "operator", Duration::from_secs(60))
+    })
+}
+
+#[test]
+fn peers_that_run_alone_raise_no_alert_until_they_vanish() -> anyhow::Result<()> {
+    let test = "peers_that_run_alone_raise_no_alert_until_they_vanish";
+    if !prometheus::is_installed() {
+        skip!(test, "no prometheus and promtool here (Debian: prometheus)");
+    }
+    on_newest_server(test, |space| {
+        space.network("a", &json!({ "replicas": 1 }))?;
+        let operator = space.operator()?;
+        space.await_ready("a")?;
+        let pod_uid = || anyhow::Ok(space.held("pods", "a-peers-0")?["metadata"]["uid"].clone());
+        let first_uid = pod_uid()?;
+        let peer = format!("{}:7452", address_of(&space.name, "a-peers-0"));
+        let prometheus = Prometheus::start(&[("operator", operator.admin()), ("peer", peer)])?;
+        for replicas in [1, 2, 1] {
+            space.change("a", &json!({ "replicas": replicas }))?;
+            space.await_ready("a")?;
+            prometheus.finds("sorcha_operator_network_peers_ready", &replicas.to_string())?;
+            prometheus.finds("sorcha_peer_peers_linked + 1", &replicas.to_string())?;
+            prometheus.finds("sorcha:network_available", "1")?;
+            // Pending alerts count too. The disk is that of the machine that runs the test.
+            let alerts = r#"ALERTS{alertname!~"SorchaPeer(Disk.*|StoreSlow)", code!="DiskNearlyFull"}"#;
+            prometheus.awaits(alerts, SOON, <[_]>::is_empty)?;
+        }
+        anyhow::ensure!(pod_uid()? == first_uid, "scaling has replaced the first pod");
+
+        let quota = json!({
+            "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": "none" },
+            "spec": { "hard": { "pods": "0" } },
+        });
+        space.world.rest.create(&space.path("resourcequotas", ""), &quota)?.ok()?;
+        space.await_held("resourcequotas", "none", |held| held["status"]["hard"]["pods"] == "0")?;
+        space.world.rest.delete(&space.path("pods", "a-peers-0"), &json!({}))?.ok()?;
+        // Only the operator's series have a namespace here, so this alert does not rely on the peer's target, which a cluster removes.
+        let page = format!(
+            r#"ALERTS{{alertname="SorchaNetworkDown", alertstate="firing", severity="critical", namespace="{}"}}"#,
+            space.name
+        );
+        prometheus.finds(&page, "1")?;
+        prometheus.finds("sorcha:network_available", "0")
     })
 }

@@ -3,6 +3,8 @@
 //!
 //! The addresses are in the file `partners` beside the configuration, which is read again while the peer runs. Each line has a trust
 //! domain and its addresses; `#` begins a comment. The file grants no trust: only the roots in `ca.crt` do.
+//!
+//! The file `vacant` beside it takes configured addresses away. With it, the operator tells the only peer of a network to expect no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -78,19 +80,25 @@ impl Partners {
         self.addresses.lock().get(trust_domain).cloned()
     }
 
-    /// Makes the peer dial the addresses in `file` beside `bootstrap`, the configured ones. Never ends.
+    /// Makes the peer dial the addresses in `file` beside `bootstrap`, the configured ones that are not vacant. Never ends.
     pub async fn follow_file(self, file: PathBuf, bootstrap: Vec<String>, transport: Transport) {
         let path = file.clone();
-        let read = move || read_optional(&path).map_err(|error| error.to_string());
-        let mut watcher = FileWatcher::new(CHECK_INTERVAL, read).starting_from(Ok(Vec::new()));
+        let read = move || {
+            let vacant = read_optional(&path.with_file_name(sorcha_config::VACANT_FILE)).unwrap_or_default();
+            read_optional(&path).map(|partners| (partners, vacant)).map_err(|error| error.to_string())
+        };
+        let mut watcher = FileWatcher::new(CHECK_INTERVAL, read).starting_from(Ok((Vec::new(), Vec::new())));
         loop {
             match &watcher.next_change().await {
-                Ok(text) => {
+                Ok((text, vacant)) => {
                     let (addresses, faults) = parse(&decode_text_leniently(text));
                     for fault in faults {
                         tracing::warn!("{}: {fault}", file.display());
                     }
-                    let all = bootstrap.iter().chain(addresses.values().flatten());
+                    let vacant = decode_text_leniently(vacant);
+                    let occupied =
+                        bootstrap.iter().filter(|address| vacant.lines().all(|line| line != *address));
+                    let all = occupied.chain(addresses.values().flatten());
                     transport.set_bootstrap(all.map(Address::new).collect()).await;
                     tracing::info!(partners = addresses.len(), "loaded the addresses of partners");
                     *self.addresses.lock() = addresses;

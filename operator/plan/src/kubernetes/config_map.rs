@@ -1,6 +1,7 @@
 //! Builds the ConfigMap of a pool (a group of peers with the same settings). It holds the configuration file `peer.yaml`, the file
-//! `denied` if anything is banned or revoked, the file `partners` if there are partners or other pools, and for each peer the address that
-//! its load balancer was given. All peers of the pool share it; name and advertised address come from each pod's environment.
+//! `denied` if anything is banned or revoked, the file `partners` if there are partners or other pools, the file `vacant` for a lone peer,
+//! and for each peer the address that its load balancer was given. All peers of the pool share it;
+//! name and advertised address come from each pod's environment.
 
 use serde_json::{Value, json};
 use sorcha_config::ConfigFile;
@@ -41,9 +42,26 @@ pub(super) fn build(
     if !partners.is_empty() {
         data[partners::FILE] = partners.into();
     }
+    if has_lone_peer(network, pool) {
+        data[sorcha_config::VACANT_FILE] = list_vacant_seeds(network, observed, pool).into();
+    }
     let name = names::pool(&network.name, &pool.name);
     let metadata = pool_metadata(&name, network, observed, pool);
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
+}
+
+/// Whether the pool has the network's only peer, and the manifest names no peers elsewhere.
+fn has_lone_peer(network: &Validated, pool: &Pool) -> bool {
+    network.wanted_peers().eq([(pool.name.as_str(), 0)])
+        && network.active_partners().next().is_none()
+        && network.spec.bootstrap.addresses.is_empty()
+}
+
+/// The other seeds in the configuration of a lone peer, one on each line. Without this list, the peer would miss them and be offline. A
+/// leaving peer, or a new one that still has the list, dials the lone peer.
+fn list_vacant_seeds(network: &Validated, observed: &ObservedNetwork, own: &Pool) -> String {
+    let vacant = peer_config::seeds(&own.name).into_iter().filter(|seed| *seed != (own.name.as_str(), 0));
+    vacant.map(|(pool, ordinal)| peer_address(network, observed, pool, ordinal) + "\n").collect()
 }
 
 /// The addresses of the seeds of all other pools. Leaving seeds are included, because they need a link to hand over their transactions.

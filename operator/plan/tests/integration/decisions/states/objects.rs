@@ -120,3 +120,25 @@ fn a_pool_gets_the_seeds_of_new_and_leaving_pools_and_keeps_its_pods() {
     );
     assert_eq!(after.stateful_set, plan_pool(&before).stateful_set);
 }
+
+#[test]
+fn only_a_lone_peer_is_told_that_its_seeds_are_vacant() {
+    let state = State::at_rest("replicas: 1");
+    let list_vacant = |spec: &str| {
+        let pools = state.spec(spec).plan().objects.pools;
+        let files = pools.iter().flat_map(|pool| &pool.referenced).map(|object| &object["data"]["vacant"]);
+        files.filter_map(serde_json::Value::as_str).collect::<String>()
+    };
+    assert_eq!(
+        list_vacant("replicas: 1"),
+        "net-peers-1.net-peers.here.svc:7450\nnet-peers-2.net-peers.here.svc:7450\n"
+    );
+    assert_eq!(list_vacant("replicas: 0\npools: [{name: a, replicas: 1}]").lines().count(), 5);
+    for spec in [
+        "replicas: 2",
+        "replicas: 1\npools: [{name: a, replicas: 1}]",
+        "replicas: 1\nbootstrap: {addresses: ['office.example:7450']}",
+    ] {
+        assert_eq!(list_vacant(spec), "", "{spec}");
+    }
+}
