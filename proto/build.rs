@@ -82,6 +82,7 @@ const JSON_FIELDS: &[(&str, &str)] = &[
         r#"#[serde(skip_serializing_if = "Option::is_none")] #[schemars(with = "BackupReport")]"#,
     ),
     ("Status.backups", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
+    ("BackupReport.awaits_roots", "#[serde(skip)]"),
     ("RestoreRefusal.by_present_retention", "#[serde(skip)]"),
     ("Transaction.erased", r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#),
     ("RegisterInfo.pending_removals", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),

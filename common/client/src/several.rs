@@ -67,7 +67,7 @@ fn row(asked: &Asked) -> Vec<Cell> {
     let state = state_word(status);
     vec![
         Cell::new(&asked.peer),
-        Cell::toned(&state, tone(&state)),
+        Cell::toned(&state, tone(status)),
         Cell::new(format!("{} of {}", status.peers_linked, status.peers_known)),
         Cell::new(status.transactions.to_string()),
         Cell::new(status.outbox.to_string()),

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use sorcha_cli::{Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
+use sorcha_proto::v1::status::State;
 use sorcha_proto::v1::{
     AcceptLossRequest, BackupFinding, BackupReport, BootstrapAddress, ListMembersRequest, MemberInfo, Reach,
     Status,
@@ -29,11 +30,10 @@ pub async fn print_details(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     hide_spare_addresses(client, &mut status).await;
-    let state = state_word(&status);
-    let word = toned(console, tone(&state), &state);
-    let state = match (state.as_str(), escape::text(&status.state_reason)) {
+    let word = toned(console, tone(&status), &state_word(&status));
+    let state = match (status.state(), escape::text(&status.state_reason)) {
         (_, reason) if reason.is_empty() => word,
-        ("degraded", reason) => {
+        (State::Degraded, reason) if !status.removed => {
             format!("{word}: {reason}; {} says why", console.verb(&ask.options(), "peers"))
         }
         (_, reason) => format!("{word}: {reason}"),
@@ -366,10 +366,10 @@ pub(crate) fn state_word(status: &Status) -> String {
 }
 
 /// The colour of a state.
-pub(crate) fn tone(state: &str) -> Tone {
-    match state {
-        "online" => Tone::Good,
-        "offline" | "removed" => Tone::Bad,
+pub(crate) fn tone(status: &Status) -> Tone {
+    match (status.state(), status.removed) {
+        (State::Online, false) => Tone::Good,
+        (State::Offline, _) | (_, true) => Tone::Bad,
         _ => Tone::Warning,
     }
 }

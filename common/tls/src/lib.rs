@@ -30,8 +30,13 @@ pub const HTTP1: &[u8] = b"http/1.1";
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 /// Checks whether a leaf with its intermediates is trusted at this time; the error says why not.
-pub type TrustCheck =
-    dyn Fn(&CertificateDer<'_>, &[CertificateDer<'_>], Timestamp) -> Result<(), String> + Send + Sync;
+pub type TrustCheck = dyn Fn(
+        &CertificateDer<'_>,
+        &[CertificateDer<'_>],
+        Timestamp,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>
+    + Send
+    + Sync;
 
 /// Checks the certificate of the remote side in a handshake, the same way for clients and servers.
 #[derive(Clone)]
@@ -70,10 +75,8 @@ impl CertificateVerifier {
     ) -> Result<(), Error> {
         let Some(trust_check) = &self.trust_check else { return Ok(()) };
         let at = i64::try_from(now.as_secs()).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-        trust_check(leaf, intermediates, at.ok_or(Error::FailedToGetCurrentTime)?).map_err(|reason| {
-            let reason: Box<dyn std::error::Error + Send + Sync> = reason.into();
-            CertificateError::Other(OtherError(reason.into())).into()
-        })
+        trust_check(leaf, intermediates, at.ok_or(Error::FailedToGetCurrentTime)?)
+            .map_err(|reason| CertificateError::Other(OtherError(reason.into())).into())
     }
 }
 

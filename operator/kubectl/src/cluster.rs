@@ -14,6 +14,7 @@ use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_crds::SorchaPeerNetworkStatus;
 use sorcha_operator_kube::client::{self, ClientError};
 use sorcha_operator_kube::{Kind, peers_of};
+use sorcha_proto::v1::status::State;
 
 use super::Global;
 use super::failure::api_failure;
@@ -182,7 +183,7 @@ impl Cluster {
                 let connection = self.peer_connection(&peer.name);
                 let probe = Box::pin(async { connection.connect().await?.status().await });
                 let answer = tokio::time::timeout(self.global.timeout.unwrap_or(PROBE_TIMEOUT), probe).await;
-                if matches!(answer, Ok(Ok(status)) if status.state().word() != "draining") {
+                if matches!(answer, Ok(Ok(status)) if status.state() != State::Draining) {
                     return Ok(connection);
                 }
             }

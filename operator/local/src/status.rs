@@ -7,6 +7,7 @@ use http::header::HOST;
 use http::{Method, Request};
 use serde::Deserialize;
 use sorcha_operator_plan::GRID_PEERS_MIN;
+use sorcha_operator_plan::observed::PeerState;
 use sorcha_proto::v1::node_client::NodeClient;
 use sorcha_proto::v1::{DrainRequest, DrainResponse};
 use sorcha_web::client::send_request;
@@ -35,13 +36,13 @@ impl PeerStatus {
     /// other peer; in a larger network it must be online and know all the others. False while it drains.
     pub(super) fn is_linked(&self, peers: usize) -> bool {
         let others = peers.saturating_sub(1);
-        let state = self.state.trim_start_matches("STATE_");
-        if state.eq_ignore_ascii_case("draining") {
+        let state = PeerState::parse(&self.state.trim_start_matches("STATE_").to_ascii_lowercase());
+        if state == PeerState::Draining {
             false
         } else if peers < GRID_PEERS_MIN {
             self.peers_linked as usize >= others
         } else {
-            state.eq_ignore_ascii_case("online") && self.peers_known as usize >= others
+            state == PeerState::Online && self.peers_known as usize >= others
         }
     }
 }

@@ -13,7 +13,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) fn client_config(issued: &IssuedCertificate, roots_pem: &str) -> Result<ClientConfig, Failure> {
     let roots = TrustBundle::from_pem(roots_pem.as_bytes())?;
     let verifier = CertificateVerifier::new(Arc::new(move |leaf, intermediates, now| {
-        roots.check_leaf(leaf, intermediates, now).map(drop).map_err(|error| error.to_string())
+        roots.check_leaf(leaf, intermediates, now).map(drop).map_err(|error| error.to_string().into())
     }));
     Ok(sorcha_tls::client_config(verifier, Some(identity(issued, Vec::new())?), &[HTTP2])?)
 }

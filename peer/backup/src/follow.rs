@@ -143,7 +143,10 @@ impl<A: Ask> Session<'_, A> {
 
     /// Returns whether the fault is another than that of the last run.
     fn set_fault(&self, fault: String) -> bool {
-        self.report.send_if_modified(|report| std::mem::replace(&mut report.fault, fault) != report.fault)
+        self.report.send_if_modified(|report| {
+            report.awaits_roots = Some(self.restore.take_wait_for_roots());
+            std::mem::replace(&mut report.fault, fault) != report.fault
+        })
     }
 
     /// Reports a fault, and prints it unless the last run had the same.

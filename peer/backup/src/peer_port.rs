@@ -75,7 +75,7 @@ impl PeerPort {
         let expected = SpiffeId::new(own.trust_domain(), own.network(), &self.name)?;
         let verifier = CertificateVerifier::new(Arc::new(move |leaf, intermediates, now| {
             let found = roots.check_leaf(leaf, intermediates, now).map_err(|error| error.to_string())?;
-            if found == expected { Ok(()) } else { Err(format!("{found} answers there")) }
+            if found == expected { Ok(()) } else { Err(format!("{found} answers there").into()) }
         }));
         Ok(sorcha_tls::client_config(
             verifier,

@@ -1,5 +1,6 @@
 //! Snapshots of the core's state for status queries. They are copies, so no caller holds a reference into the core.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,8 +79,8 @@ pub struct StatusView {
     pub bootstrap: Vec<BootstrapView>,
     /// Number of established links per transport.
     pub links: [(TransportKind, usize); 4],
-    /// A warning with advice if another process runs under this identity; `None` while none is known.
-    pub duplicate: Option<String>,
+    /// Another process that runs under this identity; `None` while none is known.
+    pub duplicate: Option<DuplicateView>,
     /// The wall clock compared with those of linked peers.
     pub clock: ClockView,
     /// Transactions that wait because they are published more than `PUBLISHED_AHEAD_MS_MAX` ahead of the local clock.
@@ -88,6 +89,26 @@ pub struct StatusView {
     pub registers: RegisterCounts,
     /// The private registers whose declarations this peer refuses.
     pub refused_registers: Vec<RefusedRegister>,
+}
+
+/// Another process under this peer's identity. `Display` gives the warning with its advice.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DuplicateView {
+    /// Where the two processes run, as a sentence without a full stop.
+    pub fact: String,
+    /// The other process started later, so other peers prefer it.
+    pub is_displaced: bool,
+}
+
+impl fmt::Display for DuplicateView {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let advice = if self.is_displaced {
+            "Others keep to the later one. Stop one of them or give it a certificate of its own, then start this one again"
+        } else {
+            "Others keep to this one. Stop the other, or give it a certificate of its own"
+        };
+        write!(formatter, "{}. {advice}", self.fact)
+    }
 }
 
 /// Transactions that wait for the line to one peer.
@@ -236,6 +257,10 @@ pub struct BootstrapView {
     pub failures: u32,
     /// Error of the last dial; empty if it succeeded.
     pub last_error: String,
+    /// `last_error` without the errors of the fallback transports.
+    pub first_error: String,
+    /// The SPIFFE URI in the certificate that the last dial met, if its CA is unknown.
+    pub untrusted_uri: Option<String>,
 }
 
 /// One transaction that no other peer is known to hold durably.

@@ -283,7 +283,7 @@ async fn tables_are_readable_and_escape_control_characters() {
         "state         online",
         "peers linked  1 of 2 known",
         "store         accepts",
-        "duplicate     two processes run as spiffe://test.local/test/me",
+        "duplicate     two processes run as spiffe://test.local/test/me. Others keep to this one. Stop the other, or give it a certificate of its own",
         "bootstrap     resolve gone.example:7450: no such name\\u{1b}[2J (3 times in a row)",
     ] {
         assert!(status.lines().any(|found| found == line), "{line} is missing in\n{status}");

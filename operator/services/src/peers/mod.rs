@@ -3,6 +3,7 @@
 mod connection;
 mod error;
 mod identity;
+mod released;
 mod report;
 
 pub use connection::Connections;

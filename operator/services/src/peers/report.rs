@@ -1,7 +1,9 @@
 //! Converts a peer's report into the input of the planner.
 
 use sorcha_operator_plan::backup::{BackupFinding, BackupRoot, RestorePhase, WriterReport};
-use sorcha_operator_plan::observed::{FailedDial, ObservedPartner, ObservedPeer, OwnPeers};
+use sorcha_operator_plan::observed::{
+    Duplicate, FailedDial, ObservedPartner, ObservedPeer, OwnPeers, PeerState,
+};
 use sorcha_operator_plan::problems::{PeerProblems, ReportedMute};
 use sorcha_operator_plan::step::PeerAddress;
 use sorcha_pki::TrustBundle;
@@ -10,6 +12,7 @@ use sorcha_problems::{Problem, accept_reported};
 use sorcha_proto::v1::{self, PeerReport};
 
 use super::error::{PeerError, printable};
+use super::released;
 
 /// Problems, and mutes, that are read from one peer. A report has fewer.
 const PROBLEMS_MAX: usize = 256;
@@ -20,23 +23,24 @@ pub fn read_report(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPe
         let why = format!("it reports as {}", printable(&report.uri));
         return Err(PeerError::Broken { pod: peer.pod.clone(), why });
     }
-    let some = |text: &str| (!text.is_empty()).then(|| printable(text));
+    let causes = read_causes(report);
     Ok(ObservedPeer {
         software: printable(&report.software),
-        state: printable(&report.state),
+        state: PeerState::parse(&report.state),
         peers_known: report.peers_known,
         peers_linked: report.peers_linked,
         outbox: report.outbox,
         quarantined_origins: report.quarantined_origins.iter().map(|origin| printable(origin)).collect(),
         is_caught_up: report.caught_up,
-        store_fault: some(&report.store_fault),
+        store_fault: read_text(&report.store_fault),
         config_digest: hex::encode(&report.config_digest),
         bundle_digest: hex::encode(&report.bundle_digest),
         denied_digest: hex::encode(&report.denied_digest),
         certificate_not_after_unix_ms: report.certificate_not_after_unix_ms,
         issuer: hex::encode(&report.issuer_digest),
         link_roots: report.link_root_digests.iter().map(hex::encode).collect(),
-        reload_fault: some(&report.reload_fault),
+        reload_fault: read_text(&report.reload_fault),
+        is_renewal_failing: causes.renewal_fails,
         has_operator_registers: report.has_operator_registers,
         foreign_registers_digest: hex::encode(&report.foreign_registers_digest),
         own_peers: report.own_peers.map(|own| OwnPeers {
@@ -47,11 +51,20 @@ pub fn read_report(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPe
             outbox_open: own.outbox_open,
         }),
         partners: report.partners.iter().map(read_partner).collect(),
-        duplicate: some(&report.duplicate),
+        duplicate: read_text(&causes.duplicate_fact)
+            .map(|fact| Duplicate { fact, is_displaced: causes.displaced }),
         failed_dials: report.failed_dials.iter().map(read_dial).collect(),
         backup: report.backup.as_ref().map(|backup| Box::new(read_backup(backup))),
         problems: read_problems(&peer.pod, &report.health, &report.problems, &report.mutes),
     })
+}
+
+fn read_causes(report: &PeerReport) -> v1::ReportedCauses {
+    report.causes.clone().unwrap_or_else(|| released::infer_causes(report))
+}
+
+fn read_text(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| printable(text))
 }
 
 /// The problems in an answer of `peer`; `None` if the peer does not know them, which it shows by an empty `health`.
@@ -88,7 +101,8 @@ fn read_backup(report: &v1::BackupReport) -> WriterReport {
     WriterReport {
         location: printable(&report.location),
         completed_unix_ms: i64::try_from(report.completed_unix_ms).ok().filter(|unix_ms| *unix_ms > 0),
-        fault: (!report.fault.is_empty()).then(|| printable(&report.fault)),
+        fault: read_text(&report.fault),
+        awaits_roots: report.awaits_roots.unwrap_or_else(|| released::awaits_roots(report)),
         problems: report.problems.iter().map(read_finding).collect(),
         warnings: report.warnings.iter().map(read_finding).collect(),
         is_encrypted: report.encrypted,
@@ -137,12 +151,57 @@ fn read_partner(partner: &v1::ReportedPartner) -> ObservedPartner {
 }
 
 fn read_dial(dial: &v1::FailedDial) -> FailedDial {
-    FailedDial { address: printable(&dial.address), error: printable(&dial.error) }
+    let dial = if dial.first_error.is_empty() { released::complete_dial(dial) } else { dial.clone() };
+    FailedDial {
+        address: printable(&dial.address),
+        error: printable(&dial.first_error),
+        untrusted_uri: read_text(&dial.untrusted_uri),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sentences_count_only_if_a_report_has_no_causes() {
+        let fact = "two processes run as a: this one, at b.example:1, and one at c:1 that started later";
+        let mut report = PeerReport {
+            duplicate: format!("{fact}. Others keep to the later one"),
+            reload_fault: "the certificate is not renewed (it is old): refused".to_owned(),
+            ..PeerReport::default()
+        };
+        let inferred =
+            v1::ReportedCauses { duplicate_fact: fact.to_owned(), displaced: true, renewal_fails: true };
+        assert_eq!(read_causes(&report), inferred);
+        report.causes = Some(v1::ReportedCauses::default());
+        assert_eq!(read_causes(&report), v1::ReportedCauses::default());
+
+        for (fault, awaits_roots, expected) in [
+            ("the restore waits for roots in the backup", None, true),
+            ("access denied", None, false),
+            ("cannot read '/waits for roots'", Some(false), false),
+            ("other words", Some(true), true),
+        ] {
+            let backup =
+                v1::BackupReport { fault: fault.to_owned(), awaits_roots, ..v1::BackupReport::default() };
+            assert_eq!(read_backup(&backup).awaits_roots, expected, "{fault}");
+        }
+    }
+
+    #[test]
+    fn a_failed_dial_has_its_first_error_and_the_uri_of_an_unknown_ca() {
+        let first = "a:1: its certificate is refused: the certificate of spiffe://b/c/d is signed by an unknown CA: 'CN=e'";
+        let mut dial = v1::FailedDial {
+            error: format!("{first}; by unary calls: refused"),
+            ..v1::FailedDial::default()
+        };
+        assert_eq!(read_dial(&dial).error, first);
+        assert_eq!(read_dial(&dial).untrusted_uri.as_deref(), Some("spiffe://b/c/d"));
+        dial.first_error = "other words".to_owned();
+        assert_eq!(read_dial(&dial).error, "other words");
+        assert_eq!(read_dial(&dial).untrusted_uri, None);
+    }
 
     #[test]
     fn a_peer_cannot_propose_any_command() {

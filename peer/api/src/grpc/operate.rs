@@ -222,7 +222,12 @@ impl OperateService {
             partial: self.node.is_partial(),
             own_peers: None,
             partners: Vec::new(),
-            duplicate: status.duplicate.unwrap_or_default(),
+            duplicate: status.duplicate.as_ref().map(ToString::to_string).unwrap_or_default(),
+            causes: Some(v1::ReportedCauses {
+                displaced: status.duplicate.as_ref().is_some_and(|duplicate| duplicate.is_displaced),
+                duplicate_fact: status.duplicate.map(|duplicate| duplicate.fact).unwrap_or_default(),
+                renewal_fails: self.tls.is_renewal_failing(),
+            }),
             failed_dials,
             backup: self.node.backups().of_operator(),
             foreign_registers_digest: status.registers.foreign_digest.to_be_bytes().to_vec().into(),

@@ -18,7 +18,12 @@ use crate::store_reads::read_store;
 pub(crate) fn failed_dials(status: &StatusView) -> Vec<v1::FailedDial> {
     let failed = status.bootstrap.iter().filter(|it| !it.last_error.is_empty());
     let mut failed: Vec<v1::FailedDial> = failed
-        .map(|it| v1::FailedDial { address: it.address.as_str().to_owned(), error: it.last_error.clone() })
+        .map(|dial| v1::FailedDial {
+            address: dial.address.as_str().to_owned(),
+            error: dial.last_error.clone(),
+            first_error: dial.first_error.clone(),
+            untrusted_uri: dial.untrusted_uri.clone().unwrap_or_default(),
+        })
         .collect();
     failed.sort_by(|one, other| one.address.cmp(&other.address));
     failed

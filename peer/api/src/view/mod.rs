@@ -138,7 +138,7 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         quarantined: view.quarantined as u64,
         bootstrap: view.bootstrap.iter().map(bootstrap).collect(),
         reach: Some(reach(node.reach().view())),
-        duplicate: view.duplicate.clone().unwrap_or_default(),
+        duplicate: view.duplicate.as_ref().map(ToString::to_string).unwrap_or_default(),
         bans: view.bans as u32,
         certificate_fault: readiness.certificate_fault(wall_now()).unwrap_or_default(),
         damaged: stats.damaged,

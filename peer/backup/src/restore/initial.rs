@@ -1,6 +1,6 @@
 //! The restore with which `backup write --restore` begins. The operator runs it, and follows it through the peer's backup report.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -84,6 +84,8 @@ pub(crate) struct InitialRestore<'a> {
     other_peers: Vec<(&'a PeerPort, &'a Path)>,
     /// The last restore, which a peer before 0.3.0 does not remember.
     last: RefCell<Option<FinishedRestore>>,
+    /// The last attempt ended because the peer lacks roots.
+    awaits_roots: Cell<bool>,
 }
 
 fn report_phase(report: &watch::Sender<BackupReport>, phase: &str, message: String) {
@@ -91,6 +93,7 @@ fn report_phase(report: &watch::Sender<BackupReport>, phase: &str, message: Stri
         // A wait or a failed attempt was reported as the fault of the last run.
         if phase == "running" {
             report.fault.clear();
+            report.awaits_roots = Some(false);
         }
         (report.restore_phase, report.restore_message) = (phase.to_owned(), message);
     });
@@ -111,7 +114,12 @@ impl<'a> InitialRestore<'a> {
             key_file: args.restore_key_file.clone().or(key_file),
         };
         let other_peers = peers.iter().skip(1).filter_map(|peer| Some((peer, certificates?))).collect();
-        Self { args, from, other_peers, last: RefCell::new(None) }
+        Self { args, from, other_peers, last: RefCell::new(None), awaits_roots: Cell::new(false) }
+    }
+
+    /// Whether an attempt since the last call has ended because the peer lacks roots.
+    pub(crate) fn take_wait_for_roots(&self) -> bool {
+        self.awaits_roots.take()
     }
 
     /// Restores, unless that is done or not asked for. Fails while the restore waits, so that nothing is written or deleted before it.
@@ -219,10 +227,12 @@ impl<'a> InitialRestore<'a> {
             return Ok(());
         }
         let fingerprints: Vec<String> = unknown.iter().map(|root| fingerprint_of(root)).collect();
+        // Operators before 0.4.0 look for the words "waits for roots".
         let message = format!(
             "the restore waits for roots in the backup that the peer does not trust: {}",
             fingerprints.join(", ")
         );
+        self.awaits_roots.set(true);
         report_phase(report, "waiting", message.clone());
         Err(Failure::Refused(message))
     }

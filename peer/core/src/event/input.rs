@@ -408,13 +408,54 @@ pub enum DialError {
     },
     /// The certificate of either side was refused.
     #[error("{0}")]
-    Untrusted(String),
+    Untrusted(DialFailure),
     /// No connection: name resolution, refused, timed out.
     #[error("{0}")]
-    Unreachable(String),
+    Unreachable(DialFailure),
     /// A peer accepted the connection, but it broke or timed out during the handshake. Usually the machine is overloaded.
     #[error("{0}")]
-    Unfinished(String),
+    Unfinished(DialFailure),
+}
+
+impl DialError {
+    /// [`Self::Unreachable`] for this reason.
+    pub fn unreachable(reason: String) -> Self {
+        Self::Unreachable(reason.into())
+    }
+
+    /// The details of the error.
+    pub fn to_failure(&self) -> DialFailure {
+        match self {
+            Self::OtherPeer { .. } => self.to_string().into(),
+            Self::Untrusted(failure) | Self::Unreachable(failure) | Self::Unfinished(failure) => {
+                failure.clone()
+            }
+        }
+    }
+}
+
+/// The details of a failed dial.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DialFailure {
+    /// The error of the first transport.
+    pub reason: String,
+    /// The errors of the transports that were tried after it.
+    pub fallbacks: Vec<String>,
+    /// The SPIFFE URI that the remote certificate states, if its CA is unknown.
+    pub untrusted_uri: Option<String>,
+}
+
+impl<T: Into<String>> From<T> for DialFailure {
+    fn from(reason: T) -> Self {
+        Self { reason: reason.into(), ..Self::default() }
+    }
+}
+
+impl std::fmt::Display for DialFailure {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.reason)?;
+        self.fallbacks.iter().try_for_each(|error| write!(formatter, "; {error}"))
+    }
 }
 
 /// The result of verifying a signed value.

@@ -10,8 +10,8 @@ mod restore;
 
 pub use crate::types::TransportKind;
 pub use input::{
-    DialError, Input, LinkOrigin, LinkUp, LoadWhat, Loaded, OutboxItem, OutboxList, Privacy, RangeDetail,
-    RangeQuery, RangeView, RetentionStep, StoreFault, Submit, Verdict,
+    DialError, DialFailure, Input, LinkOrigin, LinkUp, LoadWhat, Loaded, OutboxItem, OutboxList, Privacy,
+    RangeDetail, RangeQuery, RangeView, RetentionStep, StoreFault, Submit, Verdict,
 };
 pub use notice::{Event, EvidenceKind};
 pub use output::{Accepted, Output, RetentionLimits, SendPriority, SubmitRefused, Verifiable, Wake};

@@ -17,6 +17,7 @@ use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
 use crate::backoff::{Retry, cut_off_wait_max};
+use crate::event::DialFailure;
 use crate::types::{Address, PeerId, Time};
 use crate::view::BootstrapView;
 
@@ -58,7 +59,7 @@ struct BootstrapAddress {
     /// The incarnation of the process that closed the last link to this peer in favour of a duplicate of the local peer; otherwise 0.
     superseded_by: u64,
     /// Error of the last dial; empty if it succeeded.
-    last_error: String,
+    last_error: DialFailure,
 }
 
 /// All bootstrap addresses and the results of dialling them.
@@ -89,7 +90,7 @@ impl Bootstrap {
             if entry.owner == AddressOwner::Unknown && addresses.contains(&entry.address) {
                 entry.owner = AddressOwner::Claimed(*peer, next_visit(now, rng));
                 // The address is not dialled for a while, so an error would outlast its cause.
-                entry.last_error.clear();
+                entry.last_error = DialFailure::default();
             }
         }
     }
@@ -135,7 +136,7 @@ impl Bootstrap {
     ) {
         let Some(entry) = self.entry(address) else { return };
         entry.dialling = false;
-        entry.last_error.clear();
+        entry.last_error = DialFailure::default();
         if peer == *me {
             entry.reached_self += 1;
             if address.is_name() && entry.reached_self < PEERS_MET_MIN {
@@ -160,7 +161,7 @@ impl Bootstrap {
     pub(crate) fn failed(
         &mut self,
         address: &Address,
-        error: String,
+        error: DialFailure,
         now: Time,
         rng: &mut ChaCha8Rng,
     ) -> u32 {
@@ -195,7 +196,7 @@ impl Bootstrap {
         rng: &mut ChaCha8Rng,
     ) -> Option<u32> {
         self.entry(address)?.owner = AddressOwner::Unknown;
-        let failures = self.failed(address, error, now, rng);
+        let failures = self.failed(address, error.into(), now, rng);
         self.entry(address)?.retry.hold_until(next);
         Some(failures)
     }
@@ -260,7 +261,9 @@ impl Bootstrap {
                 AddressOwner::Own => Some(*me),
             },
             failures: entry.retry.failures,
-            last_error: entry.last_error.clone(),
+            last_error: entry.last_error.to_string(),
+            first_error: entry.last_error.reason.clone(),
+            untrusted_uri: entry.last_error.untrusted_uri.clone(),
         };
         self.entries.iter().map(view).collect()
     }

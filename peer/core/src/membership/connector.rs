@@ -211,7 +211,7 @@ impl Connector {
         let (address, peer, failures) = match self.dial_scheduler.end(op) {
             Some(DialPurpose::Bootstrap(address)) => {
                 let bootstrap = &mut self.dial_scheduler.bootstrap;
-                let failures = bootstrap.failed(&address, error.to_string(), now, &mut ctx.rng);
+                let failures = bootstrap.failed(&address, error.to_failure(), now, &mut ctx.rng);
                 if is_urgent {
                     bootstrap.shorten_backoff(&address, directory.network_size(), now);
                 }
@@ -312,7 +312,7 @@ impl Connector {
 
     /// Reports a link that the remote peer refused as a failed dial, so that users see the reason.
     fn dial_refused(&mut self, address: &Address, peer: PeerId, why: &str, until: Time, ctx: &mut Context) {
-        let error = DialError::Unfinished(format!("connect to {address}: {why}"));
+        let error = DialError::Unfinished(format!("connect to {address}: {why}").into());
         let times = (ctx.now.time, until);
         let failures = self.dial_scheduler.bootstrap.refused(address, error.to_string(), times, &mut ctx.rng);
         let (peer, address) = (failures.is_none().then_some(peer), address.clone());
@@ -340,7 +340,7 @@ impl Connector {
         if session.is_unfinished_dial() {
             dial_scheduler.window.unfinished(now);
             dial_scheduler.contacts.unfinished(&peer, reason.to_owned(), now, &mut ctx.rng);
-            dial_scheduler.bootstrap.failed(&session.address, reason.to_owned(), now, &mut ctx.rng);
+            dial_scheduler.bootstrap.failed(&session.address, reason.into(), now, &mut ctx.rng);
         } else if session.closure.superseded {
             let (times, until) = dial_scheduler.contacts.superseded(
                 peer,

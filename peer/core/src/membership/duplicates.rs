@@ -24,7 +24,7 @@ use crate::links::{Links, Session};
 use crate::message::Message;
 use crate::timers::Timer;
 use crate::types::{Address, LinkId, PeerId, Time, WallTime};
-use crate::view::Size;
+use crate::view::{DuplicateView, Size};
 
 /// Assumed maximum clock skew between two machines. Guess: without time servers, clocks drift by seconds a week.
 const CLOCK_SKEW_MAX_MS: u64 = 10_000;
@@ -150,9 +150,13 @@ impl Duplicates {
 
     fn report_rival(&mut self, ctx: &mut Context) {
         if self.should_report(&ctx.me, ctx.now.time)
-            && let Some(detail) = self.own_warning(ctx.incarnation, &ctx.config.advertise)
+            && let Some(warning) = self.own_warning(ctx.incarnation, &ctx.config.advertise)
         {
-            ctx.event(Event::DuplicateIdentity { peer: ctx.me, uri: ctx.uri.clone(), detail });
+            ctx.event(Event::DuplicateIdentity {
+                peer: ctx.me,
+                uri: ctx.uri.clone(),
+                detail: warning.to_string(),
+            });
         }
     }
 
@@ -315,21 +319,17 @@ impl Duplicates {
     }
 
     /// The warning for users if another process runs under this peer's identity.
-    pub(crate) fn own_warning(&self, incarnation: u64, addresses: &[Address]) -> Option<String> {
+    pub(crate) fn own_warning(&self, incarnation: u64, addresses: &[Address]) -> Option<DuplicateView> {
         let Record { uri, incarnation: theirs, addresses: there, .. } =
             &self.rival.as_ref().filter(|rival| rival.runs)?.record.record;
         let (mine, there) = (places(addresses), places(there));
-        Some(if *theirs > incarnation {
-            format!(
-                "two processes run as {uri}: this one, at {mine}, and one at {there} that started later. Others keep to the later \
-                 one. Stop one of them or give it a certificate of its own, then start this one again"
-            )
-        } else {
-            format!(
-                "two processes run as {uri}: this one, at {mine}, and one at {there} that started earlier. Others keep to this \
-                 one. Stop the other, or give it a certificate of its own"
-            )
-        })
+        let is_displaced = *theirs > incarnation;
+        // Operators before 0.4.0 look for the words "that started later".
+        let when = if is_displaced { "later" } else { "earlier" };
+        let fact = format!(
+            "two processes run as {uri}: this one, at {mine}, and one at {there} that started {when}"
+        );
+        Some(DuplicateView { fact, is_displaced })
     }
 }
 
@@ -398,7 +398,7 @@ mod tests {
         duplicates.note_rival(record("me", BEGAN + 1, BEGAN), BEGAN, Time::ZERO);
         duplicates.note_superseded();
         assert_eq!(
-            duplicates.own_warning(BEGAN, &[]).as_deref(),
+            duplicates.own_warning(BEGAN, &[]).map(|warning| warning.to_string()).as_deref(),
             Some(
                 "two processes run as spiffe://test/test/me: this one, at an unknown address, and one at me:7450 that started later. \
                  Others keep to the later one. Stop one of them or give it a certificate of its own, then start this one again"

@@ -237,7 +237,7 @@ fn answer(output: Output, good: bool) -> Option<Input> {
     let failed = || "it failed".to_owned();
     Some(match output {
         Output::Dial { op, .. } | Output::DialThrough { op, .. } => {
-            Input::DialFailed { op, error: DialError::Unreachable(failed()) }
+            Input::DialFailed { op, error: DialError::unreachable(failed()) }
         }
         Output::Sign { op, header } => {
             let signed = Bytes::from(format!("{header:?}"));

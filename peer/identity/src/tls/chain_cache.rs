@@ -36,7 +36,7 @@ impl ChainCache {
     }
 
     /// The trust domains of the current and the retired roots.
-    pub(super) fn trust_domains(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn trust_domains(&self) -> impl Iterator<Item = &str> {
         self.history.trust_domains()
     }
 

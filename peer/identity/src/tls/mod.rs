@@ -31,7 +31,7 @@ use tokio::sync::watch;
 pub use certificate_status::CertificateStatus;
 use certificate_status::Tolerance;
 pub use chain_cache::ChainCache;
-pub use config::client_trusting;
+pub use config::{UnknownCaError, client_trusting};
 pub use credentials::{Credentials, DenyList, FilesDigest, TlsError};
 use credentials::{digest_of, load_credentials};
 pub use reload::reload_on_change;
@@ -199,6 +199,11 @@ impl TlsState {
     pub fn fault(&self) -> Option<String> {
         let error = self.load_error.lock().clone().or_else(|| self.renewal_error.lock().clone());
         error.or_else(|| self.current().deny_list.error.clone())
+    }
+
+    /// Whether [`Self::fault`] is about the renewal.
+    pub fn is_renewal_failing(&self) -> bool {
+        self.load_error().is_none() && self.renewal_error.lock().is_some()
     }
 
     fn set_load_error(&self, error: Option<&TlsError>) {

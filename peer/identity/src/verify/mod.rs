@@ -19,6 +19,7 @@ use sorcha_peer_core::envelope::{Envelope, Record, SignedRecord, certificate_dig
 use sorcha_peer_core::event::{Verdict, Verifiable};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{Hash, PeerId, RECORD_DOMAIN, WallTime};
+use sorcha_pki::trust::leaf_identity_of;
 use sorcha_pki::{CheckError, PublicKey, VerifiedChain};
 use sorcha_registers::{
     DECLARATION_DOMAIN, Declaration, ERASURE_DOMAIN, Erasure, Role, SignedDeclaration, SignedErasure,
@@ -243,7 +244,8 @@ impl Verifier {
             Some(_) => chains.check_private_writer(certificate, digest, published),
             None => chains.check_signer(certificate, digest, published),
         };
-        let chain = check_identity(chain, header.origin, &header.network).map_err(advise_retired_root)?;
+        let chain = chain.map_err(|error| advise_retired_root(error, certificate, chains));
+        let chain = check_identity(chain, header.origin, &header.network)?;
         let verified =
             self.signatures.verify(envelope, previous, |message, der| verify_message(&chain, message, der));
         verified.unwrap_or_else(|| {
@@ -349,18 +351,17 @@ impl SignerClaim<'_> {
 
 /// Replaces the advice for an unknown root in the verdict on a transaction. Its signer may be a firm that has left, which a root in
 /// `ca.crt` would let link again.
-fn advise_retired_root(verdict: Verdict) -> Verdict {
-    match verdict {
-        Verdict::Untrusted(reason)
-            if reason.contains("without a root here") || reason.contains("unknown CA") =>
-        {
-            let fault = reason.split_once(": add the root").map_or(reason.as_str(), |(fault, _)| fault);
-            Verdict::Untrusted(format!(
-                "{fault}: add its root to retired.crt, so that its transactions are accepted but its connections are not"
-            ))
+fn advise_retired_root(error: CheckError, certificate: &[u8], chains: &ChainCache) -> CheckError {
+    let CheckError::UnknownCa(reason) = error else { return error };
+    let fault = match leaf_identity_of(certificate) {
+        Ok(uri) if chains.trust_domains().all(|domain| domain != uri.trust_domain()) => {
+            format!("{uri} is of a trust domain without a root here")
         }
-        other => other,
-    }
+        _ => reason,
+    };
+    CheckError::UnknownCa(format!(
+        "{fault}: add its root to retired.crt, so that its transactions are accepted but its connections are not"
+    ))
 }
 
 /// Fails if the chain ends in a retired root certificate, which is accepted only for what was signed earlier.

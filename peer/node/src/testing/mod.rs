@@ -12,7 +12,7 @@ use sorcha_peer_core::event::{StoreFault, TransportKind};
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, PeerId, WallTime};
-use sorcha_peer_core::view::{BootstrapView, ClockView, RegisterCounts, State, StatusView};
+use sorcha_peer_core::view::{BootstrapView, ClockView, DuplicateView, RegisterCounts, State, StatusView};
 use sorcha_peer_store::{Source, Store, StoreOptions};
 use sorcha_peer_system::clock::wall_now;
 use tokio::sync::oneshot;
@@ -40,7 +40,14 @@ pub fn identity() -> Identity {
 
 fn bootstrap(address: &str, uri: Option<&str>, failures: u32, last_error: &str) -> BootstrapView {
     let peer = uri.map(PeerId::of_uri);
-    BootstrapView { address: Address::new(address), peer, failures, last_error: last_error.to_owned() }
+    BootstrapView {
+        address: Address::new(address),
+        peer,
+        failures,
+        last_error: last_error.to_owned(),
+        first_error: last_error.to_owned(),
+        untrusted_uri: None,
+    }
 }
 
 /// Online with one of two peers linked.
@@ -74,7 +81,10 @@ pub fn status_view() -> StatusView {
             (TransportKind::Relayed, 0),
         ],
         bans: 1,
-        duplicate: Some("two processes run as spiffe://test.local/test/me".to_owned()),
+        duplicate: Some(DuplicateView {
+            fact: "two processes run as spiffe://test.local/test/me".to_owned(),
+            is_displaced: false,
+        }),
         clock: ClockView {
             offset_ms: Some(-600_000),
             peers: 1,

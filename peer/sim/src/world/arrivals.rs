@@ -95,7 +95,7 @@ pub(super) fn lose_relay(state: &mut State, link: LinkId) {
 pub(super) fn dialled(state: &mut State, peer: usize, dial: PendingDial) {
     let PendingDial { op, address, target, expect, path } = dial;
     if !state.machines[target].runs() || state.network.is_cut(peer, target) {
-        let error = DialError::Unreachable(format!("{address}: the connection broke while it was made"));
+        let error = DialError::unreachable(format!("{address}: the connection broke while it was made"));
         return transport::fail_dial(state, peer, state.now, op, error);
     }
     if expect.is_some_and(|expected| expected != state.machines[target].id) {

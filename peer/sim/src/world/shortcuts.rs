@@ -119,7 +119,7 @@ fn reaches(state: &State, from: &PendingPunch, to: &PendingPunch) -> bool {
 /// Fails a punch, unless it has led to a link.
 pub(super) fn time_out_punch(state: &mut State, peer: usize, op: OpId) {
     if let Some(pending) = state.sockets.punching.remove(&(peer, op)) {
-        let error = DialError::Unreachable(format!("{}: no answer", pending.request.to));
+        let error = DialError::unreachable(format!("{}: no answer", pending.request.to));
         transport::fail_dial(state, peer, state.now, op, error);
     }
 }

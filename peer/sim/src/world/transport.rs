@@ -91,7 +91,7 @@ pub(super) fn dial(state: &mut State, peer: usize, op: OpId, address: Address, e
     state.ledger.dials += 1;
     let target = number_of(&address).filter(|number| *number < state.machines.len());
     if target.is_some_and(|target| !resolves(state, peer, target, &address)) {
-        let error = DialError::Unreachable(format!("{address}: no such name"));
+        let error = DialError::unreachable(format!("{address}: no such name"));
         return fail_dial(state, peer, state.now + LOOKUP_TIME, op, error);
     }
     match target.filter(|target| !state.machines[*target].behind_nat) {
@@ -110,7 +110,7 @@ pub(super) fn connect(state: &mut State, peer: usize, dial: PendingDial) {
     }
     let round_trip = state.network.round_trip(peer, target);
     if state.machines[target].power == Power::Stopped || state.probe.refuses_dial(peer, target) {
-        let error = DialError::Unreachable(format!("{}: connection refused", dial.address));
+        let error = DialError::unreachable(format!("{}: connection refused", dial.address));
         return fail_dial(state, peer, state.now + round_trip, op, error);
     }
     // TCP's handshake, then that of TLS 1.3: a round trip each (RFC 8446 § 2).
@@ -120,7 +120,7 @@ pub(super) fn connect(state: &mut State, peer: usize, dial: PendingDial) {
 /// Fails a dial that no machine answers.
 pub(super) fn time_out_dial(state: &mut State, peer: usize, op: OpId, address: &Address) {
     let timeout = state.network.conditions.dial_timeout;
-    let error = DialError::Unreachable(format!("{address}: no answer within {} ms", timeout / 1000));
+    let error = DialError::unreachable(format!("{address}: no answer within {} ms", timeout / 1000));
     fail_dial(state, peer, state.now + timeout, op, error);
 }
 

@@ -84,7 +84,7 @@ impl WarmStart {
             .filter(|target| state.machines.get(*target).is_some_and(|to| to.runs() && !to.behind_nat))
             .filter(|target| transport::resolves(state, peer, *target, &address));
         let Some(target) = target else {
-            let error = DialError::Unreachable(format!("{address}: no answer"));
+            let error = DialError::unreachable(format!("{address}: no answer"));
             return Input::DialFailed { op, error };
         };
         let link = state.network.link(peer, target);

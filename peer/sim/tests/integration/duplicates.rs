@@ -36,7 +36,7 @@ fn the_later_of_two_processes_with_one_certificate_stays_and_peers_report_it() {
     for peer in [ORIGINAL, double] {
         let count = reporters.iter().filter(|notified| **notified == peer).count();
         assert_eq!(count, 1, "{peer}: {:?}", world.state.ledger.doubles);
-        let detail = status(&world, peer).duplicate.expect("its status says so");
+        let detail = status(&world, peer).duplicate.expect("its status says so").to_string();
         for named in [&world.state.machines[ORIGINAL].address, &world.state.machines[double].address] {
             assert!(detail.contains(named.as_str()), "{detail}");
         }
@@ -78,9 +78,12 @@ fn a_network_that_runs_twice_is_noticed_whichever_processes_started_later() {
         world.run_until((20 + seed) * SECOND);
         world.set_partition(Partition::none());
         world.run_until((120 + seed) * SECOND);
-        // The operator recognises a displaced peer by these words.
+        // An operator before 0.4.0 recognises a displaced peer by these words.
         let mut warnings = (0..4).filter_map(|peer| status(&world, peer).duplicate);
-        assert!(warnings.any(|warning| warning.contains("that started later")), "seed {seed}");
+        assert!(
+            warnings.any(|warning| warning.is_displaced && warning.fact.contains("that started later")),
+            "seed {seed}"
+        );
     }
 }
 

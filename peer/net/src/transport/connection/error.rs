@@ -3,6 +3,7 @@
 use std::io;
 
 use rustls::{AlertDescription as Alert, CertificateError, Error as RustlsError};
+use sorcha_peer_identity::tls::UnknownCaError;
 
 use crate::error_text::io_error_text;
 
@@ -12,20 +13,28 @@ const REFUSAL_BY_REMOTE: &str = "it refuses this peer's certificate";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectionError {
     /// One of the two sides refused a certificate.
-    #[error("{0}")]
-    Untrusted(String),
+    #[error("{why}")]
+    Untrusted {
+        why: String,
+        /// The SPIFFE URI that the remote certificate states, if its CA is unknown.
+        uri: Option<String>,
+    },
     /// Any other error of TLS or of the socket.
     #[error("{0}")]
     Failed(String),
 }
 
 impl ConnectionError {
+    fn untrusted(why: String) -> Self {
+        Self::Untrusted { why, uri: None }
+    }
+
     pub(crate) fn no_certificate() -> Self {
-        Self::Untrusted("it presents no certificate, which every peer must".into())
+        Self::untrusted("it presents no certificate, which every peer must".into())
     }
 
     pub(super) fn certificate_refused(reason: impl std::fmt::Display) -> Self {
-        Self::Untrusted(format!("its certificate is refused: {reason}"))
+        Self::untrusted(format!("its certificate is refused: {reason}"))
     }
 
     /// Whether the text of such an error says that the remote side has refused this peer's certificate. The core keeps only the text.
@@ -37,12 +46,13 @@ impl ConnectionError {
     pub fn of(error: &io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<RustlsError>()) {
             Some(RustlsError::InvalidCertificate(CertificateError::Other(reason))) => {
-                Self::certificate_refused(&reason.0)
+                let uri = reason.0.downcast_ref::<UnknownCaError>().map(|error| error.uri.to_string());
+                Self::Untrusted { why: Self::certificate_refused(&reason.0).to_string(), uri }
             }
             Some(RustlsError::InvalidCertificate(reason)) => Self::certificate_refused(reason),
             Some(RustlsError::NoCertificatesPresented) => Self::no_certificate(),
             Some(RustlsError::AlertReceived(alert)) if is_about_certificate(*alert) => {
-                Self::Untrusted(format!(
+                Self::untrusted(format!(
                     "{REFUSAL_BY_REMOTE} ({alert:?}); its log says why, usually an unknown CA, an expired certificate or another network"
                 ))
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scopeguard::ScopeGuard;
-use sorcha_peer_core::event::{DialError, LinkOrigin, TransportKind};
+use sorcha_peer_core::event::{DialError, DialFailure, LinkOrigin, TransportKind};
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::types::{Address, LinkId};
 use sorcha_proto::v1;
@@ -70,14 +70,19 @@ impl Dial<'_> {
             expected = ExpectedPeer::AnyOther;
         }
         let mut errors = Vec::new();
-        for address in &resolve_service(address.as_str()).await.map_err(DialError::Unreachable)? {
+        let mut untrusted_uri = None;
+        for address in &resolve_service(address.as_str()).await.map_err(DialError::unreachable)? {
             let dial = Dial { address, expected, ..self };
             match dial.open_with(&dial.transports()).await {
                 Ok(link) => return Ok(link),
-                Err(error) => errors.push(error.to_string()),
+                Err(error) => {
+                    errors.push(error.to_string());
+                    untrusted_uri = untrusted_uri.or(error.to_failure().untrusted_uri);
+                }
             }
         }
-        Err(DialError::Unreachable(format!("{address}: {}", errors.join("; "))))
+        let reason = format!("{address}: {}", errors.join("; "));
+        Err(DialError::Unreachable(DialFailure { reason, fallbacks: Vec::new(), untrusted_uri }))
     }
 
     /// The transports to try. A local address gets only the best one, because a failure there means that another machine has the address.
@@ -91,7 +96,9 @@ impl Dial<'_> {
     /// Fails if this peer's own certificate is unusable: every remote peer would refuse it, and log the refusal.
     pub(super) fn check_own_certificate(self) -> Result<(), DialError> {
         match self.dialer.context.tls.current().certificate_fault(jiff::Timestamp::now()) {
-            Some(fault) => Err(DialError::Untrusted(format!("{} is not dialled: {fault}", self.address))),
+            Some(fault) => {
+                Err(DialError::Untrusted(format!("{} is not dialled: {fault}", self.address).into()))
+            }
             None => Ok(()),
         }
     }
@@ -107,7 +114,7 @@ impl Dial<'_> {
             let connect_start = Instant::now();
             let connected = timeout_at(deadline, self.connect(*transport)).await.map_err(|_| {
                 let seconds = DIAL_TIMEOUT.as_secs();
-                DialError::Unreachable(format!("connect to {address}: timed out after {seconds} s"))
+                DialError::unreachable(format!("connect to {address}: timed out after {seconds} s"))
             });
             let connection = match connected.flatten() {
                 Ok(connection) => connection,
@@ -152,7 +159,7 @@ impl Dial<'_> {
     async fn connect(self, transport: TransportKind) -> Result<(TcpStream, SocketAddr), DialError> {
         let Self { dialer, address, .. } = self;
         match (self.path, transport) {
-            (LinkPath::Local, _) if dialer.proxy_for(address).is_some() => Err(DialError::Unreachable(
+            (LinkPath::Local, _) if dialer.proxy_for(address).is_some() => Err(DialError::unreachable(
                 format!("the local address {address} is not dialled through a proxy: add it to proxy.except"),
             )),
             (LinkPath::Direct, TransportKind::Stream) => dialer.connect_from_shared_port(address).await,
@@ -202,7 +209,7 @@ impl Dial<'_> {
             info.ends = None;
         }
         let (id, link) = dialer.context.links.add(info, own.certificate_sha256).ok_or_else(|| {
-            DialError::Unreachable(format!("connect to {address}: this peer has the maximum number of links"))
+            DialError::unreachable(format!("connect to {address}: this peer has the maximum number of links"))
         })?;
         // Removes the link again if the dial fails or is cancelled.
         let cleanup = scopeguard::guard(id, |id| dialer.context.links.remove(id));
@@ -230,7 +237,7 @@ impl Dial<'_> {
     }
 }
 
-/// The first error counts; those of further transports are added to its text.
+/// The first error counts; those of further transports are added to it.
 fn add_error(first: Option<DialError>, transport: TransportKind, error: DialError) -> DialError {
     let name = match transport {
         TransportKind::Stream => "as a stream",
@@ -238,12 +245,15 @@ fn add_error(first: Option<DialError>, transport: TransportKind, error: DialErro
         TransportKind::Rest => "over HTTP/1.1",
         TransportKind::Relayed => "through a relay",
     };
-    match first {
-        None => error,
-        Some(DialError::Unfinished(first)) => DialError::Unfinished(format!("{first}; {name}: {error}")),
-        Some(DialError::Untrusted(first)) => DialError::Untrusted(format!("{first}; {name}: {error}")),
-        Some(other) => other,
+    let Some(mut first) = first else { return error };
+    if let DialError::Unfinished(failure) | DialError::Untrusted(failure) = &mut first {
+        failure.fallbacks.push(format!("{name}: {error}"));
+        // The first certificate may be that of a proxy.
+        if let Some(uri) = error.to_failure().untrusted_uri {
+            failure.untrusted_uri = Some(uri);
+        }
     }
+    first
 }
 
 fn endpoint() -> Endpoint {

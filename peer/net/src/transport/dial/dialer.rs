@@ -57,7 +57,7 @@ impl Dialer {
 
     /// Connects to an address, through the proxy if it needs one. Returns the remote address as far as it is known here.
     pub(super) async fn connect(&self, address: &Address) -> Result<(TcpStream, SocketAddr), DialError> {
-        tcp::connect(self.proxy_for(address), address.as_str()).await.map_err(DialError::Unreachable)
+        tcp::connect(self.proxy_for(address), address.as_str()).await.map_err(DialError::unreachable)
     }
 
     /// As [`Dialer::connect`], but from the shared port if this peer has one and the address needs no proxy.
@@ -68,7 +68,7 @@ impl Dialer {
         if self.proxy_for(address).is_some() {
             return self.connect(address).await;
         }
-        tcp::connect_from(self.shared_port.as_ref(), address.as_str()).await.map_err(DialError::Unreachable)
+        tcp::connect_from(self.shared_port.as_ref(), address.as_str()).await.map_err(DialError::unreachable)
     }
 
     /// Opens TLS connections to this address. The first one uses an open TCP connection.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
-use sorcha_peer_core::event::DialError;
+use sorcha_peer_core::event::{DialError, DialFailure};
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::types::{Address, PeerId};
 use tokio_rustls::{TlsConnector, TlsStream};
@@ -28,12 +28,16 @@ pub(super) enum ExpectedPeer {
 
 /// The error of a dial that has a connection and no link. Another transport may succeed.
 pub(super) fn unfinished(address: &Address, error: impl std::fmt::Display) -> DialError {
-    DialError::Unfinished(format!("connect to {address}: {error}"))
+    DialError::Unfinished(format!("connect to {address}: {error}").into())
 }
 
 pub(super) fn connection_failed(address: &Address, error: &ConnectionError) -> DialError {
     match error {
-        ConnectionError::Untrusted(why) => DialError::Untrusted(format!("{address}: {why}")),
+        ConnectionError::Untrusted { why, uri } => DialError::Untrusted(DialFailure {
+            reason: format!("{address}: {why}"),
+            fallbacks: Vec::new(),
+            untrusted_uri: uri.clone(),
+        }),
         ConnectionError::Failed(why) => unfinished(address, why),
     }
 }
@@ -78,7 +82,7 @@ pub(super) async fn identify(
     let connected = handshake(&own.client, name, (socket, remote), context.connections.child_token()).await;
     let (mut stream, info) = connected.map_err(|error| match error {
         // No peer has published such an address, so any machine may have it.
-        ConnectionError::Untrusted(_) if path != LinkPath::Direct => {
+        ConnectionError::Untrusted { .. } if path != LinkPath::Direct => {
             DialError::OtherPeer { address: address.to_string(), found: "a stranger".to_owned() }
         }
         error => connection_failed(address, &error),
@@ -90,7 +94,7 @@ pub(super) async fn identify(
             Err(DialError::OtherPeer { address: address.to_string(), found: info.peer.uri })
         }
         ExpectedPeer::AnyOther if info.peer.uri == own.uri.as_str() => {
-            Err(DialError::Unreachable(format!("{address} is this peer itself")))
+            Err(DialError::unreachable(format!("{address} is this peer itself")))
         }
         _ => Ok((stream, PeerInfo { path, ..info })),
     }
@@ -104,7 +108,7 @@ pub(crate) async fn check_peer_at(
 ) -> Result<(), DialError> {
     let address = Address::new(at.to_string());
     let connected = connect_directly(address.as_str()).await;
-    let (tcp, remote) = connected.map_err(DialError::Unreachable)?;
+    let (tcp, remote) = connected.map_err(DialError::unreachable)?;
     identify(context, &address, ExpectedPeer::WithId(peer), LinkPath::Direct, (socket::from_tcp(tcp), remote))
         .await
         .map(|_| ())

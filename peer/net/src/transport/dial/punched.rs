@@ -54,7 +54,7 @@ pub(super) async fn open_link(
     dial.check_own_certificate()?;
     // Takes no permit of the dialer, because a wait would spoil the timing. The core limits the attempts.
     let tcp = dialer.opener.open(from, to, after).await.map_err(|error| {
-        DialError::Unreachable(format!("connect to {to} through its NAT: {}", io_error_text(&error)))
+        DialError::unreachable(format!("connect to {to} through its NAT: {}", io_error_text(&error)))
     })?;
     if !is_client {
         let sent = listener.send(PunchedConnection { tcp, remote: to, peer }).await;

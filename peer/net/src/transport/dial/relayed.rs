@@ -37,7 +37,7 @@ pub(super) async fn open_link(
     };
     dial.check_own_certificate()?;
     let (stream, buffer) = connect_through(&relay.relay, peer)
-        .map_err(|reason| DialError::Unreachable(format!("connect to {address}: {reason}")))?;
+        .map_err(|reason| DialError::unreachable(format!("connect to {address}: {reason}")))?;
     let within = dialer.context.config.timeouts.handshake;
     let opened = timeout(within, dial.open_on(Either::Right(stream), relay.info.connection.remote)).await;
     match opened.unwrap_or_else(|_| Err(unfinished(&address, format!("no answer within {within:?}")))) {

@@ -226,7 +226,7 @@ impl Acceptor {
         drop(queued);
         let tls = match handshake.map(|tls| tls.map_err(|error| ConnectionError::of(&error))) {
             Ok(Ok(tls)) => tls,
-            Ok(Err(ConnectionError::Untrusted(why))) => {
+            Ok(Err(ConnectionError::Untrusted { why, .. })) => {
                 return tracing::info!(%remote, "refused a connection: {why}");
             }
             Ok(Err(ConnectionError::Failed(why))) => {

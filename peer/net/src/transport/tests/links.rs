@@ -101,7 +101,7 @@ async fn an_unreachable_peer_is_reported_with_the_reason() {
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let free = socket.local_addr().unwrap();
     alice.transport.dial(OpId(1), Address::new(free.to_string()), None);
-    let wanted = DialError::Unreachable(format!("connect to {free}: connection refused"));
+    let wanted = DialError::unreachable(format!("connect to {free}: connection refused"));
     assert_eq!(alice.dial_failed().await, wanted);
     for (address, part) in
         [("nowhere.invalid:7450", "resolve nowhere.invalid:7450: "), ("no port", "resolve no port: ")]

@@ -103,7 +103,9 @@ async fn the_next_handshake_uses_reloaded_certificates() {
     let mut alice = Peer::start(tls.clone(), 10).await;
     let mut bob = Peer::start(stranger.tls("net", "bob", Timestamp::now(), &[&authority]), 10).await;
     alice.dial(1, &bob);
-    assert_untrusted(&alice.dial_failed().await, "unknown CA");
+    let error = alice.dial_failed().await;
+    assert_untrusted(&error, "unknown CA");
+    assert!(error.to_failure().untrusted_uri.is_some_and(|uri| uri.ends_with("/net/bob")), "{error:?}");
     // The same directory, written again with one more root.
     authority.tls("net", "alice", Timestamp::now(), &[&stranger]);
     tls.reload(Timestamp::now()).unwrap();
