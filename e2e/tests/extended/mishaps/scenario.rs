@@ -91,12 +91,20 @@ impl<'a> Scenario<'a> {
         let selector =
             format!("#problems [data-code={code}][data-severity={severity}][data-subject='{subject}']");
         let item = format!("document.querySelector({})", json!(selector));
-        // The page shows the text between backticks as code.
+        // The page selects its peer in the commands that are meant for that peer, and shows the text between backticks as code.
+        let program = format!("sorcha-peer --api {}", peer.api());
+        let shown_command = match command.strip_prefix("sorcha-peer ") {
+            Some(arguments) if code != "PeerAway" => format!("{program} {arguments}"),
+            _ => command.to_owned(),
+        };
+        let shown_step = ["cursors", "members", "register"].iter().fold(step.to_owned(), |step, verb| {
+            step.replace(&format!("`sorcha-peer {verb}"), &format!("`{program} {verb}"))
+        });
         self.await_page(
             peer,
             &format!(
                 "{}.every((part) => {item}?.textContent.includes(part))",
-                json!([step.replace('`', ""), command])
+                json!([shown_step.replace('`', ""), shown_command])
             ),
         )?;
         // The test of a healthy network relies on these words.
