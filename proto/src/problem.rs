@@ -1,6 +1,6 @@
 //! Converts problems to protobuf and back.
 
-use sorcha_problems::{Problem, Severity};
+use sorcha_problems::{Command, Problem, Severity};
 
 use crate::v1;
 
@@ -13,7 +13,7 @@ impl From<Problem> for v1::Problem {
             since_unix_ms: problem.since_unix_ms,
             message: problem.message,
             next_step: problem.next_step,
-            command: problem.command,
+            command: problem.command.as_ref().map(Command::to_string).unwrap_or_default(),
             seen_by: problem.seen_by,
             muted_until_unix_ms: problem.muted_until_unix_ms,
             private: problem.private,
@@ -31,7 +31,7 @@ impl From<v1::Problem> for Problem {
             since_unix_ms: problem.since_unix_ms,
             message: problem.message,
             next_step: problem.next_step,
-            command: problem.command,
+            command: Command::parse(&problem.command),
             seen_by: problem.seen_by,
             muted_until_unix_ms: problem.muted_until_unix_ms,
             private: problem.private,

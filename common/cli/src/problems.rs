@@ -57,8 +57,8 @@ pub fn lines(problems: &[Problem], colour: bool, width: Option<usize>) -> Vec<St
             let sentences =
                 [message, escape::text(&problem.next_step)].into_iter().filter(|text| !text.is_empty());
             lines.extend(sentences.map(|text| wrap::hang(wrap::INDENT, &text, width)));
-            if !problem.command.is_empty() {
-                lines.push(wrap::indent_command(&escape::text(&problem.command), width));
+            if let Some(command) = &problem.command {
+                lines.push(wrap::indent_command(&escape::text(&command.to_string()), width));
             }
             lines.extend(muted.map(|text| wrap::hang(wrap::INDENT, &text, width)));
         } else {
@@ -87,14 +87,14 @@ fn tone_of(severity: Severity) -> Tone {
 
 #[cfg(test)]
 mod tests {
-    use sorcha_problems::Code;
+    use sorcha_problems::{Code, Command};
 
     use super::*;
 
     #[test]
     fn problems_are_aligned_and_escaped_and_a_muted_one_passes_the_check() {
         let away = Problem::new(Code::PeerAway, "paris", "paris is away.")
-            .with_command("Run there:", "sorcha-peer status");
+            .with_command("Run there:", Command::peer(["status"]));
         let parked = Problem::new(Code::CursorParked, "billing", "billing\x1b[2J has parked.");
         let problems = [away, Problem { muted_until_unix_ms: 1000, ..parked }];
         let (mut out, mut err) = (Vec::new(), Vec::new());

@@ -4,12 +4,14 @@
 //! problems, [`merge`] joins several lists so that one cause is one problem, and [`summary`] gives the headline of a list.
 
 mod code;
+mod command;
 mod list;
 mod problem;
 mod reported;
 pub mod wording;
 
 pub use code::{Code, Severity};
+pub use command::{Command, Program, adapt_quoted_commands};
 pub use list::{SEEN_BY_MAX, health, merge, public_forms, sort, summary};
 pub use problem::{OPERATOR_BACKUP, Problem};
 pub use reported::accept_reported;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use crate::code::{Code, Severity};
+use crate::command::Command;
 use crate::problem::Problem;
 use crate::wording::count;
 
@@ -67,7 +68,7 @@ pub fn public_forms(problems: &[Problem], peer: &str) -> Vec<Problem> {
             seen_by: vec![peer.to_owned()],
             muted_until_unix_ms: worst.muted_until_unix_ms,
             ..Problem::new(Code::LocalProblem, peer, message)
-                .with_command(format!("See it on {peer}:"), "sorcha-peer status")
+                .with_command(format!("See it on {peer}:"), Command::peer(["status"]))
         });
     }
     sort(&mut public);

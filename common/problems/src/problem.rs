@@ -1,9 +1,13 @@
 //! One problem, with its next step.
 
 use crate::code::{Code, Severity};
+use crate::command::{Command, Program, adapt_quoted_commands};
 
 /// The subject of problems with the backup that the operator runs.
 pub const OPERATOR_BACKUP: &str = "spec.backup";
+
+/// The commands in the sentence of a step that are meant for the peer with the problem. Others, such as `unban`, run elsewhere.
+const OWN_SUBCOMMANDS: [&str; 3] = ["cursors", "members", "register"];
 
 /// Something that needs an administrator. The code and the subject together identify it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,8 +23,7 @@ pub struct Problem {
     pub message: String,
     /// What to do. It ends with a colon if there is a command. The next step never destroys anything.
     pub next_step: String,
-    /// A command that can be pasted into a shell, or empty.
-    pub command: String,
+    pub command: Option<Command>,
     /// The peers that report the problem. The first one wrote the sentences.
     pub seen_by: Vec<String>,
     /// 0: not muted. The reporting peer resets this when the mute ends.
@@ -44,13 +47,13 @@ impl Problem {
     /// Sets a next step that has no command.
     #[must_use]
     pub fn with_step(self, next_step: impl Into<String>) -> Self {
-        self.with_command(next_step, "")
+        Self { next_step: next_step.into(), command: None, ..self }
     }
 
     /// Sets the next step and its command.
     #[must_use]
-    pub fn with_command(self, next_step: impl Into<String>, command: impl Into<String>) -> Self {
-        Self { next_step: next_step.into(), command: command.into(), ..self }
+    pub fn with_command(self, next_step: impl Into<String>, command: Command) -> Self {
+        Self { next_step: next_step.into(), command: Some(command), ..self }
     }
 
     /// Replaces the usual severity.
@@ -89,11 +92,43 @@ impl Problem {
 
     /// The next step and its command, as people read them.
     pub fn advice(&self) -> String {
-        format!("{} {}", self.next_step, self.command).trim().to_owned()
+        format!("{} {}", self.next_step, self.command_line()).trim().to_owned()
     }
 
-    /// The peer on which to run the command.
+    /// The command as the APIs carry it; empty if there is none.
+    pub fn command_line(&self) -> String {
+        self.command.as_ref().map(Command::to_string).unwrap_or_default()
+    }
+
+    /// The peer on which to run the command. The APIs do not carry it, so for a problem of a peer it follows from the code.
     pub fn command_peer(&self) -> Option<&str> {
-        if self.is(Code::PeerAway) { Some(&self.subject) } else { self.seen_by.first().map(String::as_str) }
+        let usual = if self.is(Code::PeerAway) { Some(&self.subject) } else { self.seen_by.first() };
+        self.command.as_ref().and_then(Command::target_peer).or(usual.map(String::as_str))
+    }
+
+    /// Adapts the command, and those that the sentence of the step has in backticks.
+    pub fn adapt_commands(&mut self, adapt: impl Fn(Command) -> Command) {
+        self.next_step = adapt_quoted_commands(&self.next_step, |command, _| adapt(command));
+        self.command = self.command.take().map(adapt);
+    }
+
+    /// Adds the options with which the reader's `sorcha-peer` reaches [`Self::command_peer`].
+    pub fn select_peer(&mut self, options: &[(&str, impl AsRef<str>)]) {
+        let select = |command: Command| {
+            if command.program() == Program::Peer { command.with_options(options) } else { command }
+        };
+        self.next_step = adapt_quoted_commands(&self.next_step, |command, _| {
+            let is_own = OWN_SUBCOMMANDS.into_iter().any(|name| command.has_subcommand(&[name]));
+            if is_own { select(command) } else { command }
+        });
+        self.command = self.command.take().map(select);
+    }
+
+    /// For a reader who cannot reach [`Self::command_peer`]: says where to run the command, unless the step says so already.
+    pub fn name_machine(&mut self) {
+        let Some(peer) = self.command_peer() else { return };
+        if self.command.is_some() && !self.is(Code::PeerAway) && !self.next_step.contains(peer) {
+            self.next_step = format!("{} (on {peer}):", self.next_step.trim_end_matches(':'));
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Checks the commands in a problem that another machine reports. An administrator pastes them, and that machine may be in a thief's hands.
 
+use crate::command::Command;
 use crate::problem::Problem;
 use crate::wording::is_plain_name;
 
@@ -27,10 +28,10 @@ const HARMLESS_WITH_NAME: [&str; 4] = [
 pub fn accept_reported(problem: Problem, peer: &str) -> Problem {
     let problem = Problem { seen_by: vec![peer.to_owned()], ..problem };
     let are_quoted_harmless = problem.next_step.split('`').skip(1).step_by(2).all(is_harmless);
-    if are_quoted_harmless && (problem.command.is_empty() || is_harmless(&problem.command)) {
+    if are_quoted_harmless && (problem.command.is_none() || is_harmless(&problem.command_line())) {
         problem
     } else {
-        problem.with_command(format!("See the next step on {peer}:"), "sorcha-peer status")
+        problem.with_command(format!("See the next step on {peer}:"), Command::peer(["status"]))
     }
 }
 

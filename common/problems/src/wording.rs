@@ -1,4 +1,4 @@
-//! Formats the numbers, times and commands in the sentences of problems.
+//! Formats the numbers, times and names in the sentences of problems.
 
 /// `1 transaction`, `1,204 transactions`. The plural of `noun` must end in a plain "s".
 pub fn count(number: u64, noun: &str) -> String {
@@ -32,12 +32,6 @@ pub fn quote(word: &str) -> String {
     } else {
         format!("'{}'", word.replace('\'', r"'\''"))
     }
-}
-
-/// A command with a name as its last argument. Neither the shell nor the program takes the name for anything else.
-pub fn command(start: &str, name: &str) -> String {
-    let separator = if name.starts_with('-') { " -- " } else { " " };
-    format!("{start}{separator}{}", quote(name))
 }
 
 /// Whether the text is one argument that needs no quotes, and is no option. It may be a list such as `deployments,pods`.

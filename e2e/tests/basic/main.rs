@@ -15,6 +15,7 @@ mod failover;
 mod first_certificate;
 mod local_authority;
 mod local_partners;
+mod local_problems;
 mod local_registers;
 mod machines;
 mod manual;

@@ -7,14 +7,13 @@ use futures::stream::{self, StreamExt as _};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, ResourceExt as _};
-use sorcha_cli::escape::shell_word;
 use sorcha_cli::{Console, Failure, problems};
 use sorcha_client::Ask as _;
 use sorcha_client::problems::list_problems;
 use sorcha_client::several::Asked;
 use sorcha_operator_plan::problems::{CommandStyle, NetworkProblems, PeerAnswer, PeerAnswers};
 use sorcha_operator_services::peers::read_problems;
-use sorcha_problems::{Code, Problem};
+use sorcha_problems::{Code, Command, Problem, Program};
 
 use super::cluster::{CALLS_MAX, Cluster, Network, status_of};
 
@@ -108,7 +107,7 @@ impl<'a> ProblemReader<'a> {
                 "No operator is running, so the status is out of date, and certificates are not renewed.";
             Problem::new(Code::OperatorAway, lease, message).with_command(
                 "Start the operator, or install it again. See its state:",
-                format!("kubectl -n {} get deployments,pods", shell_word(namespace)),
+                Command::kubectl(["-n", namespace, "get", "deployments,pods"]),
             )
         })
     }
@@ -125,19 +124,18 @@ impl<'a> ProblemReader<'a> {
     }
 
     /// Makes the commands reach the cluster that this command line has selected.
-    fn add_context(&self, problem: Problem) -> Problem {
+    fn add_context(&self, mut problem: Problem) -> Problem {
         let global = &self.cluster.global;
-        let kubeconfig = global
-            .kubeconfig
-            .as_ref()
-            .map(|file| format!(" --kubeconfig {}", shell_word(&file.display().to_string())));
-        let context = global.context.as_ref().map(|name| format!(" --context {}", shell_word(name)));
-        let options: String = kubeconfig.into_iter().chain(context).collect();
-        let add = |text: &str| {
-            text.replace("kubectl -n ", &format!("kubectl{options} -n "))
-                .replace("kubectl sorcha -n ", &format!("kubectl sorcha{options} -n "))
-        };
-        Problem { next_step: add(&problem.next_step), command: add(&problem.command), ..problem }
+        let kubeconfig = global.kubeconfig.as_ref().map(|file| ("--kubeconfig", file.display().to_string()));
+        let context = global.context.clone().map(|name| ("--context", name));
+        let options: Vec<_> = kubeconfig.into_iter().chain(context).collect();
+        problem.adapt_commands(|command| {
+            // A command without a namespace is meant for the cluster of a partner.
+            let is_for_this_cluster = matches!(command.program(), Program::Kubectl | Program::Plugin)
+                && (command.has_option("-n") || command.has_option("--namespace"));
+            if is_for_this_cluster { command.with_options(&options) } else { command }
+        });
+        problem
     }
 }
 

@@ -5,16 +5,20 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use sorcha_cli::Failure;
+use sorcha_crds::ProblemStatus;
 use sorcha_operator_plan::processes::{PeerProcess, Ports};
 
 use super::state;
 
 /// The content of `endpoints.json`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 pub(super) struct Endpoints {
     pub(super) network: String,
     /// In order of pool, then ordinal. Removed peers follow, until they have left.
     pub(super) peers: Vec<Endpoint>,
+    /// The problems that only the operator knows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) problems: Vec<ProblemStatus>,
 }
 
 /// A peer with its addresses.

@@ -391,7 +391,7 @@ impl Fleet {
         let mut peers = self.planned_endpoints();
         let leaving = self.members.values().filter(|member| member.removal == Some(Removal::HandingOver));
         peers.extend(leaving.map(|it| Endpoint { leaving: true, ..Endpoint::of(&it.process, it.pid) }));
-        Endpoints { network: network.to_owned(), peers }
+        Endpoints { network: network.to_owned(), peers, problems: Vec::new() }
     }
 
     /// Whether every planned peer is linked.

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use sorcha_cli::Failure;
-use sorcha_cli::escape::shell_word;
 use sorcha_crds::{PartnerStatus, ProblemStatus, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::observed::{ObservedPeer, SigningRoot};
 use sorcha_operator_plan::problems::{
@@ -17,7 +16,7 @@ use sorcha_operator_plan::rotation::{self, RotatingPeer, RotationState};
 use sorcha_operator_plan::step::RotationStep;
 use sorcha_operator_plan::{Validated, partners};
 use sorcha_problems::wording::sentence;
-use sorcha_problems::{Code, Problem};
+use sorcha_problems::{Code, Command, Problem, Program};
 
 use crate::authority::{StoredAuthority, read_signer};
 use crate::dashboard::LocalNetwork;
@@ -94,15 +93,21 @@ impl Monitor {
         results.events
     }
 
+    /// The problems that `sorcha-peer status --all` cannot find by calling the peers.
+    pub(super) fn list_own_problems(&self) -> Vec<ProblemStatus> {
+        let own = NetworkProblems::list_own_entries(&self.status);
+        own.filter(|entry| Code::parse(&entry.code) != Some(Code::PeerAway)).cloned().collect()
+    }
+
     /// The command that prints this network's entry for its partners.
-    fn show_entry(&self) -> String {
-        format!("cat {}", shell_word(&self.directory.partner_file().display().to_string()))
+    fn show_entry(&self) -> Command {
+        Command::new(Program::Other, ["cat"]).with_name(&self.directory.partner_file().to_string_lossy())
     }
 
     fn assess_partners(&mut self, seen: &Observation<'_>, own_roots: &str, results: &mut RoundResults) {
         let reports: Vec<&ObservedPeer> =
             seen.reports.iter().filter_map(|(_, report)| report.as_ref()).collect();
-        let show_entry = self.show_entry();
+        let show_entry = self.show_entry().to_string();
         let state = partners::assess(
             seen.network,
             &reports,

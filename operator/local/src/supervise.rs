@@ -437,6 +437,7 @@ impl Supervisor {
     }
 
     fn handle_reports(&mut self, reports: &PeerReports) {
+        let problems_before = self.monitor.list_own_problems();
         let events = self.monitor.evaluate(&Observation {
             network: &self.manifest.network,
             reports,
@@ -444,6 +445,9 @@ impl Supervisor {
             stuck_handovers: self.fleet.stuck_handovers(),
             now: Timestamp::now(),
         });
+        if self.monitor.list_own_problems() != problems_before {
+            self.write_endpoints();
+        }
         for event in events {
             if matches!(event, Event::Authority { .. }) {
                 self.renew_certificates();
@@ -454,7 +458,8 @@ impl Supervisor {
     }
 
     fn write_endpoints(&mut self) {
-        let endpoints = self.fleet.endpoints(self.manifest.name());
+        let mut endpoints = self.fleet.endpoints(self.manifest.name());
+        endpoints.problems = self.monitor.list_own_problems();
         let peers = self.fleet.planned().iter().zip(&endpoints.peers).map(|(peer, endpoint)| {
             let port = endpoint.pid.map(|_| peer.ports.peer);
             local_member(&peer.pool, &peer.name, &peer.uri, port)

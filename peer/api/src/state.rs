@@ -35,6 +35,7 @@ pub struct LocalApi {
     /// Only in a network that `init` created.
     pub(crate) roster: Option<RosterBackup>,
     pub(crate) custom_config: Option<PathBuf>,
+    pub(crate) custom_address: Option<String>,
     pub(crate) partners: Partners,
     pub(crate) body_budget: BodyBudget,
     submissions: Shares,
@@ -62,6 +63,7 @@ impl LocalApi {
             reports: None,
             roster: None,
             custom_config: None,
+            custom_address: None,
             partners: Partners::default(),
             body_budget,
             submissions: Shares::new(ProtocolConfig::default().submissions_max),
@@ -87,6 +89,12 @@ impl LocalApi {
     #[must_use]
     pub fn with_custom_config(self, custom_config: Option<PathBuf>) -> Self {
         Self { custom_config, ..self }
+    }
+
+    /// Sets the address that the dashboard's commands name with `--api`. `None`: they need no such option.
+    #[must_use]
+    pub fn with_custom_address(self, custom_address: Option<String>) -> Self {
+        Self { custom_address, ..self }
     }
 
     /// Sets the partners whose absence is a problem.

@@ -4,10 +4,11 @@ use sorcha_cli::{Console, Failure, Format, escape, problems};
 use sorcha_client::problems::list_problems;
 use sorcha_client::{Ask as _, members, several};
 use sorcha_problems::wording::count;
-use sorcha_problems::{Code, Problem, merge, sort};
+use sorcha_problems::{Code, Command, Problem, merge, sort};
 use sorcha_proto::v1::{self, ListMembersRequest, Mute};
 use sorcha_text::peer_name;
 
+use super::local_network::LocalNetwork;
 use super::next_steps;
 use super::options::GlobalOptions;
 
@@ -24,7 +25,7 @@ impl NetworkAnswers {
     /// Peers report an absent peer only after a delay. The caller has asked for that peer now, so its silence counts at once.
     fn add_silent(&mut self, name: &str, mutes: &[Mute]) {
         let mut away = Problem::new(Code::PeerAway, name, format!("{name} does not answer."))
-            .with_command("Check that it is on, and run there:", "sorcha-peer status");
+            .with_command("Check that it is on, and run there:", Command::peer(["status"]));
         let reported =
             self.problems.iter().find(|problem| problem.is(Code::PeerAway) && problem.subject == name);
         away.muted_until_unix_ms = reported.map_or(0, |problem| problem.muted_until_unix_ms);
@@ -80,18 +81,19 @@ fn apply_mutes(problem: &mut Problem, mutes: &[Mute]) {
     }
 }
 
-/// Calls each peer of a network that `sorcha-operator local` runs.
+/// Calls each peer of a network that `sorcha-operator local` runs, and adds the problems that only the operator knows.
 pub(super) async fn show_local(
     options: &GlobalOptions,
     check: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let network = options.local_network()?.network;
+    let LocalNetwork { network, problems: of_operator, .. } = options.local_network()?;
     let peers = options.for_each_peer()?.into_iter().map(|(name, options)| (name, None, options)).collect();
     let asked = several::ask_all(peers).await;
     let statuses = || asked.iter().filter_map(|peer| peer.status.as_ref());
+    let of_peers = statuses().flat_map(|status| &status.problems).cloned().map(Problem::from);
     let mut answers = NetworkAnswers {
-        problems: merge(statuses().map(|status| status.problems.iter().cloned().map(Problem::from))),
+        problems: merge([of_peers.chain(of_operator.into_iter().map(Problem::from))]),
         silent: Vec::new(),
         unknown_count: statuses().filter(|status| status.health.is_empty()).count(),
     };

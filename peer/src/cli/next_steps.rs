@@ -1,20 +1,16 @@
 //! Adapts the next steps of problems to the caller's command line, so that a pasted command reaches the right peer.
 
-use sorcha_client::Ask as _;
-use sorcha_problems::{Code, Problem};
+use sorcha_problems::Problem;
 
 use super::options::GlobalOptions;
-
-/// The commands in the sentence of a step that are meant for the peer with the problem. Others, such as `unban`, run elsewhere.
-const OWN_COMMANDS: [&str; 3] = ["cursors", "members", "register"];
 
 /// For problems from the peer that the options select, whose name is `asked`.
 pub(super) fn adapt_to_peer(problems: &mut [Problem], options: &GlobalOptions, asked: &str) {
     for problem in problems {
         match problem.command_peer() {
             Some(peer) if peer != asked && options.peer.is_some() => select_local_peer(problem, options),
-            Some(peer) if peer != asked => name_machine(problem),
-            _ => insert_options(problem, options),
+            Some(peer) if peer != asked => problem.name_machine(),
+            _ => problem.select_peer(options.typed()),
         }
     }
 }
@@ -23,32 +19,15 @@ pub(super) fn adapt_to_peer(problems: &mut [Problem], options: &GlobalOptions, a
 pub(super) fn select_local_peer(problem: &mut Problem, options: &GlobalOptions) {
     let options = problem.command_peer().map(|peer| options.with_peer(peer.to_owned()));
     match options.filter(|options| options.local_peer().is_ok()) {
-        Some(options) => insert_options(problem, &options),
-        None => name_machine(problem),
-    }
-}
-
-fn insert_options(problem: &mut Problem, options: &GlobalOptions) {
-    if let Some(arguments) = problem.command.strip_prefix("sorcha-peer ") {
-        problem.command = format!("sorcha-peer{} {arguments}", options.options());
-    }
-    for command in OWN_COMMANDS {
-        let adapted = format!("`sorcha-peer{} {command}", options.options());
-        problem.next_step = problem.next_step.replace(&format!("`sorcha-peer {command}"), &adapted);
-    }
-}
-
-/// Says where to run the command, unless the step says so already.
-fn name_machine(problem: &mut Problem) {
-    let Some(peer) = problem.command_peer() else { return };
-    if !problem.command.is_empty() && !problem.is(Code::PeerAway) && !problem.next_step.contains(peer) {
-        problem.next_step = format!("{} (on {peer}):", problem.next_step.trim_end_matches(':'));
+        Some(options) => problem.select_peer(options.typed()),
+        None => problem.name_machine(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use sorcha_problems::{Code, Command};
 
     use super::*;
 
@@ -63,7 +42,7 @@ mod tests {
         let options =
             CommandLine::parse_from(["sorcha-peer", "--api", "unix:/my api"]).options.or_environment();
         let parked = Problem::new(Code::CursorParked, "billing", "")
-            .with_command("See why:", "sorcha-peer cursors list");
+            .with_command("See why:", Command::peer(["cursors", "list"]));
         let mut problems =
             ["berlin", "paris"].map(|peer| Problem { seen_by: vec![peer.to_owned()], ..parked.clone() });
         adapt_to_peer(&mut problems, &options, "berlin");

@@ -9,12 +9,12 @@ use sorcha_cli::text::duration;
 use sorcha_cli::{Failure, Format};
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_client::{Ask, Client};
-use sorcha_config::Config;
+use sorcha_config::{API_DEFAULT, Config};
 use sorcha_text::api_address::ApiAddress;
 use sorcha_text::environment::read_variable;
 
 use super::local_network::{self, LocalNetwork, LocalPeer};
-use super::own_peer::{self, API_DEFAULT};
+use super::own_peer;
 
 /// Heading of the options for commands that call a running peer.
 const PEER_OPTIONS: &str = "Which running peer to call";
@@ -64,6 +64,11 @@ impl GlobalOptions {
         self.token_file = self.token_file.or_else(|| read_variable("SORCHA_TOKEN_FILE").map(PathBuf::from));
         self.api = self.api.or_else(|| read_variable("SORCHA_API"));
         self
+    }
+
+    /// The options that an advised command needs to reach the same peer.
+    pub(super) fn typed(&self) -> &[(&'static str, String)] {
+        &self.typed
     }
 
     /// Whether an option such as `--api` is on the command line.

@@ -4,16 +4,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use sorcha_cli::escape::shell_word;
-use sorcha_config::Config;
+use sorcha_config::{API_DEFAULT, Config};
 use sorcha_text::api_address::ApiAddress;
 use sorcha_text::environment::read_variable;
 
 use super::config_file::{self, FILE_DEFAULT};
 use super::local_network;
 use super::membership::has_service;
-
-/// The default address of the local API.
-pub(super) const API_DEFAULT: &str = "127.0.0.1:7451";
 
 /// Where the peer with this configuration serves its local API. Without a configuration, the environment or the default decides.
 pub(super) fn listen_address(config: Option<&Config>) -> String {

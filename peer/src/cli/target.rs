@@ -8,11 +8,12 @@ use std::path::Path;
 use sorcha_cli::runtime::block_on;
 use sorcha_cli::{Console, Failure};
 use sorcha_client::Ask as _;
+use sorcha_config::API_DEFAULT;
 
 use super::admin;
 use super::config_file::{self, FILE_DEFAULT};
 use super::options::GlobalOptions;
-use super::own_peer::{self, API_DEFAULT};
+use super::own_peer;
 
 /// What a command acts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

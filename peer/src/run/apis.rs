@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sorcha_config::{ApiAddress, Config};
+use sorcha_config::{API_DEFAULT, ApiAddress, Config};
 use sorcha_peer_api::admin::AdminState;
 use sorcha_peer_api::application_port::ApplicationPort;
 use sorcha_peer_api::auth::ApiAuth;
@@ -67,6 +67,7 @@ impl ApiListeners {
         let api = LocalApi::new(node.clone(), readiness.clone(), stopping.clone())
             .with_reports(reports)
             .with_custom_config(file.custom_path.clone())
+            .with_custom_address((self.local_address != API_DEFAULT).then_some(self.local_address))
             .with_roster(parts.roster_exchange.as_ref().map(RosterExchange::backup))
             .with_partners(parts.partners.clone())
             .with_submissions_max(config.submissions_max)

@@ -1,5 +1,6 @@
 //! Tests of the public interface.
 
+mod commands;
 mod lists;
 mod reported;
 mod runbooks;

@@ -1,10 +1,10 @@
 //! The commands that another machine may propose.
 
-use sorcha_problems::{Code, Problem, accept_reported};
+use sorcha_problems::{Code, Command, Problem, accept_reported};
 
 fn accept(step: &str, command: &str) -> String {
-    accept_reported(Problem::new(Code::CursorParked, "billing", "").with_command(step, command), "paris")
-        .advice()
+    let problem = Problem::new(Code::CursorParked, "billing", "").with_step(step);
+    accept_reported(Problem { command: Command::parse(command), ..problem }, "paris").advice()
 }
 
 #[test]

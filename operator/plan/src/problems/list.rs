@@ -61,15 +61,17 @@ impl NetworkProblems {
         style: &CommandStyle,
         is_expected: impl Fn(&Problem) -> bool,
     ) -> Self {
-        let own = own
-            .into_iter()
-            .map(|problem| Problem { seen_by: vec![OPERATOR.to_owned()], ..style.add_namespace(problem) });
+        let own = own.into_iter().map(|problem| Problem {
+            seen_by: vec![OPERATOR.to_owned()],
+            command: problem.command.map(|command| style.direct(command)),
+            ..problem
+        });
         Self::combine(own.collect(), peers, style, is_expected)
     }
 
     /// Merges the operator's problems in a status with newer answers of the peers. A silent peer keeps its stored problems.
     pub fn refresh(status: &SorchaPeerNetworkStatus, peers: &PeerAnswers, style: &CommandStyle) -> Self {
-        let own = status.problems.iter().filter(|entry| entry.reported_by == OPERATOR);
+        let own = Self::list_own_entries(status);
         let own = own.map(|entry| Problem { muted_until_unix_ms: 0, ..stored::from_entry(entry) });
         let is_silent = |peer: &str| peers.get(peer) == Some(&PeerAnswer::Silence);
         let own = own.chain(
@@ -84,6 +86,11 @@ impl NetworkProblems {
                     .any(|entry| entry.code == problem.code && entry.subject == problem.subject)
         };
         Self::combine(own.collect(), peers, style, is_expected)
+    }
+
+    /// The entries of a status that no peer has reported.
+    pub fn list_own_entries(status: &SorchaPeerNetworkStatus) -> impl Iterator<Item = &ProblemStatus> {
+        status.problems.iter().filter(|entry| entry.reported_by == OPERATOR)
     }
 
     /// The list as a status has it.

@@ -2,7 +2,7 @@
 
 use k8s_openapi::jiff::Timestamp;
 use sorcha_crds::ProblemStatus;
-use sorcha_problems::{Problem, Severity};
+use sorcha_problems::{Command, Problem, Severity};
 
 /// `reportedBy` of the operator's own problems. No peer may have this name.
 pub(super) const OPERATOR: &str = "operator";
@@ -48,7 +48,7 @@ fn to_entry(problem: &Problem, now_unix_ms: i64) -> ProblemStatus {
         since: time(problem.since_unix_ms).or_else(|| time(now_unix_ms as u64)),
         message: text(&problem.message),
         next_step: text(&problem.next_step),
-        command: text(&problem.command),
+        command: text(&problem.command_line()),
         reported_by: text(problem.seen_by.first().map_or(OPERATOR, String::as_str)),
         muted_until: time(problem.muted_until_unix_ms),
     }
@@ -76,7 +76,7 @@ pub(super) fn from_entry(entry: &ProblemStatus) -> Problem {
         since_unix_ms: unix_ms(since),
         message,
         next_step,
-        command,
+        command: Command::parse(&command),
         seen_by: vec![reported_by],
         muted_until_unix_ms: unix_ms(muted_until),
         private: false,

@@ -3,6 +3,7 @@
 //! Its files are part of the program, load nothing from other origins, and read the same APIs as any client.
 
 mod history;
+mod next_steps;
 pub mod settings;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -52,11 +53,13 @@ pub fn routes(api: LocalApi, settings: &[Setting]) -> Router {
     let history = History::default();
     let recording = history.clone().record(api.node.clone(), api.metrics.clone());
     tokio::spawn(api.shutdown.clone().run_until_cancelled_owned(recording));
+    let problems_api = api.clone();
     Router::new()
         .route("/dashboard/", get(async || file("")))
         .route("/dashboard/{name}", get(async |Path(name): Path<String>| file(&name)))
         .route("/dashboard/settings", get(async move || Json(settings.to_vec())))
         .route("/dashboard/history", get(async move || Json(history.samples(Instant::now()))))
+        .route("/dashboard/problems", get(move || next_steps::list_problems(problems_api.clone())))
         .merge(rest::dashboard_router(api))
         .route_layer(middleware::from_fn(require_local_or_auth))
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use sorcha_peer_core::ban::Ban;
-use sorcha_peer_core::view::OutboxView;
+use sorcha_peer_core::view::{DuplicateView, OutboxView};
 use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_peer_node::telemetry::readiness::Exclusion;
 use sorcha_peer_store::DiskSpace;
@@ -27,6 +27,7 @@ pub(super) struct Facts {
     pub(super) roster: Arc<v1::MembersResponse>,
     /// The names of the removed members that can still issue valid certificates.
     pub(super) removed_issuers: Arc<Vec<String>>,
+    pub(super) duplicate: Option<DuplicateView>,
     pub(super) exclusion: Option<Exclusion>,
     /// The configuration file, if commands need `--config` to find it.
     pub(super) custom_config: Option<PathBuf>,

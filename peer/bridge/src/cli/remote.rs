@@ -8,9 +8,9 @@ use clap::Args;
 use http::{HeaderValue, Method, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sorcha_cli::escape::shell_word;
 use sorcha_cli::{Console, Failure};
 use sorcha_config::Mode;
+use sorcha_problems::{Command, Program, adapt_quoted_commands};
 
 use crate::commands::repair::{SaveRequest, SavedPage};
 use crate::config::{self, Config};
@@ -51,30 +51,23 @@ impl BridgeAddress {
     }
 
     /// Adds the caller's options to a suggested command, so that it reaches the same bridge.
-    pub(super) fn adapt_command(&self, command: &str) -> String {
-        if !command.starts_with("sorcha-bridge ") {
-            return command.to_owned();
+    pub(super) fn adapt_command(&self, command: Command) -> Command {
+        if command.program() != Program::Bridge {
+            return command;
         }
         let implied = std::env::var(ADDRESS_VARIABLE).unwrap_or_else(|_| ADDRESS_DEFAULT.to_owned());
-        let address = (self.address != implied).then(|| format!(" --address {}", shell_word(&self.address)));
-        let config =
-            self.config.as_ref().map(|file| format!(" --config {}", shell_word(&file.to_string_lossy())));
-        let (call, redirection) = command.split_at(command.find(" >").unwrap_or(command.len()));
-        format!("{call}{}{}{redirection}", address.unwrap_or_default(), config.unwrap_or_default())
+        let address = (self.address != implied).then(|| ("--address", self.address.clone()));
+        let config = self.config.as_ref().map(|file| ("--config", file.display().to_string()));
+        let options: Vec<_> = address.into_iter().chain(config).collect();
+        command.with_options(&options)
     }
 
-    /// Adapts the commands in backticks, except those that are to be run "at" another installation.
+    /// Adapts the commands in a message of the bridge, except those that are to be run "at" another installation.
     pub(super) fn adapt_text(&self, text: &str) -> String {
-        let mut parts: Vec<String> = text.split('`').map(str::to_owned).collect();
-        for pair in parts[1..].chunks_mut(2) {
-            if let [command, after] = pair
-                && !after.starts_with(" at ")
-                && !after.starts_with(" there")
-            {
-                *command = self.adapt_command(command);
-            }
-        }
-        parts.join("`")
+        adapt_quoted_commands(text, |command, following| {
+            let runs_elsewhere = following.starts_with(" at ") || following.starts_with(" there");
+            if runs_elsewhere { command } else { self.adapt_command(command) }
+        })
     }
 
     fn load_config(&self) -> Result<Config, Failure> {

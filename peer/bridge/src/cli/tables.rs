@@ -139,7 +139,7 @@ fn print_problems(
         return Ok(());
     }
     for found in &mut problems {
-        found.command = bridge.adapt_command(&found.command);
+        found.command = found.command.take().map(|command| bridge.adapt_command(command));
     }
     writeln!(console.out)?;
     sorcha_cli::problems::print(console, "bridge", &problems)

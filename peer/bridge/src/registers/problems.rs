@@ -3,8 +3,8 @@
 //!
 //! A repair can take several commands. A problem names only the next one, and advises deleting dockets only once they are saved.
 
-use sorcha_problems::wording::{count, quote, sentence};
-use sorcha_problems::{Problem, Severity};
+use sorcha_problems::wording::{count, sentence};
+use sorcha_problems::{Command, Problem, Program, Severity};
 
 use super::agreement::Agreement;
 use crate::network::messages::{Cause, Fork};
@@ -68,22 +68,24 @@ impl Finding {
         Self { problem: self.problem.with_step(step), ..self }
     }
 
-    fn with_command(self, step: impl Into<String>, arguments: &str) -> Self {
-        Self { problem: self.problem.with_command(step, format!("sorcha-bridge {arguments}")), ..self }
+    fn with_command(self, step: impl Into<String>, arguments: &[&str]) -> Self {
+        let command = Command::new(Program::Bridge, arguments.iter().copied());
+        Self { problem: self.problem.with_command(step, command), ..self }
     }
 
     /// It appends, so that a second repair keeps the dockets of the first.
     fn with_save(self, step: impl Into<String>, id: &str) -> Self {
-        self.with_command(step, &format!("save {id} >> dockets-{id:.8}.jsonl"))
+        let save =
+            Command::new(Program::Bridge, ["save", id]).appending_to(&format!("dockets-{id:.8}.jsonl"));
+        Self { problem: self.problem.with_command(step, save), ..self }
     }
 
     /// The text and the next step in one line.
     pub(super) fn line(&self) -> String {
         let Self { text, problem: Problem { next_step, command, .. } } = self;
-        if command.is_empty() {
-            format!("{text}. {next_step}")
-        } else {
-            format!("{text}. {next_step} `{command}`")
+        match command {
+            Some(command) => format!("{text}. {next_step} `{command}`"),
+            None => format!("{text}. {next_step}"),
         }
     }
 }
@@ -155,7 +157,7 @@ pub(super) fn copy_forked(id: &str, fork: Fork, cause: Cause, home: &str, stage:
         }
         RepairStage::Saved => finding.with_command(
             "The dockets are saved. To keep the home's side, copy the register again, and then repeat the saved actions in Sorcha:",
-            &format!("recopy {id}"),
+            &["recopy", id],
         ),
     }
 }
@@ -165,7 +167,7 @@ pub(super) fn home_behind(id: &str, height: u64, copy: &str, copy_height: u64) -
     let text = format!("the copy at {copy} reports {copy_height} dockets, and this home has {height}");
     Finding::new("CopyAhead", Severity::Error, id, text).with_peer(copy).with_command(
         "If this home was restored or has replaced another, and you trust that copy, stop the validator until this command has fetched the dockets:",
-        &format!("recover {id} --from {}", quote(copy)),
+        &["recover", id, "--from", copy],
     )
 }
 
@@ -196,7 +198,7 @@ pub(super) fn two_homes(
     match succession {
         Succession::Successor { is_shared: false } => finding.with_command(
             format!("This home has replaced {rival}. Let {rival} become a copy:"),
-            &format!("share {id} --with {}", quote(rival)),
+            &["share", id, "--with", rival],
         ),
         Succession::Successor { is_shared: true } => {
             finding.with_step(format!("Keep this home, which is the later one, and follow `sorcha-bridge status` at {rival}."))
@@ -206,7 +208,7 @@ pub(super) fn two_homes(
         }
         Succession::Replaced { is_offered: true } => finding.with_command(
             format!("{claim} make this installation a copy, which deletes nothing, and then read the status again:"),
-            &format!("subscribe {id} --from {}", quote(rival)),
+            &["subscribe", id, "--from", rival],
         ),
         Succession::ReplacedButStated => finding.with_step(format!(
             "{claim} remove the register from the settings `share` and `registers`, add {id}={rival} to `subscribe`, and restart the bridge."
@@ -236,7 +238,7 @@ pub(super) fn home_moved(id: &str, home: &str, other: &str, is_stated: bool) -> 
     }
     finding.with_command(
         format!("If {other} is the new home, copy from there:"),
-        &format!("subscribe {id} --from {}", quote(other)),
+        &["subscribe", id, "--from", other],
     )
 }
 
@@ -246,7 +248,7 @@ pub(super) fn home_unheard(id: &str, text: String, since_unix_ms: u64) -> Proble
         .problem
         .with_command(
             "Check that the home's bridge runs, and that the peers are connected:",
-            "sorcha-peer status",
+            Command::peer(["status"]),
         )
         .since(since_unix_ms)
 }
@@ -268,7 +270,7 @@ pub(super) fn bridge_failed(error: &str) -> Problem {
 pub(super) mod json {
     use serde::{Deserialize as _, Deserializer, Serializer};
     use serde_json::Value;
-    use sorcha_problems::{Problem, Severity};
+    use sorcha_problems::{Command, Problem, Severity};
     use sorcha_proto::v1;
 
     pub(crate) fn serialize<S: Serializer>(problems: &[Problem], serializer: S) -> Result<S::Ok, S::Error> {
@@ -285,7 +287,7 @@ pub(super) mod json {
                 subject: text("subject"),
                 message: text("message"),
                 next_step: text("nextStep"),
-                command: text("command"),
+                command: Command::parse(&text("command")),
                 ..Problem::default()
             }
         };

@@ -277,12 +277,15 @@ fn a_copy_that_has_sealed_by_itself_is_advised_to_save_and_only_then_to_copy_aga
     let status = copy.status();
     assert_eq!((status.forked_at, status.problems[0].code.as_str()), (Some(2), "CopySealedItself"));
     assert!(status.error.contains("own validator") && status.error.contains("gateway"), "{status:?}");
-    assert_eq!(status.problems[0].command, format!("sorcha-bridge save {ID} >> dockets-0f6d2c1e.jsonl"));
+    assert_eq!(
+        status.problems[0].command_line(),
+        format!("sorcha-bridge save {ID} >> dockets-0f6d2c1e.jsonl")
+    );
     let printed: RegisterStatus = serde_json::from_str(&serde_json::to_string(&status).unwrap()).unwrap();
     assert_eq!(printed.problems, status.problems);
 
     copy.observed.saved_record.clone_from(&copy.observed.record);
-    assert_eq!(copy.status().problems[0].command, format!("sorcha-bridge recopy {ID}"));
+    assert_eq!(copy.status().problems[0].command_line(), format!("sorcha-bridge recopy {ID}"));
 }
 
 #[test]
@@ -292,7 +295,10 @@ fn a_home_stays_current_when_a_copy_has_sealed_by_itself() {
     home.insert_note(Channel::open(ID), OTHER, NoteContent::Progress(progress), false);
     let status = home.status();
     assert_eq!((status.state, status.copies[0].state), (State::Current, CopyState::Forked));
-    assert_eq!((status.problems[0].code.as_str(), status.problems[0].command.as_str()), ("CopyForked", ""));
+    assert_eq!(
+        (status.problems[0].code.as_str(), status.problems[0].command_line().as_str()),
+        ("CopyForked", "")
+    );
 }
 
 #[test]
@@ -322,7 +328,7 @@ fn a_home_that_was_replaced_goes_on_sealing_and_is_advised_to_become_a_copy() {
     let status = home.status();
     assert_eq!((status.state, status.holds_submissions), (State::Current, false));
     assert!(status.problems[0].message.ends_with("berlin, and they differ from docket 2 on."), "{status:?}");
-    assert_eq!(status.problems[0].command, format!("sorcha-bridge subscribe {ID} --from berlin"));
+    assert_eq!(status.problems[0].command_line(), format!("sorcha-bridge subscribe {ID} --from berlin"));
 }
 
 #[test]

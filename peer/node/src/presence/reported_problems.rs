@@ -70,6 +70,8 @@ pub(super) fn sanitize(report: &mut v1::Report, name: &str) {
 
 #[cfg(test)]
 mod tests {
+    use sorcha_problems::{Command, Program};
+
     use super::*;
 
     #[test]
@@ -102,7 +104,7 @@ mod tests {
     #[test]
     fn reported_texts_lose_control_characters_and_harmful_commands() {
         let problem = Problem::new(Code::ClockWrong, "paris", "a\u{1b}b")
-            .with_command("Run:", "sudo sorcha-peer remove office");
+            .with_command("Run:", Command::new(Program::Other, ["sudo", "sorcha-peer", "remove", "office"]));
         let mut report = report_problems(&[problem], "paris");
         sanitize(&mut report, "paris");
         let shown = &report.problems[0];

@@ -19,7 +19,7 @@ export function problemsWithMutes() {
   const dialog = /** @type {HTMLDialogElement} */ ($("mute"));
   const duration = /** @type {HTMLSelectElement} */ ($("mute-for"));
   const showList = problemList($("problems"), { label, press });
-  const read = () => json("/v1/problems?all=true");
+  const read = () => json("/dashboard/problems");
   /**
    * A mute without a subject applies to all problems of its code.
    * @param {Problem} problem

@@ -68,6 +68,7 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
         status,
         roster: node.members(),
         removed_issuers: node.removed_issuers(),
+        duplicate: core.duplicate,
         exclusion: api.readiness.exclusion(),
         custom_config: api.custom_config.clone(),
         config_warnings,

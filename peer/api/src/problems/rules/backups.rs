@@ -1,8 +1,8 @@
 //! Problems of the backups that `sorcha-peer backup write` reports to this peer.
 
 use sorcha_peer_node::handle::backup_overdue_at;
-use sorcha_problems::wording::{command, count, sentence, span};
-use sorcha_problems::{Code, Problem};
+use sorcha_problems::wording::{count, sentence, span};
+use sorcha_problems::{Code, Command, Problem};
 use sorcha_proto::v1::status::State;
 use sorcha_proto::v1::{BackupFinding, BackupReport};
 
@@ -49,7 +49,7 @@ fn not_whole(facts: &Facts, report: &BackupReport) -> Option<Problem> {
         Problem::new(Code::BackupNotWhole, &report.location, message)
             .private_if(facts.has_private_registers())
     };
-    let verify = command("sorcha-peer backup verify", &report.location);
+    let verify = Command::peer(["backup", "verify"]).with_name(&report.location);
     let step = if report.encrypted {
         "Delete nothing there. Fix each finding, and then back up again. To see them, add your --key-file to this command:"
     } else {
@@ -63,7 +63,7 @@ fn not_whole(facts: &Facts, report: &BackupReport) -> Option<Problem> {
         Some(problem(format!("keeps erased bodies in {objects}")).with_step(step))
     } else if !report.unknown_roots.is_empty() && report.restore_phase == "waiting" {
         let step = "Add those that you recognise to the peer's retired.crt. List them:";
-        let roots = command("sorcha-peer backup roots", &report.location);
+        let roots = Command::peer(["backup", "roots"]).with_name(&report.location);
         Some(
             problem("cannot be restored until the peer trusts its roots".to_owned())
                 .with_command(step, roots),

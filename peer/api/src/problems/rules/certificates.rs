@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use sorcha_problems::wording::{command, sentence, span};
+use sorcha_problems::wording::{sentence, span};
 use sorcha_problems::{Code, Problem};
 use sorcha_proto::v1::MemberInfo;
 use sorcha_registers::trust_domain_of;
@@ -73,7 +73,7 @@ fn removed(facts: &Facts) -> Problem {
         format!("join with a new invitation from {}", name_issuer(facts))
     } else {
         let MemberCommand { line, remark } = MemberCommand::on_issuer(facts, "readmit");
-        format!("run `{}` on {}{remark}", command(&line, name), name_issuer(facts))
+        format!("run `{}` on {}{remark}", line.with_name(name), name_issuer(facts))
     };
     let step = format!(
         "If the removal is intended, stop this peer. Otherwise, {way_back}. The peer then needs some seconds to return."
@@ -112,20 +112,24 @@ fn authority_ends(facts: &Facts) -> Option<Problem> {
     let left_ms = validity.end.saturating_sub(facts.now_unix_ms);
     let (warning_ms, step, command) = if facts.has_roster() {
         let MemberCommand { line, remark } = MemberCommand::on_issuer(facts, "promote");
-        (ISSUER_WARNING_MS, format!("Have the recovery code ready, and run on each issuer{remark}:"), line)
+        (
+            ISSUER_WARNING_MS,
+            format!("Have the recovery code ready, and run on each issuer{remark}:"),
+            Some(line),
+        )
     } else {
         (
             AUTHORITY_WARNING_MS,
             "Replace it, as docs/operating/certificates.md#replace-a-certificate-authority describes."
                 .to_owned(),
-            String::new(),
+            None,
         )
     };
     (left_ms < warning_ms && percent_left(validity, facts.now_unix_ms) < LATE_PERCENT).then(|| {
         let when =
             if left_ms == 0 { "has expired".to_owned() } else { format!("expires in {}", span(left_ms)) };
-        Problem::new(Code::AuthorityEnds, domain, format!("The certificate authority of {domain} {when}."))
-            .with_command(step, command)
+        let message = format!("The certificate authority of {domain} {when}.");
+        Problem { command, ..Problem::new(Code::AuthorityEnds, domain, message).with_step(step) }
             .error_if(left_ms == 0)
     })
 }
@@ -168,11 +172,11 @@ fn unfinished_removal(facts: &Facts, member: &MemberInfo) -> Option<Problem> {
     } else if member.problem.is_empty() {
         return None;
     } else {
-        let readmit = command(&MemberCommand::on_issuer(facts, "readmit").line, name);
+        let readmit = MemberCommand::on_issuer(facts, "readmit").line.with_name(name);
         (
             format!("{name} was removed by a machine that was then removed itself."),
             format!("On an issuer, undo the removal with `{readmit}`, or confirm it{remark}:"),
         )
     };
-    Some(Problem::new(Code::RemovalUnfinished, name, message).with_command(step, command(&line, name)))
+    Some(Problem::new(Code::RemovalUnfinished, name, message).with_command(step, line.with_name(name)))
 }

@@ -1,7 +1,7 @@
 //! Problems of applications that read transactions through a cursor.
 
-use sorcha_problems::wording::{command, count, span};
-use sorcha_problems::{Code, Problem};
+use sorcha_problems::wording::{count, span};
+use sorcha_problems::{Code, Command, Problem};
 
 use crate::problems::facts::{Backlog, CursorFacts, Facts, LARGE_BACKLOG};
 
@@ -29,13 +29,13 @@ fn parked(name: &str, cursor: &CursorFacts) -> Problem {
         let message = format!("{name} has {transactions} waiting for the application to try again.");
         return Problem::new(Code::CursorParked, name, message).with_command(
             "Start an application that reads in batches: tail and other streams receive no retries. Or see how to process them by hand:",
-            command("sorcha-peer cursors parked", name),
+            Command::peer(["cursors", "parked"]).with_name(name),
         );
     }
-    let retry = command("sorcha-peer cursors retry", name);
+    let retry = Command::peer(["cursors", "retry"]).with_name(name);
     Problem::new(Code::CursorParked, name, format!("{name} has parked {transactions}.")).with_command(
         format!("Once the cause is fixed, run `{retry}`. See why:"),
-        command("sorcha-peer cursors parked", name),
+        Command::peer(["cursors", "parked"]).with_name(name),
     )
 }
 
@@ -47,7 +47,7 @@ fn stuck(facts: &Facts, name: &str) -> Problem {
         name,
         format!("{name} cannot advance, because transactions keep failing."),
     )
-    .with_command(step, command("sorcha-peer cursors park --all", name))
+    .with_command(step, Command::peer(["cursors", "park", "--all"]).with_name(name))
 }
 
 /// The sentences leave out the size of the backlog, which counts private transactions too.
@@ -69,6 +69,6 @@ fn behind(facts: &Facts, name: &str, backlog: Backlog) -> Option<Problem> {
     );
     Some(
         Problem::new(Code::CursorBehind, name, message)
-            .with_command(step, command("sorcha-peer cursors show", name)),
+            .with_command(step, Command::peer(["cursors", "show"]).with_name(name)),
     )
 }

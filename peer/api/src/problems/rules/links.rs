@@ -2,8 +2,8 @@
 
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_node::registers::summarize_names;
-use sorcha_problems::wording::{command, count, sentence, span};
-use sorcha_problems::{Code, Problem, Severity};
+use sorcha_problems::wording::{count, sentence, span};
+use sorcha_problems::{Code, Command, Problem, Severity};
 use sorcha_proto::v1::status::State;
 
 use super::certificates::renewal_step;
@@ -19,7 +19,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     let mut problems: Vec<Problem> = away.map(|peer| peer_away(facts, peer)).collect();
     problems.extend(network.unlinked_partners.iter().map(|partner| partner_not_linked(facts, partner)));
     // If only one peer or partner is missing, it is probably off. If several are, this peer is probably cut off.
-    if state == State::Offline && (problems.len() != 1 || !facts.status.duplicate.is_empty()) {
+    if state == State::Offline && (problems.len() != 1 || facts.duplicate.is_some()) {
         problems = vec![no_links(facts)];
     } else if problems.is_empty() {
         problems.extend(few_links(facts));
@@ -38,7 +38,7 @@ fn peer_away(facts: &Facts, peer: &AwayPeer) -> Problem {
         (_, lacks) => format!("{name} has been away for {time}, and lacks {}.", count(lacks, "transaction")),
     };
     Problem::new(Code::PeerAway, name, message)
-        .with_command("Check that it is on, and run there:", "sorcha-peer status")
+        .with_command("Check that it is on, and run there:", Command::peer(["status"]))
         .since(peer.since_unix_ms)
 }
 
@@ -70,7 +70,7 @@ fn no_links(facts: &Facts) -> Problem {
         ));
     }
     let step = format!("Check that the other peers run, and see on {name} why each connection fails:");
-    problem.with_command(step, "sorcha-peer peers")
+    problem.with_command(step, Command::peer(["peers"]))
 }
 
 fn few_links(facts: &Facts) -> Option<Problem> {
@@ -88,14 +88,14 @@ fn few_links(facts: &Facts) -> Option<Problem> {
     };
     Some(
         Problem::new(Code::FewLinks, name, format!("{name} {fault}."))
-            .with_command(step, "sorcha-peer peers"),
+            .with_command(step, Command::peer(["peers"])),
     )
 }
 
 fn banned_by_others(facts: &Facts) -> Option<Problem> {
     let name = &facts.status.name;
     let others = summarize_names(facts.network.banned_by.iter().map(|uri| facts.peer_name(uri)))?;
-    let unban = command("sorcha-peer unban", &facts.status.uri);
+    let unban = Command::peer(["unban"]).with_name(&facts.status.uri);
     Some(Problem::new(Code::PeerBanned, name, format!("{name} is banned by {others}.")).with_step(format!(
         "See why with `sorcha-peer bans` on {others}. If the ban is a mistake, run `{unban}` there."
     )))
@@ -107,6 +107,6 @@ fn banned_here(facts: &Facts, ban: &Ban) -> Problem {
         format!("Check the version and the machine of {banned}. See on {name} why, and when the ban ends:");
     Problem::new(Code::PeerBanned, banned, format!("{name} has banned {banned} for sending invalid data."))
         .with_severity(Severity::Warning)
-        .with_command(step, "sorcha-peer bans")
+        .with_command(step, Command::peer(["bans"]))
         .since(ban.since.as_unix_ms())
 }

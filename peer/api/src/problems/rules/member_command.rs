@@ -1,12 +1,12 @@
 //! Words the commands that change the members. They work on a peer's files, which they find through its configuration file.
 
-use sorcha_problems::wording::quote;
+use sorcha_problems::{Command, Program};
 
 use crate::problems::facts::Facts;
 
 /// A command such as `promote`, without its arguments.
 pub(super) struct MemberCommand {
-    pub(super) line: String,
+    pub(super) line: Command,
     /// A remark about `--config` for the sentence of the step. It is empty, or starts with a space.
     pub(super) remark: String,
 }
@@ -15,11 +15,12 @@ impl MemberCommand {
     /// A command to run on the machine of `peer`. Only the file of this peer is known, and naming it for another peer on the same machine
     /// would change the wrong one.
     pub(super) fn on_peer(facts: &Facts, peer: Option<&str>, verb: &str) -> Self {
-        let (line, name) = (format!("sudo sorcha-peer {verb}"), facts.status.name.as_str());
+        let line = Command::new(Program::Other, ["sudo", "sorcha-peer", verb]);
+        let name = facts.status.name.as_str();
         match &facts.custom_config {
             None => Self { line, remark: String::new() },
             Some(file) if peer == Some(name) => Self {
-                line: format!("{line} --config {}", quote(&file.to_string_lossy())),
+                line: line.with_options(&[("--config", file.to_string_lossy())]),
                 remark: format!(" (--config names the file of {name})"),
             },
             Some(_) => Self {

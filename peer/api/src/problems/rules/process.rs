@@ -1,7 +1,7 @@
 //! Problems of the peer's process and machine: a drain, a second process, the clock, the load and the configuration.
 
 use sorcha_problems::wording::{count, sentence, span};
-use sorcha_problems::{Code, Problem};
+use sorcha_problems::{Code, Command, Problem, Program};
 use sorcha_proto::v1::status::State;
 
 use crate::problems::facts::Facts;
@@ -12,7 +12,6 @@ const CLOCK_FAR_OFF_MS: u64 = 240_000;
 const SLOW_COMMIT_MS: u64 = 250;
 /// As in the alert `SorchaPeerFilesNearlyOut`.
 const OPEN_FILES_PERCENT_MAX: u64 = 80;
-const SYNCHRONISE_CLOCK: &str = "sudo timedatectl set-ntp true";
 
 pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     let found = [drained(facts), duplicate_identity(facts), overloaded(facts), faulty_config(facts)];
@@ -31,14 +30,13 @@ fn drained(facts: &Facts) -> Option<Problem> {
     (facts.status.state() == State::Draining).then(|| {
         let step = format!("Unless you are taking it out of service, run on {name}:");
         Problem::new(Code::PeerDrained, name, format!("{name} was told to drain, and refuses submissions."))
-            .with_command(step, "sorcha-peer resume")
+            .with_command(step, Command::peer(["resume"]))
     })
 }
 
 fn duplicate_identity(facts: &Facts) -> Option<Problem> {
     let name = &facts.status.name;
-    // The first sentence says where the two processes run.
-    let places = facts.status.duplicate.split(". ").next().filter(|text| !text.is_empty())?;
+    let places = &facts.duplicate.as_ref()?.fact;
     Some(
         Problem::new(Code::DuplicateIdentity, name, sentence(&format!("{name} has found that {places}")))
             .with_step("Stop one of the two processes and keep its state directory. Then restart the other."),
@@ -95,11 +93,15 @@ fn faulty_config(facts: &Facts) -> Option<Problem> {
     )
 }
 
+fn synchronise_clock() -> Command {
+    Command::new(Program::Other, ["sudo", "timedatectl", "set-ntp", "true"])
+}
+
 fn wrong_clocks(facts: &Facts) -> Vec<Problem> {
     let (status, name) = (&facts.status, &facts.status.name);
     let problem = |peer: &str, message: String, place: &str| {
         Problem::new(Code::ClockWrong, peer, message)
-            .with_command(format!("Turn on time synchronisation on {place}:"), SYNCHRONISE_CLOCK)
+            .with_command(format!("Turn on time synchronisation on {place}:"), synchronise_clock())
     };
     if !status.clock_fault.is_empty() {
         let offset_ms = status.clock_offset_ms.unsigned_abs();
@@ -115,7 +117,7 @@ fn wrong_clocks(facts: &Facts) -> Vec<Problem> {
         let message = format!("{name} holds back transactions that are dated more than 5 minutes ahead.");
         let step = "They arrive 5 minutes before their dates, even if their publisher's clock has been corrected. \
                     To prevent more of them, turn on time synchronisation on all machines:";
-        let held_back = Problem::new(Code::ClockWrong, name, message).with_command(step, SYNCHRONISE_CLOCK);
+        let held_back = Problem::new(Code::ClockWrong, name, message).with_command(step, synchronise_clock());
         return vec![held_back.private_if(facts.has_private_registers())];
     }
     let peers = facts.network.differing_clocks.iter().map(|uri| facts.peer_name(uri));

@@ -1,7 +1,7 @@
 //! Problems of private registers. A register has at most one problem, and all of these problems are private.
 
-use sorcha_problems::wording::{command, sentence};
-use sorcha_problems::{Code, Problem};
+use sorcha_problems::wording::sentence;
+use sorcha_problems::{Code, Command, Problem};
 use sorcha_proto::v1::status::State;
 use sorcha_registers::trust_domain_of;
 
@@ -59,21 +59,21 @@ fn describe(facts: &Facts, register: &RegisterFacts) -> Option<Problem> {
         _ => "See the members, and what to do:",
     };
     let problem = Problem::new(code, name, format!("At {peer}, the private register {name} {fault}."));
-    Some(problem.with_command(step, command("sorcha-peer register show", name)))
+    Some(problem.with_command(step, Command::peer(["register", "show"]).with_name(name)))
 }
 
 fn unknown_member(name: &str, unknown: &UnknownMember) -> Problem {
     let member = &unknown.name;
     let writer = if unknown.is_writer { " --writer" } else { "" };
     let owner = if unknown.is_owner { " --owner" } else { "" };
-    let add = command("sorcha-peer register add", name);
-    let remove = command(&command("sorcha-peer register remove", name), member);
+    let add = Command::peer(["register", "add"]).with_name(name);
+    let remove = Command::peer(["register", "remove"]).with_name(name).with_name(member);
     let message =
         format!("The private register {name} lists {member}, but the network has no peer of that name.");
     let step = format!(
         "If the name is mistyped, run `{add} PEER{writer}{owner}` on an owner with the right name, and then `{remove}`. See the names:"
     );
-    Problem::new(Code::RegisterNotShared, name, message).with_command(step, "sorcha-peer members")
+    Problem::new(Code::RegisterNotShared, name, message).with_command(step, Command::peer(["members"]))
 }
 
 fn single_holder(peer: &str, register: &RegisterFacts) -> Problem {
@@ -83,7 +83,7 @@ fn single_holder(peer: &str, register: &RegisterFacts) -> Problem {
     } else {
         format!(
             "Choose a second member, and run `{} PEER` with its name.",
-            command("sorcha-peer register add", name)
+            Command::peer(["register", "add"]).with_name(name)
         )
     };
     let message =

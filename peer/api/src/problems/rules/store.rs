@@ -2,7 +2,7 @@
 
 use sorcha_cli::text::bytes;
 use sorcha_problems::wording::{count, sentence};
-use sorcha_problems::{Code, Problem, Severity};
+use sorcha_problems::{Code, Command, Problem, Severity};
 
 use crate::problems::facts::Facts;
 
@@ -70,7 +70,7 @@ fn damaged(facts: &Facts) -> Option<Problem> {
             "Start all other peers, or restore a backup. If the transactions do not return, stop counting them as missing on {name}, and then restart it:"
         );
         let problem = Problem::new(Code::DiskDamaged, name, message).with_severity(Severity::Error);
-        return Some(problem.with_command(step, "sorcha-peer store accept-loss"));
+        return Some(problem.with_command(step, Command::peer(["store", "accept-loss"])));
     }
     let (message, step) = if !status.disk_warning.is_empty() {
         let start = format!("{name} has trouble with the files of its store");

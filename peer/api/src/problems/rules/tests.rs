@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::types::TxId;
-use sorcha_peer_core::view::OutboxView;
+use sorcha_peer_core::view::{DuplicateView, OutboxView};
 use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_peer_node::telemetry::readiness::Exclusion;
 use sorcha_peer_store::DiskSpace;
@@ -152,7 +152,7 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
     (Code::PeerDrained, "berlin", |it| it.status.set_state(State::Draining), |it| it.status.set_state(State::Online)),
     (Code::PeerOverloaded, "berlin", |it| it.load.mean_commit_ms = 251, |it| it.load.mean_commit_ms = 250),
     (Code::PeerOverloaded, "berlin", |it| it.load.open_files_percent = 81, |it| it.load.open_files_percent = 80),
-    (Code::DuplicateIdentity, "berlin", |it| { cut_off(it); it.status.duplicate = "two processes run".into(); }, recover),
+    (Code::DuplicateIdentity, "berlin", |it| { cut_off(it); it.duplicate = Some(DuplicateView { fact: "two processes run".into(), is_displaced: true }); }, recover),
     (Code::ClockWrong, "berlin", |it| it.status.clock_fault = "wrong".into(), |it| it.status.clock_fault.clear()),
     (Code::ClockWrong, "paris", |it| { it.status.held_back = 1; it.network.differing_clocks.push(uri("paris")); }, recover),
     (Code::ConfigFaulty, "berlin", |it| it.config_warnings.push(ConfigWarning::public(SECRET.into())), |it| it.config_warnings.clear()),
@@ -206,7 +206,7 @@ fn each_mishap_gives_one_problem_until_it_is_cured() {
         let problems = find_problems(&facts);
         let [problem] = problems.as_slice() else { panic!("{code}: {problems:#?}") };
         assert!(problem.is(code) && problem.subject == subject, "{code}: {problem:#?}");
-        let end_of_step = if problem.command.is_empty() { '.' } else { ':' };
+        let end_of_step = if problem.command.is_none() { '.' } else { ':' };
         assert!(problem.message.ends_with('.') && problem.next_step.ends_with(end_of_step), "{problem:#?}");
         for destructive in ["--force", "--yes", "discard", "cursors drop", "cursors delete", "register leave"]
         {
@@ -351,14 +351,17 @@ fn a_command_names_the_configuration_file_only_for_its_own_peer() {
     let mut facts = Facts { custom_config: Some("/srv/my peer.yaml".into()), ..healthy() };
     set_roster(&mut facts, "connected");
     let for_paris = find_problems(&facts).remove(0);
-    assert_eq!(for_paris.command, "sudo sorcha-peer promote");
+    assert_eq!(for_paris.command_line(), "sudo sorcha-peer promote");
     assert!(for_paris.next_step.contains("such as paris (add --config FILE"), "{for_paris:?}");
 
     set_roster(&mut facts, "connected").members[0].issuer = false;
-    assert_eq!(find_problems(&facts)[0].command, "sudo sorcha-peer promote --config '/srv/my peer.yaml'");
+    assert_eq!(
+        find_problems(&facts)[0].command_line(),
+        "sudo sorcha-peer promote --config '/srv/my peer.yaml'"
+    );
 
     set_roster(&mut facts, "removed").members[1].problem = "doubtful".into();
     let removal = find_problems(&facts).remove(0);
-    assert_eq!(removal.command, "sudo sorcha-peer remove --config '/srv/my peer.yaml' paris");
+    assert_eq!(removal.command_line(), "sudo sorcha-peer remove --config '/srv/my peer.yaml' paris");
     assert!(removal.next_step.contains("readmit --config '/srv/my peer.yaml' paris`"), "{removal:?}");
 }

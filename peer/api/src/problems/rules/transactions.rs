@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sorcha_peer_core::view::OutboxView;
 use sorcha_problems::wording::{count, span};
-use sorcha_problems::{Code, Problem};
+use sorcha_problems::{Code, Command, Problem};
 use sorcha_registers::trust_domain_of;
 
 use crate::problems::facts::{Facts, QuarantinedTransaction};
@@ -81,7 +81,7 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
     };
     let message = format!("{name} has the only copy of {what}, and the oldest {state}.");
     Problem::new(Code::TransactionsNotDelivered, subject, message)
-        .with_command(step, "sorcha-peer outbox list")
+        .with_command(step, Command::peer(["outbox", "list"]))
         .error_if(oldest.age >= DELIVERY_OVERDUE)
         .since(facts.now_unix_ms.saturating_sub(age_ms))
         // A transaction of a register that was replaced has no register's name any more.
@@ -97,7 +97,7 @@ fn quarantined(facts: &Facts, first: &QuarantinedTransaction, number: u64) -> Pr
         "If you trust the signer, add its root certificate or lift its revocation. See the reason on {name}:"
     );
     Problem::new(Code::TransactionsQuarantined, trust_domain_of(&first.signer), message)
-        .with_command(step, "sorcha-peer quarantine")
+        .with_command(step, Command::peer(["quarantine"]))
         .since(first.since_unix_ms)
         .private_if(first.is_private)
 }
