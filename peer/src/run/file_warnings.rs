@@ -1,13 +1,16 @@
 //! Keeps the peer's status current about mistakes in the files that may change while it runs: the lists of applications, `partners`,
-//! the token and the advertised addresses.
+//! the roots, the token and the advertised addresses.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_config::Config;
 use sorcha_file_watch::FileWatcher;
 use sorcha_peer_api::application_port::directory::APPLICATIONS_FILE;
 use sorcha_peer_api::auth::applications;
+use sorcha_peer_identity::tls::TlsState;
+use sorcha_peer_node::certificates::kept_roots::find_lost_root;
 use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_peer_node::partners;
 use sorcha_peer_node::telemetry::readiness::Readiness;
@@ -27,10 +30,11 @@ pub(super) struct WatchedFiles {
     partners: Option<PathBuf>,
     token: Option<PathBuf>,
     addresses: Option<PathBuf>,
+    tls: Arc<TlsState>,
 }
 
 impl WatchedFiles {
-    pub(super) fn new(config: &Config, file: &ConfigFile) -> Self {
+    pub(super) fn new(config: &Config, file: &ConfigFile, tls: Arc<TlsState>) -> Self {
         let port_directory =
             config.applications_directory.as_ref().filter(|_| config.listen_applications.is_some());
         Self {
@@ -39,6 +43,7 @@ impl WatchedFiles {
             partners: file.partners.clone(),
             token: config.token_file.clone(),
             addresses: file.addresses.clone().filter(|_| !config.advertise.is_empty()),
+            tls,
         }
     }
 
@@ -53,7 +58,7 @@ impl WatchedFiles {
 
     fn find_warnings(&self, store: &Store) -> Vec<ConfigWarning> {
         let is_known = |name: &str| store.private_names().founded(name).is_some();
-        let mut all = Vec::new();
+        let mut all = Vec::from_iter(find_lost_root(&self.tls, store));
         let mut add = |path: &Path, classify: fn(String) -> ConfigWarning, warnings: Vec<String>| {
             let first = warnings.into_iter().take(WARNINGS_PER_FILE_MAX);
             all.extend(first.map(|warning| classify(format!("{}: {warning}", path.display()))));

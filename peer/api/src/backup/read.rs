@@ -44,6 +44,9 @@ pub(crate) async fn describe(
     let current_roots =
         credentials.iter().flat_map(|it| it.bundle.roots()).filter(|root| root.trust_domain() == own_domain);
     let revoked = credentials.as_ref().map_or_else(BTreeMap::new, |it| it.deny_list.denied.revoked.clone());
+    let kept = node.register_settings().tls.as_ref().map(|tls| tls.kept_roots()).unwrap_or_default();
+    let lost = kept.iter().filter(|root| root.lost_at_position.is_some());
+    let lost_roots = lost.map(|root| Bytes::copy_from_slice(&root.der)).collect();
     let clock_offset_ms = node.status().await?.clock.offset_ms;
     let time = node.time_bounds().await?;
     Ok(v1::BackupSource {
@@ -60,6 +63,8 @@ pub(crate) async fn describe(
         earliest_unix_ms: Some(time.earliest.as_unix_ms()),
         latest_unix_ms: Some(time.latest.as_unix_ms()),
         clock_confirmed: clock_offset_ms.is_some_and(|ms| ms.unsigned_abs() <= CLOCK_OFFSET_MS_MAX),
+        kept_roots: kept.into_iter().map(|root| root.der.into()).collect(),
+        lost_roots,
     })
 }
 

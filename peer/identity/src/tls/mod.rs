@@ -54,6 +54,16 @@ pub struct TlsState {
     renewal_error: Mutex<Option<String>>,
     /// Kept apart from `current`, which a revoked peer cannot replace.
     is_revoked_for_good: AtomicBool,
+    kept_roots: Mutex<Vec<KeptRoot>>,
+}
+
+/// A root that the peer no longer trusts, and of which it has a copy on its disk. Nothing is verified with it.
+#[derive(Debug, Clone)]
+pub struct KeptRoot {
+    pub der: Vec<u8>,
+    pub file: PathBuf,
+    /// The store's last position when the root vanished with its CA; `None` if the root was withdrawn on purpose.
+    pub lost_at_position: Option<u64>,
 }
 
 /// Text that is used in place of the file `denied` until the file no longer has the digest `file_sha256`.
@@ -123,6 +133,7 @@ impl TlsState {
             load_error: Mutex::default(),
             renewal_error: Mutex::default(),
             is_revoked_for_good,
+            kept_roots: Mutex::default(),
         })
     }
 
@@ -183,6 +194,16 @@ impl TlsState {
     /// Whether the file `denied`, when it was last read, revoked all certificates of this peer, also future ones.
     pub fn is_revoked_for_good(&self) -> bool {
         self.is_revoked_for_good.load(Ordering::Relaxed)
+    }
+
+    /// The roots that the peer has kept but does not trust.
+    pub fn kept_roots(&self) -> Vec<KeptRoot> {
+        self.kept_roots.lock().clone()
+    }
+
+    /// Replaces what [`Self::kept_roots`] returns.
+    pub fn set_kept_roots(&self, roots: Vec<KeptRoot>) {
+        *self.kept_roots.lock() = roots;
     }
 
     /// Why the files could not be loaded at the last attempt.

@@ -28,6 +28,7 @@ use self::files::FileSource;
 pub use self::interface::CertificateSourceError;
 use self::interface::{CertificateSource, ReportFault};
 use self::roster::RosterSource;
+use super::kept_roots::keep_before_enrolment;
 use crate::bans;
 use crate::members::{MemberFiles, SharedRoster};
 
@@ -59,8 +60,10 @@ impl CertificateSources {
     }
 
     /// Ends once the peer has a usable certificate. `None` if no source has to request one.
-    pub fn request_first_certificate(&self) -> Option<impl Future<Output = ()>> {
-        self.sources.iter().find_map(|source| source.request_first_certificate())
+    pub fn request_first_certificate(&self, config: &Config) -> Option<impl Future<Output = ()>> {
+        let request = self.sources.iter().find_map(|source| source.request_first_certificate())?;
+        keep_before_enrolment(&config.state_directory, &config.tls_directory, self.own.trust_domain());
+        Some(request)
     }
 
     /// Loads the credentials with which the peer starts, and the bans and revocations of `denied_file`.
