@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use sorcha_operator_plan::Validated;
 use sorcha_operator_plan::registers::VerifiedDeclaration;
+use sorcha_pki::authority::certificate_to_pem;
 use sorcha_pki::{SigningKey, TrustBundle, certificates_from_pem};
 use sorcha_proto::{declaration, v1};
 use sorcha_registers::{DECLARATION_DOMAIN, Declaration};
@@ -25,16 +27,15 @@ pub(super) struct DeclarationKey {
 }
 
 impl DeclarationKey {
-    /// `former_roots`: those that the manifest lists for this network, each as PEM.
     pub(super) fn of(
         identity: &Identity,
-        former_roots: &[String],
+        network: &Validated,
         now: Timestamp,
     ) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
         let issued = &identity.issued;
         let certificate =
             certificates_from_pem(issued.cert_pem.as_bytes())?.into_iter().next().unwrap_or_default();
-        let roots = identity.bundle_pem.clone() + &identity.retired_pem + &former_roots.concat();
+        let roots = identity.bundle_pem.clone() + &identity.retired_pem + &list_former_roots(network);
         let roots = TrustBundle::from_pem(roots.as_bytes())?;
         let signing_root = roots.check_chain(&certificate, NO_INTERMEDIATES, now)?.root_sha256;
         let key = SigningKey::from_pem(issued.key_pem.as_bytes())?;
@@ -66,4 +67,16 @@ impl DeclarationKey {
             not_before_unix_ms: chain.not_before.as_millisecond(),
         })
     }
+}
+
+/// The roots that the manifest lists for the network's own trust domain, as PEM. Those in `spec.tls.federated` count too, because the peers
+/// accept declarations under them.
+fn list_former_roots(network: &Validated) -> String {
+    let tls = &network.spec.tls;
+    let mut pem = network.own_retired_roots().concat();
+    for bundle in tls.federated.iter().filter_map(|roots| TrustBundle::from_pem(roots.as_bytes()).ok()) {
+        let own = bundle.roots().filter(|root| root.trust_domain() == tls.trust_domain);
+        pem.extend(own.map(|root| certificate_to_pem(root.der())));
+    }
+    pem
 }

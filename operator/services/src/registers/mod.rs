@@ -69,7 +69,7 @@ impl Declarer {
         peers: &[PoolPeer],
         restore_stage: RestoreStage,
     ) -> RegistersOutcome {
-        let key = match DeclarationKey::of(identity, network.own_retired_roots(), Timestamp::now()) {
+        let key = match DeclarationKey::of(identity, network, Timestamp::now()) {
             Ok(key) => key,
             Err(error) => {
                 let state = RegistersState::pending(format!("The operator cannot sign: {error}."));
