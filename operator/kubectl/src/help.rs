@@ -15,7 +15,7 @@ pub(super) const HELP: Help = Help {
             "Troubleshooting commands",
             &["peers", "links", "ping", "trace", "holders", "outbox", "preflight", "bundle"],
         ),
-        ("Rarely needed commands", &["rotate", "completion"]),
+        ("Rarely needed commands", &["rotate", "recover", "completion"]),
     ],
     first_steps: &[
         ("See whether everything is all right, and what to do if not", "status -n shop"),
@@ -52,6 +52,8 @@ pub(super) const HELP: Help = Help {
         ("Print what a partner needs to know of this network", "partner show"),
         ("Add the partner that has sent you this file", "partner add -f partner.yaml"),
         ("Let a machine outside the cluster join", "join-token laptop --valid-for 15m"),
+        ("See what a network needs after the loss of its CA or its claims", "recover --dry-run"),
+        ("Bring back a deleted network with its exported CA", "recover -f ledger.yaml -f ledger-ca.json"),
         ("Take a peer out of service", "drain --peer 2"),
     ],
 };

@@ -17,6 +17,7 @@ mod mute;
 mod partner;
 mod preflight;
 mod problems;
+mod recover;
 mod register;
 mod status;
 
@@ -148,6 +149,9 @@ enum Verb {
     Certificates,
     /// Replace the network's certificate authority without interrupting links
     Rotate(certificates::RotateArgs),
+    /// Bring back a network whose volumes have survived the loss of its namespace, its claims or its certificate authority. The command
+    /// shows its steps, and asks before it changes anything
+    Recover(recover::RecoverArgs),
     /// Create a single-use token that lets a peer outside the cluster join the network
     JoinToken(join::JoinArgs),
     /// Drain the peer given by --peer. The peer stops accepting submissions and copies its transactions to other peers
@@ -210,7 +214,7 @@ fn run(args: Vec<OsString>, console: &mut Console<'_>) -> u8 {
 /// A warning and not an error, because scripts pass the same options to every command.
 fn warn_of_unused_options(global: &Global, verb: &Verb, console: &mut Console<'_>) {
     let is_text_for_network =
-        matches!(verb, Verb::Ban(_) | Verb::Unban(_) | Verb::Rotate(_) | Verb::Bundle(_));
+        matches!(verb, Verb::Ban(_) | Verb::Unban(_) | Verb::Rotate(_) | Verb::Recover(_) | Verb::Bundle(_));
     let is_data_of_network = matches!(
         verb,
         Verb::Status(_)
@@ -258,6 +262,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
         Verb::Unban(args) => bans::unban(&cluster, &args, console).await,
         Verb::Certificates => certificates::certificates(&cluster, console).await,
         Verb::Rotate(args) => certificates::rotate(&cluster, &args, console).await,
+        Verb::Recover(args) => recover::recover(cluster, &args, console).await,
         Verb::JoinToken(args) => join::token(&cluster, &args, console).await,
         Verb::Drain(args) => drain::drain(&cluster.required_peer("drain").await?, &args, console).await,
         Verb::Resume => drain::resume(&cluster.required_peer("resume").await?, console).await,
