@@ -80,7 +80,7 @@ pub(crate) fn the_tests_of_the_library_pass(client: &Client) -> anyhow::Result<(
     let script = match client.language {
         Language::Python => r#"cd clients/python/tests; "$PROGRAM" -B -S -m unittest"#.to_owned(),
         Language::TypeScript => {
-            r#"cp -R clients/typescript/test .; ln -s "$BUILT/node_modules/sorcha/dist" .; node --test test/*"#
+            r#"cp -R clients/typescript/test .; ln -s "$BUILT/node_modules" "$BUILT/node_modules/sorcha/dist" .; node --test test/*"#
                 .to_owned()
         }
         Language::Go => "cd clients/go; GOPROXY=off go test -vet=off -buildvcs=false".to_owned(),
