@@ -22,7 +22,7 @@ peerImage:
   # The digest of the peer image (`sha256:...`). If set, it overrides the tag. Default: none.
   digest: ""
   # The CPU architectures that the peer image supports, such as `[amd64, arm64]`. Peers are scheduled only on matching
-  # nodes. Use `[any]` to allow all nodes. Default: `[amd64]`.
+  # nodes. Use `[any]` to allow all nodes. Default: `[amd64]`, or `[amd64, arm64]` in a published chart.
   architectures: [amd64]
 
 # The Secrets for pulling the operator image, as a list of `{name: ...}`. Default: none.
@@ -119,7 +119,7 @@ containerSecurityContext:
 priorityClassName: ""
 
 # The labels that a node must have to run the operator. Default: `kubernetes.io/os: linux` and
-# `kubernetes.io/arch: amd64`, to match the image.
+# `kubernetes.io/arch: amd64`, to match the image. A published chart selects no architecture.
 nodeSelector:
   kubernetes.io/os: linux
   kubernetes.io/arch: amd64

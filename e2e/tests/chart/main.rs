@@ -4,6 +4,7 @@
 mod install;
 mod lint;
 mod objects;
+mod release;
 mod rollback;
 mod smoke;
 mod strict;
