@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use sorcha_e2e::client::SOON;
 use sorcha_e2e::network::kill;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{plain, programs, wait};
+use sorcha_e2e::{needs, plain, programs, skip, wait};
 
 /// The command, with variables that would disturb `run`.
 fn dev_command(temporary: &Path) -> Command {
@@ -73,5 +73,40 @@ fn a_dev_peer_whose_port_is_in_use_names_the_option_and_leaves_nothing_behind() 
     ensure!(ended.code == Some(1) && ended.out.is_empty(), "{ended:?}");
     ensure!(ended.err.contains("--port") && ended.err.contains(&port), "{ended:?}");
     ensure!(std::fs::read_dir(temporary.path())?.count() == 0);
+    Ok(())
+}
+
+#[test]
+fn with_listen_a_dev_peer_warns_and_serves_other_addresses_without_a_token() -> anyhow::Result<()> {
+    let needed = needs::root().map_err(str::to_owned).and(needs::program("ip")).and(needs::program("curl"));
+    if let Err(reason) = needed {
+        skip!("with_listen_a_dev_peer_warns_and_serves_other_addresses_without_a_token", reason);
+    }
+    // In a network namespace, so that no real network reaches the open API.
+    let script = r#"ip link set lo up; ip address add 192.0.2.1/32 dev lo; echo $$ >"$TMPDIR/pid"
+        exec "$0" dev --listen 0.0.0.0:7451"#;
+    let temporary = tempfile::tempdir()?;
+    let mut command = programs::command_of(Path::new("unshare"));
+    command.args(["--net", "sh", "-ec", script]).arg(programs::directory().join("sorcha-peer"));
+    let peer = Worker::start(command.env("TMPDIR", temporary.path()))?;
+    wait::until("it prints its address", SOON, || peer.output().ends_with('\n').then_some(()))
+        .with_context(|| peer.errors())?;
+    ensure!(peer.output() == "http://127.0.0.1:7451\n", "{}", peer.output());
+    ensure!(peer.errors().contains("needs no token"), "{}", peer.errors());
+
+    let pid = std::fs::read_to_string(temporary.path().join("pid"))?;
+    // Web pages of other sites stay out.
+    for (header, status) in [
+        ("Host: localhost:32768", "200"),
+        ("Host: 192.0.2.1", "200"),
+        ("Host: other.example", "403"),
+        ("Origin: https://other.example", "403"),
+    ] {
+        let mut curl = Command::new("nsenter");
+        curl.args(["--net", "--target", pid.trim(), "curl", "--silent", "--noproxy", "*"]);
+        curl.args(["--write-out", "%{http_code}", "--header", header, "http://192.0.2.1:7451/v1/status"]);
+        let answer = programs::run(&mut curl)?.ok()?.text();
+        ensure!(answer.ends_with(status), "{header}: {answer}");
+    }
     Ok(())
 }

@@ -12,6 +12,7 @@ use sorcha_peer_node::partners::Partners;
 use sorcha_peer_node::presence::reports::Reports;
 use sorcha_peer_node::telemetry::metrics::Metrics;
 use sorcha_peer_node::telemetry::readiness::Readiness;
+use sorcha_tasks::spawn_essential;
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::access::Access;
@@ -53,7 +54,7 @@ impl LocalApi {
         let settings = node.submit_settings();
         let body_budget = BodyBudget::new(settings.body_bytes_max, settings.total_bytes_max);
         let cursors = CursorDriver::new(node.clone());
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(Arc::clone(&cursors).run()));
+        spawn_essential("cursors", shutdown.clone().run_until_cancelled_owned(Arc::clone(&cursors).run()));
         Self {
             cursors,
             mutes: Arc::new(Mutes::load(node.state_directory())),

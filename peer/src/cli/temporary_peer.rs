@@ -1,5 +1,5 @@
 //! The directory, configuration and certificate of a peer that lasts only as long as one command. Such a peer reads no configuration file
-//! and no `SORCHA_` variable, listens only on loopback, and contacts no other machine.
+//! and no `SORCHA_` variable, listens on loopback by default, and contacts no other machine.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;

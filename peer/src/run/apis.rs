@@ -11,6 +11,7 @@ use sorcha_peer_api::{LocalApi, dashboard, monitor_problems, serve_admin, serve_
 use sorcha_peer_node::assembly::Parts;
 use sorcha_peer_node::members::RosterExchange;
 use sorcha_peer_node::presence::reports::Reports;
+use sorcha_tasks::spawn_essential;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -72,18 +73,21 @@ impl ApiListeners {
             .with_partners(parts.partners.clone())
             .with_submissions_max(config.submissions_max)
             .with_metrics(metrics.clone());
-        let local = tokio::spawn(serve_local(self.local, auth.clone(), api.clone()));
+        let local_auth = if file.is_api_open { ApiAuth::open_to_all() } else { auth.clone() };
+        let local = spawn_essential("local API", serve_local(self.local, local_auth, api.clone()));
         if self.applications.is_none() {
             node.set_serving_peers(None);
         } else {
-            tokio::spawn(api.clone().keep_cursors(parts.transport.clone()));
+            spawn_essential("cursor replication", api.clone().keep_cursors(parts.transport.clone()));
         }
-        let applications = self.applications.map(|port| tokio::spawn(port.serve(api.clone())));
+        let applications =
+            self.applications.map(|port| spawn_essential("port for applications", port.serve(api.clone())));
         started()?;
-        tokio::spawn(monitor_problems(api.clone()));
+        spawn_essential("problems", monitor_problems(api.clone()));
         let dashboard = dashboard::routes(api, &file.settings);
         let state = AdminState { node: node.clone(), metrics: metrics.clone(), readiness: readiness.clone() };
-        let admin = tokio::spawn(serve_admin(self.admin, auth, state, dashboard, stopping.clone()));
+        let admin =
+            spawn_essential("admin port", serve_admin(self.admin, auth, state, dashboard, stopping.clone()));
         Ok(ApiServers { local, admin, applications })
     }
 }

@@ -25,6 +25,8 @@ pub(crate) struct ConfigFile {
     pub denied: Option<PathBuf>,
     /// The file `<name>.addresses` beside it.
     pub addresses: Option<PathBuf>,
+    /// Other machines may use the local API without a token. Only `dev --listen` sets this; no setting can.
+    pub is_api_open: bool,
 }
 
 pub(super) fn spiffe_id(config: &Config) -> Result<SpiffeId, RunError> {

@@ -1,10 +1,11 @@
-//! Why a peer does not start, and the exit code for that.
+//! Why a peer does not start or keep running, and the exit code for that.
 
 use sorcha_cli::console::Failure;
 use sorcha_peer_node::assembly::AssemblyError;
 use sorcha_peer_node::certificates::sources::CertificateSourceError;
+use sorcha_tasks::TaskPanicked;
 
-/// Why a peer does not run. Nothing was changed, except possibly the incarnation in the state directory.
+/// Why a peer does not run. A failed start changes nothing, except possibly the incarnation in the state directory.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// An error in the configuration or the certificates.
@@ -13,6 +14,9 @@ pub enum RunError {
     /// An error of the machine: the store, a port, threads or signals.
     #[error("{0}")]
     Machine(String),
+    /// A bug has ended a task that the running peer needs.
+    #[error(transparent)]
+    Panicked(#[from] TaskPanicked),
 }
 
 impl From<CertificateSourceError> for RunError {
@@ -38,6 +42,7 @@ impl From<RunError> for Failure {
         match error {
             RunError::Configuration(message) => Self::Usage(message),
             RunError::Machine(message) => Self::Failed(message),
+            RunError::Panicked(panicked) => Self::failed(panicked),
         }
     }
 }

@@ -55,7 +55,16 @@ pub(crate) fn run(
     let [denied, partners] = [DENIED_FILE, PARTNERS_FILE].map(|name| Some(file.with_file_name(name)));
     // A command cannot read a pipe again.
     let custom_path = std::path::absolute(file).ok().filter(|path| !is_default_file && path.is_file());
-    let file = ConfigFile { custom_path, sha256, settings, warnings, partners, denied, addresses };
+    let file = ConfigFile {
+        custom_path,
+        sha256,
+        settings,
+        warnings,
+        partners,
+        denied,
+        addresses,
+        is_api_open: false,
+    };
     let result = run_on_new_runtime(config, file);
     log::flush();
     Ok(result?)
@@ -73,11 +82,20 @@ fn run_on_new_runtime(config: Config, file: ConfigFile) -> Result<(), RunError> 
         systemd::notify_ready();
         Ok(())
     };
-    let result = runtime.block_on(serve(config, file, signals, started));
+    let result = block_on_peer(&runtime, serve(config, file, signals, started));
     // All acknowledged transactions are durable, so the remaining tasks may be aborted.
     let until = result.as_ref().ok().copied().unwrap_or_else(|| Instant::now() + CLOSE_TIME.min(deadline));
     runtime.shutdown_timeout(until.saturating_duration_since(Instant::now()));
     result.map(drop)
+}
+
+/// Runs the future of [`serve`] as the only peer of this process. If an essential task panics, the peer ends as in a crash, because an
+/// orderly stop may need that task.
+pub(crate) fn block_on_peer(
+    runtime: &Runtime,
+    peer: impl Future<Output = Result<Instant, RunError>>,
+) -> Result<Instant, RunError> {
+    runtime.block_on(sorcha_tasks::supervise(peer))?
 }
 
 /// Gives a source that requests certificates some time to get the first one. Breaks if a stop is requested meanwhile.

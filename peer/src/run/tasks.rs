@@ -9,6 +9,7 @@ use sorcha_peer_core::types::bounds::RETAINED_AGE_MIN;
 use sorcha_peer_net::reach;
 use sorcha_peer_node::absences::{compare_expired, track_absences};
 use sorcha_peer_node::assembly::Parts;
+use sorcha_peer_node::certificates::kept_roots::keep_roots;
 use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::certificates::trust_log::record_trust_changes;
 use sorcha_peer_node::certificates::{CertificateUsers, maintain_certificates};
@@ -17,6 +18,7 @@ use sorcha_peer_node::members::{MembershipContext, RosterBackup, RosterExchange,
 use sorcha_peer_node::presence::reports::Reports;
 use sorcha_peer_node::registers::maintain_declarations;
 use sorcha_peer_node::telemetry::traces::export_traces;
+use sorcha_tasks::spawn_essential;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -46,20 +48,27 @@ impl BackgroundTasks {
         stopping: &CancellationToken,
     ) -> Self {
         let Parts { node, metrics, .. } = parts;
-        let bans = tokio::spawn(parts.ban_file.clone().save_changes());
-        let mut abortable =
-            vec![spawn_certificates(config, parts, sources), tokio::spawn(Arc::clone(reports).serve())];
+        let bans = spawn_essential("bans", parts.ban_file.clone().save_changes());
+        let mut abortable = vec![
+            spawn_certificates(config, parts, sources),
+            spawn_essential("reports", Arc::clone(reports).serve()),
+        ];
         abortable.extend(spawn_membership(config, parts, reports));
         abortable.extend(spawn_partners(config, file, parts));
         abortable.push(spawn_file_warnings(config, file, parts));
+        abortable.push(spawn_kept_roots(config, parts));
         abortable.push(spawn_declarations(parts));
-        abortable.push(tokio::spawn(track_lag(node.clone())));
-        abortable.push(tokio::spawn(record_trust_changes(Arc::clone(&parts.tls), node.admin_log().clone())));
-        let admin_log = tokio::spawn(node.admin_log().clone().save_changes(stopping.clone()));
+        abortable.push(spawn_essential("lag", track_lag(node.clone())));
+        abortable.push(spawn_essential(
+            "trust log",
+            record_trust_changes(Arc::clone(&parts.tls), node.admin_log().clone()),
+        ));
+        let admin_log = spawn_essential("admin log", node.admin_log().clone().save_changes(stopping.clone()));
         let reach = spawn_address_detection(config, parts, stopping);
-        abortable.push(tokio::spawn(Arc::clone(&parts.lan).run(config.discovers_lan)));
+        abortable.push(spawn_essential("LAN discovery", Arc::clone(&parts.lan).run(config.discovers_lan)));
         abortable.extend(spawn_addresses_file(config, file, parts));
         abortable.extend(spawn_removed_while_away(config, parts));
+        // The peer works without traces.
         let traces = config.traces.clone().map(|traces| {
             tokio::spawn(export_traces(traces, node.clone(), metrics.clone(), stopping.clone()))
         });
@@ -83,7 +92,12 @@ fn spawn_certificates(config: &Config, parts: &Parts, sources: CertificateSource
         inputs: parts.completions.clone(),
         state_directory: config.state_directory.clone(),
     };
-    tokio::spawn(maintain_certificates(Arc::clone(&parts.tls), sources, users))
+    spawn_essential("certificates", maintain_certificates(Arc::clone(&parts.tls), sources, users))
+}
+
+fn spawn_kept_roots(config: &Config, parts: &Parts) -> JoinHandle<()> {
+    let store = parts.node.store().clone();
+    spawn_essential("kept roots", keep_roots(Arc::clone(&parts.tls), store, config.state_directory.clone()))
 }
 
 fn spawn_membership(config: &Config, parts: &Parts, reports: &Arc<Reports>) -> Option<JoinHandle<()>> {
@@ -97,7 +111,7 @@ fn spawn_membership(config: &Config, parts: &Parts, reports: &Arc<Reports>) -> O
         bootstrap: config.bootstrap.clone(),
         proxy: config.proxy.clone(),
     };
-    Some(tokio::spawn(maintain_membership(exchange, context)))
+    Some(spawn_essential("membership", maintain_membership(exchange, context)))
 }
 
 fn spawn_declarations(parts: &Parts) -> JoinHandle<()> {
@@ -107,24 +121,28 @@ fn spawn_declarations(parts: &Parts) -> JoinHandle<()> {
         move || roster.as_ref().and_then(RosterBackup::partial_restore_began)
     };
     let is_restoring = move || roster.as_ref().is_some_and(RosterBackup::is_restoring);
-    tokio::spawn(maintain_declarations(
-        parts.node.clone(),
-        Arc::clone(&parts.tls),
-        is_restoring,
-        partial_restore_began,
-    ))
+    spawn_essential(
+        "declared registers",
+        maintain_declarations(
+            parts.node.clone(),
+            Arc::clone(&parts.tls),
+            is_restoring,
+            partial_restore_began,
+        ),
+    )
 }
 
 /// A network with a roster has no partners, and its membership sets the bootstrap addresses.
 fn spawn_partners(config: &Config, file: &ConfigFile, parts: &Parts) -> Option<JoinHandle<()>> {
     let path = file.partners.clone().filter(|_| parts.roster_exchange.is_none())?;
     let (bootstrap, transport) = (config.bootstrap.clone(), parts.transport.clone());
-    Some(tokio::spawn(parts.partners.clone().follow_file(path, bootstrap, transport)))
+    Some(spawn_essential("partners", parts.partners.clone().follow_file(path, bootstrap, transport)))
 }
 
 fn spawn_file_warnings(config: &Config, file: &ConfigFile, parts: &Parts) -> JoinHandle<()> {
     let (store, readiness) = (parts.node.store().clone(), parts.readiness.clone());
-    tokio::spawn(WatchedFiles::new(config, file).report(file.warnings.clone(), store, readiness))
+    let files = WatchedFiles::new(config, file, Arc::clone(&parts.tls));
+    spawn_essential("file warnings", files.report(file.warnings.clone(), store, readiness))
 }
 
 fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &CancellationToken) -> JoinHandle<()> {
@@ -141,13 +159,19 @@ fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &Cancellati
     });
     let publish = move |addresses| completions.send(Input::Addresses { addresses });
     let handle = parts.node.reach().clone();
-    tokio::spawn(reach::detect(settings, handle, parts.transport.clone(), peers, publish, stopping.clone()))
+    spawn_essential(
+        "address detection",
+        reach::detect(settings, handle, parts.transport.clone(), peers, publish, stopping.clone()),
+    )
 }
 
 /// Without `advertise` the detection decides what is published.
 fn spawn_addresses_file(config: &Config, file: &ConfigFile, parts: &Parts) -> Option<JoinHandle<()>> {
     let path = file.addresses.clone().filter(|_| !config.advertise.is_empty())?;
-    Some(tokio::spawn(addresses_file::follow(path, config.advertise.clone(), parts.completions.clone())))
+    Some(spawn_essential(
+        "addresses file",
+        addresses_file::follow(path, config.advertise.clone(), parts.completions.clone()),
+    ))
 }
 
 /// Finds the transactions that retention removed from all peers before this one got them.
@@ -157,7 +181,13 @@ fn spawn_removed_while_away(config: &Config, parts: &Parts) -> [JoinHandle<()>; 
     let (node, start) = (&parts.node, *parts.node.store().head().borrow());
     [
         // A partial peer sees only a part of each origin's open sequence numbers.
-        tokio::spawn(track_absences(node.clone(), start, open_age.filter(|_| !node.is_partial()))),
-        tokio::spawn(compare_expired(node.clone(), parts.transport.clone(), start, open_age)),
+        spawn_essential(
+            "absences",
+            track_absences(node.clone(), start, open_age.filter(|_| !node.is_partial())),
+        ),
+        spawn_essential(
+            "expired transactions",
+            compare_expired(node.clone(), parts.transport.clone(), start, open_age),
+        ),
     ]
 }

@@ -28,12 +28,18 @@ use crate::listen::Caller;
 pub struct ApiAuth {
     token_file: Option<Arc<Path>>,
     applications: Option<ApplicationSource>,
+    is_open: bool,
 }
 
 impl ApiAuth {
     /// Accepts the token in this file. Without a file only this machine has access.
     pub fn new(token_file: Option<PathBuf>) -> Self {
-        Self { token_file: token_file.map(Into::into), applications: None }
+        Self { token_file: token_file.map(Into::into), applications: None, is_open: false }
+    }
+
+    /// Treats callers on other machines like those on this machine, which need no token. Only for `sorcha-peer dev --listen`.
+    pub fn open_to_all() -> Self {
+        Self { is_open: true, ..Self::default() }
     }
 
     /// With a file of applications, every caller needs a token, and applications have only the rights that the file gives them. `log`
@@ -119,7 +125,9 @@ pub(crate) async fn authenticate(auth: &ApiAuth, request: &mut Request) {
         request.extensions_mut().insert(access);
         return;
     }
-    if caller == Caller::Remote && auth.token_file.is_some() {
+    if auth.is_open {
+        request.extensions_mut().insert(ConnectInfo(Caller::Local));
+    } else if caller == Caller::Remote && auth.token_file.is_some() {
         let is_valid = auth.has_token(request.headers()).await;
         let caller = if is_valid { Caller::Authenticated } else { Caller::Unauthenticated };
         request.extensions_mut().insert(ConnectInfo(caller));
@@ -209,6 +217,7 @@ mod tests {
         };
         let auth = || ApiAuth::new(Some(file.path().to_owned()));
         assert_eq!(answer(ApiAuth::default(), Caller::Local, "").await, (200, false));
+        assert_eq!(answer(ApiAuth::open_to_all(), Caller::Remote, "").await, (200, false));
         assert_eq!(answer(auth(), Caller::Local, "Bearer wrong").await, (200, false));
         assert_eq!(answer(auth(), Caller::Remote, "Bearer open sesame").await, (200, false));
         assert_eq!(answer(auth(), Caller::Remote, "Bearer wrong").await, (401, true));

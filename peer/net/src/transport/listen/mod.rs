@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use sorcha_peer_core::ban::Network;
+use sorcha_tasks::spawn_essential;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -66,7 +67,7 @@ impl Listener {
         let banned_networks = BannedNetworks::default();
         let serving =
             server::serve(context, socket, Arc::clone(&banned_networks), relayed, punched, dial_back, rest);
-        Self { banned_networks, task: Mutex::new(Some(tokio::spawn(serving))) }
+        Self { banned_networks, task: Mutex::new(Some(spawn_essential("peer port", serving))) }
     }
 
     pub(super) fn set_banned_networks(&self, networks: Vec<Network>) {

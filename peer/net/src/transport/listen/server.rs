@@ -20,6 +20,7 @@ use sorcha_peer_core::event::{LinkOrigin, TransportKind};
 use sorcha_peer_core::types::Address;
 use sorcha_proto::v1::peer_link_server::{PeerLink, PeerLinkServer};
 use sorcha_proto::v1::{DialBackRequest, DialBackResponse, ExchangeRequest, ExchangeResponse, Frame};
+use sorcha_tasks::spawn_essential;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -56,15 +57,10 @@ pub(super) async fn serve(
     let (accepted, connections) = mpsc::channel(CONNECTIONS_WAITING_MAX);
     let (incoming, tunnels) = mpsc::channel(CONNECTIONS_WAITING_MAX);
     // `accepted` outlives the listener. Once it is dropped the server takes no more calls, and tunnels need calls to close their links.
-    let accepting = tokio::spawn(accept(
-        Arc::clone(&context),
-        listener,
-        banned_networks,
-        tunnels,
-        relayed,
-        punched,
-        accepted.clone(),
-    ));
+    let accepting = spawn_essential(
+        "acceptor",
+        accept(Arc::clone(&context), listener, banned_networks, tunnels, relayed, punched, accepted.clone()),
+    );
     let tunnels = Arc::new(TunnelServer::new(incoming, context.config.links_max + CONNECTIONS_SPARE));
     let service = PeerLinkService {
         context: Arc::clone(&context),
