@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::serve::serve;
 use crate::tasks::{self, supervisor::Supervisor};
 
-/// Runs a bridge until it is told to stop.
+/// Runs a bridge until it is told to stop, or one of its tasks panics.
 pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -> Result<(), Failure> {
     start_log(&config)?;
     for warning in &warnings {
@@ -22,12 +22,14 @@ pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -
     let signalled = stop_signal()?;
     let supervisor = Arc::new(Supervisor::new(Arc::new(Bridge::new(config))));
     let config = &supervisor.bridge.config;
+    let serving = sorcha_tasks::supervise(serve(&supervisor));
     tasks::start(&supervisor);
     tracing::info!(http = %config.listen_http, grpc = %config.listen_grpc, "serving");
     // No graceful shutdown is needed: the next start repairs an interrupted write.
     tokio::select! {
         () = signalled => Ok(()),
-        served = serve(&supervisor) => {
+        served = serving => {
+            let served = served.map_err(Failure::failed)?;
             served.map_err(|error| Failure::Failed(format!("cannot serve at {} and {}: {error}", config.listen_http, config.listen_grpc)))
         }
     }

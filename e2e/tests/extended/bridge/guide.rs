@@ -71,11 +71,11 @@ impl Machine {
         text.replace(STATE, &format!("{directory}/state")).replace(SOCKETS, &format!("{directory}/sockets"))
     }
 
-    /// The variables of a service, with the defaults of `${NAME:-default}`.
+    /// The variables of a service, with the defaults of `${NAME:-default}`, which may be nested.
     fn environment(&self, service: &str) -> anyhow::Result<Vec<(String, String)>> {
         let variables = compose(&format!("/services/{service}/environment"))?;
         let resolve = |(name, value): (&String, &Value)| {
-            let default = text(value).split_once(":-").and_then(|(_, default)| default.strip_suffix('}'));
+            let default = text(value).rsplit_once(":-").map(|(_, default)| default.trim_end_matches('}'));
             (name.clone(), self.localize(default.unwrap_or(text(value))))
         };
         Ok(variables.as_object().into_iter().flatten().map(resolve).collect())

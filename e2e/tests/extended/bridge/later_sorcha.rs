@@ -62,6 +62,30 @@ fn a_later_sorcha_gets_whole_copies_and_their_state_and_status_warns_once() -> a
         let status = site.bridge.cli(&["status"])?;
         ensure!(status.matches(NEWER).count() == 1, "{status}");
     }
+    copy.await_copy_of(home, REGISTER)
+}
+
+#[test]
+fn a_copy_in_a_later_sorcha_is_copied_again_and_purged() -> anyhow::Result<()> {
+    skip_without_redis!();
+    let [home, copy] = &start_later_sites()?;
+    let registers = &copy.installation.registers;
+    copy.bridge.cli(&["recopy", REGISTER])?;
+    ensure!(registers.with_store(|store| store.deletions) == 1);
+    home.seal(REGISTER, 1);
+    copy.await_copy_of(home, REGISTER)?;
+
+    copy.bridge.cli(&["unsubscribe", REGISTER, "--purge"])?;
+    ensure!(registers.record(REGISTER).is_null());
+    Ok(())
+}
+
+#[test]
+fn recopy_fails_if_a_later_sorcha_takes_the_copy_for_its_own_register() -> anyhow::Result<()> {
+    skip_without_redis!();
+    let [home, copy] = &mut site::start_sharing(Sharing::Private, ["home", "copy"])?;
+    copy.installation.upgrade();
+    copy.bridge.start()?;
     copy.await_copy_of(home, REGISTER)?;
     let refused = copy.bridge.try_cli(&["recopy", REGISTER])?;
     ensure!(refused.code == Some(4) && refused.err.contains("does not let the bridge delete"), "{refused:?}");
@@ -78,6 +102,11 @@ fn an_action_of_a_later_sorcha_gets_its_sequence_number_and_is_sealed_once() -> 
         ensure!(site.bridge.send("GET", &sequence, None, &Value::Null)?.code == 401);
         let answer = site.bridge.send("GET", &sequence, Some(&token), &Value::Null)?;
         ensure!(answer.json()["nextSequenceNumber"] == 1, "{answer:?}");
+
+        let validators = format!("/api/validators/{REGISTER}");
+        ensure!(site.bridge.send("GET", &validators, None, &Value::Null)?.code == 401);
+        let answer = site.bridge.send("GET", &validators, Some(&token), &Value::Null)?;
+        ensure!(answer.json()["validators"][0]["validatorId"] == "local", "{answer:?}");
 
         site.submit(&body)?;
         let distribute = format!("/api/internal/peer/distribute/{REGISTER}");

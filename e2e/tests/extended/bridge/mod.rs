@@ -11,6 +11,7 @@ mod site;
 
 mod caller;
 mod copying;
+mod direct_writes;
 mod guide;
 mod histories;
 mod later_sorcha;

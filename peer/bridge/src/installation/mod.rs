@@ -3,6 +3,7 @@
 pub(crate) mod blueprints;
 pub(crate) mod callers;
 pub(crate) mod docket;
+pub(crate) mod events;
 pub(crate) mod http_client;
 mod owner_key;
 mod quick_ack;

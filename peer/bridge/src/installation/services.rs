@@ -1,6 +1,7 @@
 //! The client for Sorcha's Register Service, which stores registers (ledgers) and their dockets (numbered blocks), and for its validator,
 //! which takes new transactions.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
@@ -28,6 +29,8 @@ const ID_BYTES_MAX: usize = 256;
 const UNREADABLE_NAMED_MAX: usize = 10;
 /// The validator's path for submitting a transaction. The bridge serves the same path.
 pub(crate) const VALIDATE_PATH: &str = "/api/v1/transactions/validate";
+/// Where a later Sorcha creates and deletes copies.
+const SUBSCRIPTIONS_PATH: &str = "/api/internal/register-subscriptions";
 /// Each installation makes its own register with this id.
 pub(crate) const SYSTEM_REGISTER: &str = "aebf26362e079087571ac0932d4db973";
 
@@ -59,6 +62,20 @@ pub(crate) struct SorchaServices {
     cache: Mutex<RecordCache>,
     /// Warnings about the records of the last list that could not be read.
     unreadable: Mutex<Vec<String>>,
+    /// The copies that a later Sorcha is deleting at the bridge's request.
+    deleting: Mutex<BTreeSet<String>>,
+}
+
+/// Removes a register from `SorchaServices::deleting`, also if the request is cancelled.
+struct DeletionGuard<'a> {
+    deleting: &'a Mutex<BTreeSet<String>>,
+    id: &'a str,
+}
+
+impl Drop for DeletionGuard<'_> {
+    fn drop(&mut self) {
+        self.deleting.lock().remove(self.id);
+    }
 }
 
 impl SorchaServices {
@@ -68,6 +85,7 @@ impl SorchaServices {
             accepted: AtomicU64::new(0),
             cache: Mutex::default(),
             unreadable: Mutex::default(),
+            deleting: Mutex::default(),
         }
     }
 
@@ -204,6 +222,13 @@ impl SorchaServices {
         Ok(self.transaction(register, id).await?.map(number))
     }
 
+    /// Whether a register holds a transaction that belongs to no docket.
+    pub(crate) async fn is_outside_dockets(&self, register: &str, id: &str) -> Result<bool, ServiceError> {
+        let stored = self.transaction(register, id).await?;
+        let fields = stored.and_then(|raw| serde_json::from_str::<Value>(raw.get()).ok());
+        Ok(fields.is_some_and(|fields| fields["docketNumber"].is_null()))
+    }
+
     /// Writes a docket. Success does not say that it is stored: read it afterwards.
     pub(crate) async fn write_docket(&self, register: &str, docket: &Docket) -> Result<(), ServiceError> {
         let body = serde_json::to_vec(docket).expect("texts and numbers");
@@ -221,7 +246,7 @@ impl SorchaServices {
             "registerName": register.name,
             "description": register.description,
         });
-        self.post_if_supported("/api/internal/register-subscriptions", &body).await
+        self.post_if_supported(SUBSCRIPTIONS_PATH, &body).await
     }
 
     /// Tells a later Sorcha the state of a copy, in the words of its Peer Service.
@@ -281,10 +306,28 @@ impl SorchaServices {
             Err(ServiceError::Refused { status: StatusCode::FORBIDDEN, .. })
                 if self.client.version.is_later() =>
             {
-                Err(ServiceError::Undeletable(register.id.clone()))
+                self.delete_remote_register(&register.id).await
             }
             answer => answer.map(drop),
         }
+    }
+
+    /// Deletes a copy as a later Sorcha does when a user unsubscribes. Sorcha keeps a register that it has not marked as remote, and
+    /// answers 200 all the same.
+    async fn delete_remote_register(&self, id: &str) -> Result<(), ServiceError> {
+        self.deleting.lock().insert(id.to_owned());
+        let _guard = DeletionGuard { deleting: &self.deleting, id };
+        let body = json!({ "action": "unsubscribe", "registerId": id });
+        self.post_if_supported(SUBSCRIPTIONS_PATH, &body).await?;
+        match self.register(id).await? {
+            Some(_) => Err(ServiceError::Undeletable(id.to_owned())),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether a later Sorcha is deleting this copy at the bridge's request.
+    pub(crate) fn is_deleting(&self, id: &str) -> bool {
+        self.deleting.lock().contains(id)
     }
 
     /// Sends a transaction to the validator, and returns its answer, whatever it is.
@@ -304,14 +347,13 @@ impl SorchaServices {
         answer.inspect(|answer| self.count_accepted(answer))
     }
 
-    /// Asks a later validator for a wallet's next sequence number, with the `Authorization` header of another Sorcha service.
-    pub(crate) async fn read_sequence_number(
+    /// Reads a path below the validator's `/api/validators/`, with the `Authorization` header of another Sorcha service.
+    pub(crate) async fn query_validator(
         &self,
-        register: &str,
-        wallet: &str,
+        path: &str,
         authorization: Option<&HeaderValue>,
     ) -> Result<Answer, HttpError> {
-        let url = format!("{}/api/validators/{register}/sequence/{wallet}", self.client.config.validator);
+        let url = format!("{}/api/validators/{path}", self.client.config.validator);
         self.client.http.send(Method::GET, &url, authorization, None).await
     }
 

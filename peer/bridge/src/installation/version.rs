@@ -15,8 +15,8 @@ impl SorchaVersion {
     pub(super) fn mark_later(&self, evidence: &str) {
         self.warning.get_or_init(|| {
             let warning = format!(
-                "this Sorcha is newer than commit {TESTED_COMMIT}, which the bridge was tested with ({evidence}). Workflows at copies, \
-                 deleting a copy and replacing a home may not work: see docs/guides/sorcha.md#later-versions-of-sorcha"
+                "this Sorcha is newer than commit {TESTED_COMMIT}, which the bridge was tested with ({evidence}). Workflows at copies \
+                 and replacing a home may not work: see docs/guides/sorcha.md#later-versions-of-sorcha"
             );
             tracing::warn!("{warning}");
             warning

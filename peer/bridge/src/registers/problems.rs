@@ -253,6 +253,16 @@ pub(super) fn home_unheard(id: &str, text: String, since_unix_ms: u64) -> Proble
         .since(since_unix_ms)
 }
 
+/// At the installation whose Sorcha has stored a transaction without its validator.
+pub(super) fn outside_dockets(id: &str, transaction: &str) -> Finding {
+    let text = format!(
+        "Sorcha has stored transaction {transaction} outside the dockets, so no other installation gets it"
+    );
+    Finding::new("TransactionOutsideDockets", Severity::Warning, id, text).with_step(format!(
+        "Stop using Sorcha's POST /api/actions on this register, and repeat the action: see {PROBLEMS_PAGE}#a-transaction-is-outside-the-dockets."
+    ))
+}
+
 /// Any other error of one register.
 pub(super) fn register_failed(id: &str, error: &str) -> Problem {
     Finding::new("RegisterFailed", Severity::Error, id, error.to_owned())

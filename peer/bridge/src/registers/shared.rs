@@ -45,6 +45,18 @@ pub(crate) enum Repair {
     Keep,
 }
 
+/// A transaction that Sorcha has stored without its validator, and so outside the dockets.
+#[derive(Debug, Clone)]
+pub(crate) struct DirectWrite {
+    pub(crate) transaction: String,
+    pub(crate) unix_ms: u64,
+}
+
+impl DirectWrite {
+    /// How long it is a problem: a day. The transaction stays in the register, so the problem could not end otherwise.
+    pub(crate) const REPORTED_MS: u64 = 24 * 3_600_000;
+}
+
 /// What changes while dockets pass.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Observations {
@@ -69,6 +81,8 @@ pub(crate) struct Observations {
     pub(crate) updated_unix_ms: u64,
     /// The number and the sender of the last docket that did not come from the home.
     pub(crate) refused: Option<(u64, String)>,
+    /// The latest one.
+    pub(crate) direct_write: Option<DirectWrite>,
     pub(crate) failures: u32,
     /// The current error or warning of each part, by the part's name.
     pub(crate) errors: BTreeMap<&'static str, String>,

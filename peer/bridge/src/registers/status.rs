@@ -15,7 +15,7 @@ use super::agreement::{Agreement, Chain, compare};
 use super::plan::{Activity, Role};
 use super::problems::{self, Finding, RepairStage, Succession};
 use super::rivals::{Rival, find_rivals, is_acquainted};
-use super::shared::{Gate, Observations, SharedRegister};
+use super::shared::{DirectWrite, Gate, Observations, SharedRegister};
 use super::submissions::SubmissionStatus;
 use crate::config::Config;
 use crate::network::channel::{Channel, peer_name};
@@ -204,6 +204,11 @@ impl StatusInputs<'_> {
             (Activity::Unsubscribed, _) => {
                 (status.state, status.error) = (State::Unsubscribed, String::new());
             }
+        }
+        if let Some(write) = &observed.direct_write
+            && self.now_unix_ms.saturating_sub(write.unix_ms) < DirectWrite::REPORTED_MS
+        {
+            status.warn(problems::outside_dockets(&assignment.id, &write.transaction));
         }
         let tenant = observed.record.as_ref().map(|record| &record.tenant_id).filter(|id| !id.is_empty());
         if assignment.organisation.as_ref().zip(tenant).is_some_and(|(wanted, tenant)| wanted != tenant) {

@@ -22,6 +22,7 @@ use crate::registers::plan::Role;
 pub(super) fn routes() -> Router<Arc<Bridge>> {
     Router::new()
         .route("/api/internal/peer/distribute/{id}", post(distribute))
+        .route("/api/validators/{id}", get(list_validators))
         .route("/api/validators/{id}/sequence/{wallet}", get(read_sequence_number))
 }
 
@@ -38,7 +39,7 @@ async fn distribute(
     Ok(Json(json!({ "targetPeerCount": 0, "acceptedCount": 0, "locallyOwned": is_own })))
 }
 
-/// The Blueprint Service asks this before each action. The local validator answers, and checks the token itself.
+/// The Blueprint Service asks this before each action.
 async fn read_sequence_number(
     State(bridge): State<Arc<Bridge>>,
     Path((id, wallet)): Path<(String, String)>,
@@ -49,7 +50,24 @@ async fn read_sequence_number(
             "the register and the wallet may have only letters, digits, '-' and '_'",
         ));
     }
-    let answer = bridge.services.read_sequence_number(&id, &wallet, headers.get(AUTHORIZATION)).await;
+    forward_query(&bridge, &format!("{id}/sequence/{wallet}"), &headers).await
+}
+
+/// Sorcha asks which validators of a register are running.
+async fn list_validators(
+    State(bridge): State<Arc<Bridge>>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    if !is_plain_id(&id) {
+        return Err(Refusal::invalid("the register may have only letters, digits, '-' and '_'"));
+    }
+    forward_query(&bridge, &id, &headers).await
+}
+
+/// The local validator answers, and checks the token itself.
+async fn forward_query(bridge: &Bridge, path: &str, headers: &HeaderMap) -> Result<Response, Refusal> {
+    let answer = bridge.services.query_validator(path, headers.get(AUTHORIZATION)).await;
     let answer = answer.map_err(|error| Refusal::new(StatusCode::BAD_GATEWAY, error.to_string()))?;
     Ok((answer.status, [(CONTENT_TYPE, JSON)], answer.body).into_response())
 }

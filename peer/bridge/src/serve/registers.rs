@@ -183,6 +183,10 @@ async fn unsubscribe(
 ) -> Result<Json<Value>, Refusal> {
     let (bridge, id) = (&supervisor.bridge, id.to_ascii_lowercase());
     let caller = demand(bridge, &headers, Right::SignedIn).await?;
+    // A later Sorcha calls this before it deletes a copy, and ignores a refusal. `recopy` must keep the subscription.
+    if bridge.services.is_deleting(&id) {
+        return Err(Refusal::conflict("the bridge is deleting this copy: try again in a moment"));
+    }
     let is_purged = query.unwrap_or_default().split('&').any(|pair| pair.eq_ignore_ascii_case("purge=true"));
     // Only while the register is copied is it known what the home has.
     let purged = if is_purged { check_purge(bridge, &caller, &id).await.ok() } else { None };

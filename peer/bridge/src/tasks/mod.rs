@@ -3,6 +3,7 @@
 
 mod backoff;
 mod context;
+mod direct_writes;
 mod home;
 mod notes;
 mod parked;
@@ -16,17 +17,19 @@ mod writer;
 use std::sync::Arc;
 
 pub(crate) use home::gate::await_open;
+use sorcha_tasks::spawn_essential;
 use supervisor::Supervisor;
 
 /// Starts all tasks. They run until the process ends.
 pub(crate) fn start(supervisor: &Arc<Supervisor>) {
     let bridge = || Arc::clone(&supervisor.bridge);
-    tokio::spawn(polling::watch_peer(bridge()));
-    tokio::spawn(polling::watch_records(bridge()));
-    tokio::spawn(notes::read_notes(bridge()));
-    tokio::spawn(notes::read_heartbeats(bridge()));
-    tokio::spawn(notes::refresh_notes(bridge()));
-    tokio::spawn(notes::send_heartbeats(bridge()));
-    tokio::spawn(sync_reports::report_copies(bridge()));
-    tokio::spawn(Arc::clone(supervisor).run());
+    spawn_essential("peer polling", polling::watch_peer(bridge()));
+    spawn_essential("register polling", polling::watch_records(bridge()));
+    spawn_essential("note reader", notes::read_notes(bridge()));
+    spawn_essential("heartbeat reader", notes::read_heartbeats(bridge()));
+    spawn_essential("note refresh", notes::refresh_notes(bridge()));
+    spawn_essential("heartbeat sender", notes::send_heartbeats(bridge()));
+    spawn_essential("sync reports", sync_reports::report_copies(bridge()));
+    spawn_essential("direct writes", direct_writes::watch_direct_writes(bridge()));
+    spawn_essential("supervisor", Arc::clone(supervisor).run());
 }

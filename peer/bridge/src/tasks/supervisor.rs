@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use sorcha_config::RegisterHome;
+use sorcha_tasks::mark_essential;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
@@ -252,7 +253,7 @@ fn start(bridge: &Arc<Bridge>, register: &Arc<SharedRegister>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     let channel = register.assignment.channel().cloned().unwrap_or_else(|| Channel::open(id));
     let context = RegisterContext { bridge: Arc::clone(bridge), register: Arc::clone(register), channel };
-    tasks.spawn(tracking::read_back_once_caught_up(context.clone()));
+    tasks.spawn(mark_essential("submission tracking", tracking::read_back_once_caught_up(context.clone())));
     if register.assignment.channel().is_some() {
         match role {
             Role::Home => home::start(&mut tasks, context),

@@ -24,7 +24,7 @@ pub(super) fn cut_to_milliseconds(time: &Value) -> Value {
     jiff::Timestamp::from_millisecond(milliseconds(time)).unwrap_or_default().to_string().into()
 }
 
-pub(super) fn milliseconds(time: &Value) -> i64 {
+pub(crate) fn milliseconds(time: &Value) -> i64 {
     text(time).parse().map_or(0, jiff::Timestamp::as_millisecond)
 }
 

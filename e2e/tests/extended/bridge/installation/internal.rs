@@ -6,12 +6,12 @@ use axum::extract::{Path, Request, State};
 use axum::middleware::{self, Next};
 use axum::response::Response;
 use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::docket::{milliseconds, now, text};
-use super::server::lock;
+use super::server::{lock, send};
 use super::store::Store;
 use super::tenant::{Claims, Tokens};
 
@@ -19,13 +19,22 @@ const CLOCK_SKEW_MAX_MS: u64 = 300_000;
 
 type Shared = State<Arc<Mutex<Store>>>;
 
-pub(super) fn routes(store: Arc<Mutex<Store>>, tokens: Tokens) -> Router {
+/// How the Register Service calls its Peer Service, which is the bridge.
+#[derive(Clone)]
+struct PeerService {
+    address: String,
+    tokens: Tokens,
+}
+
+pub(super) fn routes(store: Arc<Mutex<Store>>, tokens: Tokens, bridge: &str) -> Router {
+    let peer_service = PeerService { address: bridge.to_owned(), tokens: tokens.clone() };
     Router::new()
         .route("/api/internal/registers", get(list_summaries))
-        .route("/api/internal/register-subscriptions", post(create_placeholder))
+        .route("/api/internal/register-subscriptions", post(change_subscription))
         .route("/api/internal/register-sync-status", post(set_sync_state))
         .route("/api/internal/registers/{id}/peer-height-observation", post(observe_height))
         .route_layer(middleware::from_fn_with_state((Arc::clone(&store), tokens), check_request))
+        .layer(Extension(peer_service))
         .with_state(store)
 }
 
@@ -49,9 +58,33 @@ async fn list_summaries(State(store): Shared) -> Json<Vec<Value>> {
     Json(summaries.collect())
 }
 
+async fn change_subscription(
+    State(store): Shared,
+    Extension(peer_service): Extension<PeerService>,
+    Json(request): Json<Value>,
+) -> StatusCode {
+    if request["action"] != "unsubscribe" {
+        return create_placeholder(&store, &request);
+    }
+    let id = text(&request["registerId"]);
+    let is_remote =
+        lock(&store).registers.get(id).is_some_and(|register| !register.record["syncState"].is_null());
+    if is_remote {
+        // Sorcha waits for its Peer Service, and ignores the answer.
+        let path = format!("/api/registers/{id}/subscribe");
+        let token = peer_service.tokens.service();
+        let unsubscribe = move || send(&peer_service.address, "DELETE", &path, Some(&token), "");
+        drop(tokio::task::spawn_blocking(unsubscribe).await);
+        let mut store = lock(&store);
+        store.registers.remove(id);
+        store.deletions += 1;
+    }
+    StatusCode::OK
+}
+
 /// Sorcha then subscribes at its Peer Service. Tests make that call themselves.
-async fn create_placeholder(State(store): Shared, Json(request): Json<Value>) -> StatusCode {
-    let (mut store, id) = (lock(&store), text(&request["registerId"]));
+fn create_placeholder(store: &Mutex<Store>, request: &Value) -> StatusCode {
+    let (mut store, id) = (lock(store), text(&request["registerId"]));
     if id.is_empty() || request["action"] != "subscribe" {
         return StatusCode::BAD_REQUEST;
     }

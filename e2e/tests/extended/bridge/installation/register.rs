@@ -47,8 +47,8 @@ type Shared = State<Arc<Service>>;
 type Parameters = Query<HashMap<String, String>>;
 
 impl RegisterService {
-    pub(super) fn start(tokens: Tokens, validator: &str) -> anyhow::Result<Self> {
-        let validator = Mutex::new(validator.to_owned());
+    pub(super) fn start(tokens: Tokens, bridge: &str) -> anyhow::Result<Self> {
+        let validator = Mutex::new(bridge.to_owned());
         let service =
             Arc::new(Service { store: Arc::default(), tokens, validator, pending: Mutex::default() });
         let routes = Router::new()
@@ -63,7 +63,7 @@ impl RegisterService {
             .route("/api/registers/initiate", post(initiate))
             .route("/api/registers/finalize", post(finalize))
             .with_state(Arc::clone(&service))
-            .merge(internal::routes(Arc::clone(&service.store), service.tokens.clone()));
+            .merge(internal::routes(Arc::clone(&service.store), service.tokens.clone(), bridge));
         Ok(Self { server: Server::new(routes)?, service })
     }
 

@@ -84,6 +84,7 @@ impl Validator {
         std::thread::spawn(move || run_timer(&timer));
         let routes = Router::new()
             .route(VALIDATE, post(validate))
+            .route("/api/validators/{id}", get(list_validators))
             .route("/api/validators/{id}/sequence/{wallet}", get(read_sequence_number))
             .with_state(Arc::clone(&service));
         Ok(Self { server: Server::new(routes)?, service })
@@ -268,6 +269,14 @@ async fn read_sequence_number(
     }
     service.tokens.demand(&headers, |_| true)?;
     Ok(Json(json!({ "lastSequenceNumber": 0, "nextSequenceNumber": 1 })))
+}
+
+async fn list_validators(
+    State(service): State<Arc<Service>>,
+    headers: HeaderMap,
+) -> Result<Json<Value>, StatusCode> {
+    service.tokens.demand(&headers, |_| true)?;
+    Ok(Json(json!({ "count": 1, "validators": [{ "validatorId": "local" }] })))
 }
 
 /// The request and its compact payload; none if .NET cannot read it.

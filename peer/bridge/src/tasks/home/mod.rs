@@ -13,6 +13,7 @@ mod submissions;
 
 use std::sync::Arc;
 
+use sorcha_tasks::mark_essential;
 use tokio::task::JoinSet;
 
 use super::backoff::Backoff;
@@ -27,24 +28,24 @@ pub(super) const CURSORS: [&str; 2] = [requests::CURSOR, submissions::CURSOR];
 pub(super) fn start(tasks: &mut JoinSet<()>, context: RegisterContext) {
     let RegisterContext { bridge, register, .. } = &context;
     let blueprints = Arc::new(BlueprintKeeper::new(context.clone()));
-    tasks.spawn(Publisher::new(context.clone(), Arc::clone(&blueprints)).run());
-    tasks.spawn(Arc::clone(&blueprints).run());
-    tasks.spawn(claims::exchange(context.clone()));
+    tasks.spawn(mark_essential("publisher", Publisher::new(context.clone(), Arc::clone(&blueprints)).run()));
+    tasks.spawn(mark_essential("blueprints", Arc::clone(&blueprints).run()));
+    tasks.spawn(mark_essential("claims", claims::exchange(context.clone())));
     let (submitter, mut backoff) = (Submitter::new(context.clone(), blueprints), Backoff::new(bridge));
     let register = Arc::clone(register);
-    tasks.spawn(async move {
+    tasks.spawn(mark_essential("submissions", async move {
         loop {
             let Err(error) = submitter.run().await;
             register.set_error("submissions", &error);
             backoff.wait().await;
         }
-    });
+    }));
     let mut backoff = Backoff::new(bridge);
-    tasks.spawn(async move {
+    tasks.spawn(mark_essential("requests", async move {
         loop {
             let Err(error) = requests::answer(&context).await;
             context.register.set_error("requests", &error);
             backoff.wait().await;
         }
-    });
+    }));
 }

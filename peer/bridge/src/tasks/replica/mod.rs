@@ -5,6 +5,7 @@ mod follower;
 mod reporter;
 mod requester;
 
+use sorcha_tasks::mark_essential;
 use tokio::task::JoinSet;
 
 use super::backoff::Backoff;
@@ -14,7 +15,7 @@ pub(super) use follower::CURSOR;
 use follower::Follower;
 
 pub(super) fn start(tasks: &mut JoinSet<()>, context: RegisterContext) {
-    tasks.spawn(async move {
+    tasks.spawn(mark_essential("follower", async move {
         let (register, mut backoff) = (&context.register, Backoff::new(&context.bridge));
         while let Err(error) = tracking::read_back(&context).await {
             register.set_error("dockets", &error);
@@ -27,5 +28,5 @@ pub(super) fn start(tasks: &mut JoinSet<()>, context: RegisterContext) {
             }
             backoff.wait().await;
         }
-    });
+    }));
 }
