@@ -8,10 +8,10 @@ RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 WORKDIR /src
 COPY . .
 RUN RUSTFLAGS='-C target-feature=+crt-static' cargo build --locked --profile image \
-      --target x86_64-unknown-linux-gnu --package sorcha-operator --bin sorcha-operator
+      --target "$(rustc --print host-tuple)" --package sorcha-operator --bin sorcha-operator
 
 FROM scratch
-COPY --from=build /src/target/x86_64-unknown-linux-gnu/image/sorcha-operator /sorcha-operator
+COPY --from=build /src/target/*-linux-gnu/image/sorcha-operator /sorcha-operator
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 ENV PATH=/ SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
 USER 65532:65532

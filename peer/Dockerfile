@@ -4,14 +4,16 @@
 #
 # `cargo xtask image peer` makes the same without a container engine.
 FROM rust:1.95-slim-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates gcc libc6-dev
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates gcc libc6-dev make
+# Some arm64 kernels have pages of 64 KiB. jemalloc then also runs with smaller pages.
+ENV AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE=16
 WORKDIR /src
 COPY . .
 RUN RUSTFLAGS='-C target-feature=+crt-static' cargo build --locked --profile image \
-      --target x86_64-unknown-linux-gnu --package sorcha-peer --bin sorcha-peer && mkdir /empty
+      --target "$(rustc --print host-tuple)" --package sorcha-peer --bin sorcha-peer && mkdir /empty
 
 FROM scratch
-COPY --from=build /src/target/x86_64-unknown-linux-gnu/image/sorcha-peer /sorcha-peer
+COPY --from=build /src/target/*-linux-gnu/image/sorcha-peer /sorcha-peer
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 # A new volume takes its owner from here.
 COPY --from=build --chown=65532:65532 /empty /var/lib/sorcha

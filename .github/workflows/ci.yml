@@ -18,14 +18,52 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    # .ci/run plans to end within 90 minutes with empty caches.
-    timeout-minutes: 120
+    # The 90 minutes that .ci/run plans for, the extra minutes, and the caches. GitHub allows 360.
+    timeout-minutes: 300
+    env:
+      # This workflow gates releases, so empty caches should make it slower instead of skipping tests.
+      CI_EXTRA_MINUTES: 150
+      # For the runner's small disk, and for the 10 GB that the caches of a repository may take.
+      CI_INCREMENTAL: 0
     container:
       # Debian, whose packages the tests install, with the oldest supported Rust.
       image: rust:1.95-bookworm
       # The tests make namespaces, mounts and control groups, and leave orphaned processes for init to reap.
       options: --privileged --init
+      volumes:
+        # The container's root is overlayfs, which cannot hold the overlays of the test node and of the package tests.
+        - temporary:/tmp
+        - /lib/modules:/lib/modules
+        # Software of the runner that the first step deletes.
+        - /usr/local/lib/android:/unused/android
+        - /usr/local/.ghcup:/unused/haskell
+        - /usr/share/dotnet:/unused/dotnet
+        - /usr/share/swift:/unused/swift
     steps:
+      # GitHub promises only 14 GB of disk, which the builds alone nearly fill.
+      - name: Free disk space
+        if: runner.environment == 'github-hosted'
+        run: |
+          find /unused -mindepth 2 -delete
+          df -h /tmp
+      - name: Prepare the container for the test node
+        run: |
+          chmod 1777 /tmp
+          # Pods reach Services only if bridged traffic passes iptables.
+          apt-get update -qq
+          apt-get install -y -qq kmod
+          modprobe br_netfilter
+          # With cgroup v2, only a cgroup without processes can delegate controllers.
+          cd /sys/fs/cgroup
+          mkdir job
+          processes=$(cat cgroup.procs)
+          for process in $processes; do
+            echo "$process" >job/cgroup.procs || [ ! -d "/proc/$process" ]
+          done
+          read -r controllers <cgroup.controllers
+          for controller in $controllers; do
+            echo "+$controller" >cgroup.subtree_control
+          done
       - uses: actions/checkout@v5
         with:
           # The tests build earlier releases from their commits.
@@ -41,6 +79,12 @@ jobs:
       - uses: actions/setup-dotnet@v5
         with:
           dotnet-version: "10.0.x"
+      # It installs the S3 server, the gateway and mdBook.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          post-cleanup: none
       - name: Restore the programs that the tests need
         uses: actions/cache@v4
         with:
@@ -58,4 +102,10 @@ jobs:
           # The clone belongs to the runner's user, and the container runs as root.
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           # The image's Rust, instead of the newest one that rust-toolchain.toml asks for.
-          RUSTUP_TOOLCHAIN="$RUST_VERSION" .ci/run
+          export RUSTUP_TOOLCHAIN="$RUST_VERSION"
+          XTASK_CLUSTER_STATE=$(mktemp --dry-run)
+          export XTASK_CLUSTER_STATE
+          # .ci/run would only skip the tests that need these two.
+          micromamba --version
+          cargo xtask cluster check
+          .ci/run

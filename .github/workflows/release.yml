@@ -22,7 +22,8 @@ jobs:
 
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    # Two optimised builds, on two processors if the repository is private.
+    timeout-minutes: 240
     container: rust:1.95-bookworm
     env:
       MAINTAINER: ${{ vars.PACKAGE_MAINTAINER }}
@@ -58,9 +59,28 @@ jobs:
           name: dist
           path: dist
 
+  clients:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - uses: actions/setup-dotnet@v5
+        with:
+          dotnet-version: "10.0.x"
+      - run: clients/package dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: clients
+          path: dist
+
   # Only this job may write, and it runs no code of a dependency.
   publish:
-    needs: [ci, advisories, build]
+    needs: [ci, advisories, build, clients]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -76,6 +96,10 @@ jobs:
         with:
           name: dist
           path: dist
+      - uses: actions/download-artifact@v5
+        with:
+          name: clients
+          path: dist/packages
       - name: Log in to the registry
         run: |
           echo "REGISTRY=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
@@ -93,8 +117,8 @@ jobs:
           done
       - name: Publish the chart, with those images as its defaults
         run: |
-          sed -i "s|^  repository: |&$REGISTRY/|" charts/sorcha-operator/values.yaml
-          helm package charts/sorcha-operator --destination dist/packages
+          charts/prepare-release "$REGISTRY" dist/sorcha-operator
+          helm package dist/sorcha-operator --destination dist/packages
           helm push "dist/packages/sorcha-operator-$VERSION.tgz" "oci://$REGISTRY/charts"
       - name: Publish the packages
         run: |

@@ -5,6 +5,7 @@
 
 mod assets;
 mod bench;
+mod build_tools;
 mod chaos;
 mod chart;
 mod cluster;
@@ -50,7 +51,7 @@ struct Cli {
 enum Verb {
     /// Build the programs and run the network of a manifest on this machine, in the foreground.
     Up(up::Args),
-    /// Run the tests that need only Rust and gcc, or every test with --all.
+    /// Run the tests that need only Rust, gcc and make, or every test with --all.
     Test(test::Args),
     /// Run the tests with counters, and print the share of executed lines of each crate.
     Coverage(coverage::Args),

@@ -70,6 +70,7 @@ impl Release<'_> {
         let scratch = tempfile::Builder::new().prefix(".build-").tempdir_in(directory)?;
         let (sources, target) = (scratch.path().join("sources"), scratch.path().join("target"));
         self.extract(repository, &sources)?;
+        crate::build_tools::require_make()?;
         let mut cargo = workspace.cargo(["build", "--locked", "--profile", PROFILE, "--target-dir"]);
         cargo.arg(&target).current_dir(&sources).env_remove("CARGO_BUILD_TARGET");
         for name in self.programs {

@@ -74,6 +74,9 @@ pub(crate) fn build_with(
     profile: &str,
     more_flags: &str,
 ) -> Result<PathBuf> {
+    if programs.iter().any(|(package, _)| *package == "sorcha-peer") {
+        crate::build_tools::require_make()?;
+    }
     let started = Instant::now();
     print_line("Building static programs. Optimising them can take half an hour on two cores.");
     let mut cargo = workspace.cargo(["build", "--profile", profile, "--target", platform.target()]);

@@ -7,6 +7,7 @@ mod credentials;
 mod down;
 mod kubectl;
 mod layout;
+mod machine;
 mod node;
 mod packages;
 mod test;
@@ -37,7 +38,13 @@ pub(crate) struct Args {
     #[command(subcommand)]
     verb: Verb,
     /// Directory for all of the node's files.
-    #[arg(long, global = true, value_name = "DIR", default_value = "/var/lib/sorcha-cluster")]
+    #[arg(
+        long,
+        global = true,
+        value_name = "DIR",
+        env = "XTASK_CLUSTER_STATE",
+        default_value = "/var/lib/sorcha-cluster"
+    )]
     state: PathBuf,
 }
 
@@ -88,7 +95,7 @@ fn status(layout: &Layout) -> Result<()> {
 }
 
 fn check(layout: &Layout) -> Result<()> {
-    node::check_machine()?;
+    machine::check(layout)?;
     packages::check()?;
     crate::assets::check_node()?;
     if layout.running_pid().is_some() {

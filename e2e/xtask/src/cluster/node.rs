@@ -12,7 +12,7 @@ use rustix::process::{Pid, WaitOptions};
 
 use super::components;
 use super::layout::{BRIDGE, CGROUP, LINK_THERE, LINK_THERE_ADDRESS, Layout, NODE_ADDRESS, SERVICES};
-use crate::shell::{output, print_line, retry, run as run_command};
+use crate::shell::{print_line, retry, run as run_command};
 
 /// The pause before a program that has exited is restarted, one at a time (a guess: long enough to avoid a busy loop, short beside the
 /// seconds that the programs take to start).
@@ -122,21 +122,4 @@ fn start(layout: &Layout, command: &mut Command) -> Result<i32> {
     command.current_dir(&layout.root).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let child = command.spawn().with_context(|| format!("{} does not start", program.display()))?;
     Ok(child.id().cast_signed())
-}
-
-/// Whether this machine can hold the node at all; an error says what is missing.
-pub(super) fn check_machine() -> Result<()> {
-    let is_root = rustix::process::geteuid().is_root();
-    ensure!(is_root, "a node needs root: run it as root, or set KUBECONFIG to an existing cluster");
-    let mut probe = Command::new("unshare");
-    probe.args(["--mount", "--net", "--pid", "--fork", "--mount-proc", "true"]);
-    output(&mut probe).context("this machine cannot create the namespaces that a node needs")?;
-    // Try to create each cgroup. One that exists already, from a running node, proves that it is possible.
-    for directory in super::cgroups().into_iter().filter(|directory| !directory.exists()) {
-        let made = std::fs::create_dir(&directory).and_then(|()| std::fs::remove_dir(&directory));
-        made.with_context(|| {
-            format!("a node needs a cgroup of its own, and {} cannot be made", directory.display())
-        })?;
-    }
-    Ok(())
 }

@@ -14,7 +14,7 @@ use super::layout::{
     DNS_SERVICE, LINK_HERE, LINK_HERE_ADDRESS, LINK_THERE, Layout, MARK, NODE, NODE_ADDRESS, PAUSE_IMAGE,
     STORAGE_CLASS,
 };
-use super::{components, credentials, down, node, packages};
+use super::{components, credentials, down, machine, packages};
 use crate::shell::{Workspace, human, print_line, retry, run as run_command};
 use crate::{assets, image, processes};
 
@@ -35,7 +35,7 @@ const READY_MAX: Duration = Duration::from_secs(180);
 /// Starts the node unless it runs already, and imports the images.
 pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result<()> {
     let started = Instant::now();
-    node::check_machine()?;
+    machine::check(layout)?;
     packages::install()?;
     let programs = assets::build_node()?;
     let images = args.images.clone().map_or_else(|| image::directory(workspace), Ok)?;

@@ -14,6 +14,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("curl", "curl"),
     ("git", "git"),
     ("jq", "jq"),
+    ("make", "make"),
     ("openssl", "openssl"),
     ("python3", "python3"),
     ("pgrep", "procps"),

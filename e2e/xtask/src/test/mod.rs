@@ -16,11 +16,11 @@ pub(crate) use suites::BASIC_EXAMPLE;
 use suites::Selection;
 use summary::Summary;
 
-/// Run the tests that need only Rust and gcc, or with --all every test.
+/// Run the tests that need only Rust, gcc and make, or with --all every test.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  cargo xtask test                     the tests that need only Rust and gcc
+  cargo xtask test                     the tests that need only Rust, gcc and make
   cargo xtask test --all               every test; first installs what they need
   cargo xtask test --unit              the tests inside the crates
   cargo xtask test bridge::            every test whose name contains `bridge::`; installs nothing
@@ -63,6 +63,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.no_run {
         return Ok(());
     }
+    crate::build_tools::require_make()?;
     let (selection, started) = (args.selection(), Instant::now());
     print_line(
         "Building the programs and their tests in debug (some minutes the first time, seconds later).",

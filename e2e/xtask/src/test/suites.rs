@@ -23,7 +23,7 @@ const SLOWEST_SUITES: [&str; 4] = ["e2e operator", "e2e consumers", "e2e bridge"
 /// Which tests run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Selection<'a> {
-    /// Only the tests that need nothing but Rust and gcc.
+    /// Only the tests that need nothing but Rust, gcc and make.
     pub(super) is_basic: bool,
     pub(super) has_unit: bool,
     pub(super) has_e2e: bool,

@@ -30,7 +30,7 @@ struct SuiteResult {
 /// Results of all test programs.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
-    /// The tests that need more than Rust and gcc are no part of this run, and so are not counted as skipped.
+    /// The tests that need more than Rust, gcc and make are no part of this run, and so are not counted as skipped.
     is_basic: bool,
     /// In the order in which they ended.
     suites: Vec<SuiteResult>,

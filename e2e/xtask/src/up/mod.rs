@@ -100,6 +100,8 @@ fn build(workspace: &Workspace, args: &Args) -> Result<PathBuf> {
     if profile == "light" {
         // Leaving out the Kubernetes client and the C allocator halves the build time.
         build.arg("--no-default-features");
+    } else {
+        crate::build_tools::require_make()?;
     }
     run_command(&mut build)?;
     Ok(programs)
