@@ -93,6 +93,13 @@ fn apply_known_differences(release: Release, object: &mut Value, manifest: &Valu
             variables.insert(after, json!({ "name": "SORCHA_ZONE", "valueFrom": { "fieldRef": field } }));
         }
     }
+    // A healthy peer is not evicted freely just because the application beside it is unready.
+    let pools = manifest["spec"]["pools"].as_array().into_iter().flatten().chain([&manifest["spec"]]);
+    let mut containers =
+        pools.filter_map(|pool| pool["podTemplate"]["spec"]["containers"].as_array()).flatten();
+    if object["kind"] == "PodDisruptionBudget" && containers.any(|container| container["name"] != "peer") {
+        object["spec"]["unhealthyPodEvictionPolicy"] = "IfHealthyBudget".into();
+    }
     // Istio's ambient mode sends probes from an IPv6 address too.
     if release == Release::Second
         && let Some(sources) = object.pointer_mut("/spec/ingress/1/from").and_then(Value::as_array_mut)
