@@ -154,14 +154,11 @@ fn a_change_is_refused_only_for_immutable_fields() -> anyhow::Result<()> {
             "tls: {trustDomain: b.example}",
             &["spec.tls.trustDomain cannot be changed", "Make a new network instead"],
         )?;
-        let class = ["storage.className cannot be changed"];
-        check_change(space, "storage: {className: a}", "storage: {className: b}", &class)?;
-        check_change(space, "storage: {className: a}", "replicas: 3", &class)?;
-        check_change(space, "replicas: 3", "storage: {className: a}", &class)?;
-        let shrink = ["storage.size can grow but not shrink"];
-        check_change(space, "storage: {size: 2Gi}", "storage: {size: 1Gi}", &shrink)?;
-        check_change(space, "storage: {size: 2Gi}", "storage: {size: 2147483647}", &shrink)?;
-        check_change(space, "storage: {size: 2Gi}", "replicas: 3", &shrink)?;
+
+        // The operator compares these with the real claims.
+        check_change(space, "storage: {className: a}", "storage: {className: b}", &[])?;
+        check_change(space, "storage: {className: a}", "replicas: 3", &[])?;
+        check_change(space, "storage: {size: 2Gi}", "storage: {size: 1Gi}", &[])?;
 
         check_change(space, "storage: {size: 1Gi}", "storage: {size: 2Gi}", &[])?;
         check_change(space, "storage: {size: 1Gi}", "storage: {size: 1073741824}", &[])?;

@@ -123,15 +123,10 @@ fn volumes_grow_under_running_peers_and_do_not_shrink() -> anyhow::Result<()> {
     check(claims(&network)?["state-grown-peers-2"].capacity == "128Mi", "a new peer has a smaller volume")?;
     network.await_held(&network.peers(3), &ids)?;
 
-    let patch = json!({"spec": {"storage": {"size": "64Mi"}}}).to_string();
-    let args = ["-n", &network.namespace, "patch", "spn", "grown", "--type", "merge", "-p", &patch];
-    let refused = cluster.kubectl(&args)?;
-    let message = "storage.size can grow but not shrink: the data of the peers would not fit any more.";
-    check(
-        refused.code != Some(0) && refused.err.contains(message),
-        &format!("shrinking is refused with a sentence, not: {}", refused.err),
-    )?;
-    figure(test, &format!("refused: {}", refused.err.trim()))
+    network.change(&json!({"storage": {"size": "64Mi"}}))?;
+    network.await_condition("Warnings", "VolumesDiffer")?;
+    network.await_ready()?;
+    check(claims(&network)?.values().all(|claim| claim.capacity == "128Mi"), "a volume has changed its size")
 }
 
 #[test]
