@@ -283,6 +283,10 @@ spec:
   shutdown:
     deadline: 30s
     drainDeadline: 1h
+  commonLabels:
+    cost-centre: finance
+  commonAnnotations:
+    example.org/contact: ledger@example.org
   monitoring:
     podMonitor: true
     interval: 1m

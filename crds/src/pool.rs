@@ -115,16 +115,12 @@ pub struct Quantities {
 /// The volume of each peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase", default = "Storage::default")]
-#[x_kube(validation = Rule::new("has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)")
-    .message("storage.className cannot be changed: volumes keep the class they were made with. Make a new network instead."))]
 pub struct Storage {
-    /// The size of each peer's volume, in bytes. You can increase the size later, but you cannot decrease it. Limits: 16Mi to 64Ti.
+    /// The size of each peer's volume, in bytes. Existing volumes grow to a larger size, but never shrink. Limits: 16Mi to 64Ti.
     /// Default: 1Gi.
     #[x_kube(validation = rule::volume_size(VOLUME_SIZE))]
-    #[x_kube(validation = Rule::new("quantity(string(self)).compareTo(quantity(string(oldSelf))) >= 0")
-        .message("storage.size can grow but not shrink: the data of the peers would not fit any more."))]
     pub size: Size,
-    /// The StorageClass of each peer's volume. You cannot change it later. Default: the cluster's default StorageClass.
+    /// The StorageClass of each peer's volume. Existing volumes keep their class. Default: the cluster's default StorageClass.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub class_name: Option<String>,

@@ -80,6 +80,13 @@ pub const NAME_CHARACTERS_MAX: usize = 40;
         priority = 1
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    // The last column, so that the others stay where scripts expect them.
+    printcolumn(
+        name = "Health",
+        type_ = "string",
+        json_path = ".status.health",
+        description = "Whether the network is working or failing"
+    ),
     validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("metadata.name must be 1 to 40 lower-case letters, digits and hyphens, begin with a letter and not end with a hyphen: pods and Services are named after it.")
 )]
@@ -251,6 +258,18 @@ pub struct SorchaPeerNetworkSpec {
     /// Timeouts for stopping and removing peers. Default: the defaults of its fields.
     pub shutdown: Shutdown,
 
+    /// Labels for every object of the network, including pods, volume claims and Secrets. A change restarts the peers one at a time.
+    /// Limits: at most 32 entries. Default: none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "labels")]
+    pub common_labels: BTreeMap<String, String>,
+
+    /// Annotations for the same objects as `commonLabels`. A change restarts the peers one at a time. Limits: at most 32 entries.
+    /// Default: none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "crate::pool::annotations")]
+    pub common_annotations: BTreeMap<String, String>,
+
     /// Controls how Prometheus scrapes the peers. Default: the operator creates a PodMonitor if the Prometheus Operator is installed.
     pub monitoring: Monitoring,
 
@@ -300,6 +319,8 @@ impl Default for SorchaPeerNetworkSpec {
             tls: Tls::default(),
             log: Log::default(),
             shutdown: Shutdown::default(),
+            common_labels: BTreeMap::new(),
+            common_annotations: BTreeMap::new(),
             monitoring: Monitoring::default(),
             traces: None,
             network_policy: NetworkPolicyRules::default(),

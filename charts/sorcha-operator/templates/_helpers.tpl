@@ -116,12 +116,17 @@ app.kubernetes.io/component: operator
 {{- define "sorcha-operator.crdUpdates" -}}
 failurePolicy: Ignore
 matchConstraints:
+  {{- /* These defaults and `scope` are written out, because Argo CD up to 3.4 takes them for a difference in a mutating policy. */}}
+  matchPolicy: Equivalent
+  namespaceSelector: {}
+  objectSelector: {}
   resourceRules:
   - apiGroups: [apiextensions.k8s.io]
     apiVersions: [v1]
     operations: [UPDATE]
     resources: [customresourcedefinitions]
     resourceNames: [sorchapeernetworks.sorcha.org]
+    scope: "*"
 variables:
 - name: installed
   expression: "int(oldObject.metadata.?annotations[?'sorcha.org/spec-fields'].orValue('0'))"

@@ -149,7 +149,7 @@ impl Cluster {
     }
 
     /// Calls helm, and waits until the operator is ready.
-    fn deploy(&self, call: &[&str], set: &[&str]) -> anyhow::Result<()> {
+    pub fn deploy(&self, call: &[&str], set: &[&str]) -> anyhow::Result<()> {
         let mut args = call.to_vec();
         args.extend(["-n", OPERATOR_NAMESPACE, "--wait", "--timeout", "120s"]);
         args.extend(set.iter().flat_map(|value| ["--set", value]));
@@ -249,12 +249,15 @@ impl Cluster {
 
     /// Adds a tag to an image on the test node.
     pub fn tag_image(&self, from: &str, to: &str) -> anyhow::Result<()> {
-        let state = self.state.as_deref().context("only the test node's images can be named")?;
+        self.change_images(&["tag", "--force", from, to])
+    }
+
+    /// Runs `ctr images ARGS` on the test node.
+    pub fn change_images(&self, args: &[&str]) -> anyhow::Result<()> {
+        let state = self.state.as_deref().context("only the test node's images can be changed")?;
         let mut ctr = Command::new("ctr");
         ctr.arg("--address").arg(state.join("run/containerd.sock"));
-        ctr.args(["--namespace", "k8s.io", "images", "tag", "--force", from, to]);
-        programs::run(&mut ctr)?.ok()?;
-        Ok(())
+        programs::run(ctr.args(["--namespace", "k8s.io", "images"]).args(args))?.ok().map(drop)
     }
 }
 

@@ -121,6 +121,16 @@ impl ClusterNetwork {
         ready.with_context(|| self.story())
     }
 
+    /// Waits until a condition, written as `Reason: message`, contains these words. Returns that text.
+    pub fn await_condition(&self, type_: &str, words: &str) -> anyhow::Result<String> {
+        let path = format!(
+            r#"jsonpath={{range .status.conditions[?(@.type=="{type_}")]}}{{.reason}}: {{.message}}{{end}}"#
+        );
+        let read = || self.kubectl(&["get", "spn", &self.name, "-o", &path]);
+        wait::for_answer(words, Duration::from_secs(240), read, |text: &String| text.contains(words))
+            .with_context(|| self.story())
+    }
+
     /// Diagnostics for a failure message: objects, status, events and the operator's log.
     pub fn story(&self) -> String {
         let mut text = String::new();

@@ -196,6 +196,20 @@ impl Objects {
         self.ask("change", kind, name, request).await
     }
 
+    /// As [`Self::merge`], but the response has only the metadata, and so no keys of a Secret.
+    pub async fn merge_metadata(
+        &self,
+        kind: Kind,
+        namespace: &str,
+        name: &str,
+        change: &Value,
+    ) -> Result<Value, ApiError> {
+        let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        let request =
+            Request::new(kind.collection(namespace)).patch_metadata(name, &params, &Patch::Merge(change));
+        self.ask("change", kind, name, request).await
+    }
+
     /// Writes the status subresource, by server-side apply or by merge patch. The API server ignores unknown fields of a merge patch.
     pub async fn patch_status(
         &self,

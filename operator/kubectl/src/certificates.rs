@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::json;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
 use sorcha_operator_plan::names::{self, ANNOTATION_ROTATE, ANNOTATION_ROTATE_WITHOUT};
+use sorcha_operator_plan::rotation::skipped_name;
 use sorcha_pki::{certificates_from_pem, describe};
 
 use super::cluster::{Cluster, Network};
@@ -104,10 +105,13 @@ async fn roots(cluster: &Cluster, network: &str) -> Result<Vec<Certificate>, Fai
     chain.iter().map(|der| one(der.as_ref())).collect()
 }
 
-/// Adds a peer to a comma-separated list, unless it is there already.
-fn add_peer(list: &str, peer: &str) -> String {
-    let others = list.split(',').map(str::trim).filter(|name| !name.is_empty() && *name != peer);
-    others.chain([peer]).collect::<Vec<_>>().join(",")
+/// Adds a peer to a comma-separated list, in place of its earlier entries. An automatic rotation ignores entries that are older than itself,
+/// so one entry has the time. Operators before 0.4.0 need the plain name.
+fn add_peer(list: &str, peer: &str, now_unix_ms: u64) -> String {
+    let dated = format!("{peer}@{}", now_unix_ms / 1000);
+    let others =
+        list.split(',').map(str::trim).filter(|entry| !entry.is_empty() && skipped_name(entry) != peer);
+    others.chain([peer, dated.as_str()]).collect::<Vec<_>>().join(",")
 }
 
 pub(super) async fn rotate(
@@ -132,7 +136,7 @@ pub(super) async fn rotate(
         Some(name) => {
             let peer = cluster.full_peer_name(&network, name).await?;
             let excluded = held.annotations().get(ANNOTATION_ROTATE_WITHOUT).map_or("", String::as_str);
-            json!({ ANNOTATION_ROTATE_WITHOUT: add_peer(excluded, &peer) })
+            json!({ ANNOTATION_ROTATE_WITHOUT: add_peer(excluded, &peer, text::now_unix_ms()) })
         }
     };
     let change = json!({ "metadata": { "annotations": annotation } });
@@ -165,8 +169,8 @@ mod tests {
 
     #[test]
     fn excluding_a_second_peer_keeps_the_first() {
-        assert_eq!(add_peer("", "a"), "a");
-        assert_eq!(add_peer("a", "b"), "a,b");
-        assert_eq!(add_peer("a, b", "b"), "a,b");
+        assert_eq!(add_peer("", "a", 1000), "a,a@1");
+        assert_eq!(add_peer("a,a@1", "b", 2000), "a,a@1,b,b@2");
+        assert_eq!(add_peer("a, b,b@2", "b", 3000), "a,b,b@3");
     }
 }

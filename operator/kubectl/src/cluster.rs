@@ -209,9 +209,11 @@ impl Cluster {
     }
 }
 
+/// Whether a pod is ready, or at least the peer in it.
 pub(super) fn is_ready(pod: &Pod) -> bool {
     let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    conditions.iter().any(|it| it.type_ == "Ready" && it.status == "True")
+    pod.labels().contains_key(sorcha_operator_plan::names::LABEL_PEER_READY)
+        || conditions.iter().any(|it| it.type_ == "Ready" && it.status == "True")
 }
 
 /// The peer with this name, or whose name ends with a dash and this suffix.

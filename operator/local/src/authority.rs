@@ -25,6 +25,8 @@ const PREVIOUS_FILE: &str = "previous.crt";
 const CROSS_CERTIFICATES_FILE: &str = "cross.crt";
 /// The last value of the manifest's annotation that led to a rotation.
 const ANSWERED_REQUEST_FILE: &str = "rotated-for";
+/// The entries in the manifest's list of skipped peers and partners that the latest rotation ignores.
+const STALE_SKIPS_FILE: &str = "stale-skips";
 /// When the root began to sign.
 const SIGNS_SINCE_FILE: &str = "signs-since";
 
@@ -36,6 +38,7 @@ pub(super) struct StoredAuthority {
     retired: Vec<Vec<u8>>,
     cross_certificates: Vec<Vec<u8>>,
     answered_request: String,
+    stale_skips: String,
     signs_since: Option<Timestamp>,
 }
 
@@ -63,6 +66,7 @@ impl StoredAuthority {
             retired: certificates(RETIRED_FILE)?,
             cross_certificates: certificates(CROSS_CERTIFICATES_FILE)?,
             answered_request: text(ANSWERED_REQUEST_FILE)?,
+            stale_skips: text(STALE_SKIPS_FILE)?,
             signs_since: text(SIGNS_SINCE_FILE)?.parse().ok(),
         })
     }
@@ -75,10 +79,11 @@ impl StoredAuthority {
         now: Timestamp,
     ) -> Result<(), Failure> {
         match step {
-            RotationStep::Announce { request } => {
+            RotationStep::Announce { request, stale_skips } => {
                 let next = Authority::generate(self.signing.trust_domain(), now, ROOT_VALIDITY);
                 self.next = Some(next.map_err(Failure::failed)?);
                 self.answered_request.clone_from(request);
+                self.stale_skips.clone_from(stale_skips);
             }
             RotationStep::Switch => {
                 let next = self.next.take().ok_or_else(|| Failure::failed("the next root is missing"))?;
@@ -112,6 +117,7 @@ impl StoredAuthority {
             (RETIRED_FILE, retired.as_str(), 0o644),
             (CROSS_CERTIFICATES_FILE, crossed.as_str(), 0o644),
             (ANSWERED_REQUEST_FILE, self.answered_request.as_str(), 0o644),
+            (STALE_SKIPS_FILE, self.stale_skips.as_str(), 0o644),
             (SIGNS_SINCE_FILE, signs_since.as_str(), 0o644),
         ];
         swap_identity(directory, &files.map(|(name, text, mode)| (name, text.as_bytes(), mode)))
@@ -133,6 +139,7 @@ pub(super) fn read_signer(directory: &Path) -> Result<Signer, Failure> {
     }
     seen.retired = join_pem(&stored.retired);
     seen.answered_request = stored.answered_request;
+    seen.stale_skips = stored.stale_skips;
     seen.not_before_unix_ms =
         describe(authority.certificate()).map_err(Failure::failed)?.not_before.as_millisecond();
     Ok(Signer {
@@ -162,11 +169,13 @@ mod tests {
             StoredAuthority::read(folder.path()).unwrap().rotate(folder.path(), step, now).unwrap();
             read_signer(folder.path()).unwrap()
         };
-        let announced = execute(&RotationStep::Announce { request: "first".to_owned() });
+        let announced =
+            execute(&RotationStep::Announce { request: "first".to_owned(), stale_skips: "a,b".to_owned() });
         assert_eq!(announced.seen.change, RootChange::NextTrusted);
         assert_eq!(announced.authority.certificate(), old.certificate());
 
         let switched = execute(&RotationStep::Switch);
+        assert_eq!(switched.seen.stale_skips, "a,b");
         assert_eq!(switched.seen.root, announced.seen.next_root);
         assert_eq!(switched.seen.change, RootChange::PreviousTrusted { root: announced.seen.root });
         assert!(switched.seen.bundle.ends_with(old.certificate_pem()));

@@ -9,12 +9,12 @@ use sorcha_cli::Failure;
 use sorcha_crds::{PartnerStatus, ProblemStatus, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::observed::{ObservedPeer, SigningRoot};
 use sorcha_operator_plan::problems::{
-    CommandStyle, NetworkProblems, PARTITION_DELAY, PeerAnswer, PeerAnswers, SLOW_CHANGE, describe_finding,
-    describe_registers, find_partition,
+    CommandStyle, NetworkProblems, PARTITION_DELAY, PeerAnswer, PeerAnswers, SLOW_CHANGE, describe_registers,
+    find_partition,
 };
 use sorcha_operator_plan::rotation::{self, RotatingPeer, RotationState};
 use sorcha_operator_plan::step::RotationStep;
-use sorcha_operator_plan::{Validated, partners};
+use sorcha_operator_plan::{Finding, Reason, Validated, partners};
 use sorcha_problems::wording::sentence;
 use sorcha_problems::{Code, Command, Problem, Program};
 
@@ -58,7 +58,7 @@ pub(super) struct Monitor {
     /// The partners and the problems.
     status: SorchaPeerNetworkStatus,
     /// The reason of the last warning about a shared identity.
-    shared_identity: Option<String>,
+    shared_identity: Option<Reason>,
     /// When each of local mode's own problems began, by code and subject, in milliseconds since the Unix epoch.
     first_seen: BTreeMap<(String, String), u64>,
 }
@@ -122,16 +122,12 @@ impl Monitor {
         self.status.partners = state.partners;
 
         let shared = partners::find_shared_identity(seen.network, &reports, own_roots, &show_entry);
-        for finding in state.faults.iter().chain(&shared) {
-            results.add_problem(describe_finding(
-                &finding.reason,
-                finding.subject.as_deref(),
-                &finding.message,
-            ));
+        for problem in state.faults.iter().chain(&shared).filter_map(Finding::to_problem) {
+            results.add_problem(problem);
         }
         let reason = shared.as_ref().map(|finding| finding.reason.clone());
         if reason != self.shared_identity {
-            results.events.extend(shared.map(|finding| Event::Warning { message: finding.message }));
+            results.events.extend(shared.map(|finding| Event::Warning { message: finding.message() }));
         }
         self.shared_identity = reason;
     }

@@ -31,9 +31,11 @@ use sha2::{Digest as _, Sha256};
 
 pub use check::Inconsistency;
 pub use model::claim_history::ClaimHistory;
+pub use model::common_metadata::CommonMetadata;
 pub use model::finding::{Finding, FindingKind};
 pub use model::network::{Invalid, Validated};
 pub use model::observed::ObservedNetwork;
+pub use model::reason::Reason;
 pub use model::{delivery, exposure, observed, step};
 pub use plan::{NetworkPlan, plan};
 pub use processes::{ObservedMachine, ProcessPlan, plan_processes};

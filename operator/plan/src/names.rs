@@ -14,9 +14,15 @@ pub const MANAGER: &str = "sorcha-operator";
 pub const LABEL_NETWORK: &str = "app.kubernetes.io/instance";
 /// Label that carries the pool's name: on a pool's objects, its pods and their volume claims.
 pub const LABEL_POOL: &str = "sorcha.org/pool";
+/// Label of a pod whose peer is ready, whatever the state of the application beside it.
+pub const LABEL_PEER_READY: &str = "sorcha.org/peer-ready";
+
 /// Label in the selector of a backup's Deployment that has had a key. A selector is immutable, so an operator of version 0.2, which knows
 /// no keys, cannot replace the writer by one that does not encrypt.
 pub const LABEL_ENCRYPTED: &str = "sorcha.org/encrypted";
+/// Annotation of Secrets and volume claims: the [`crate::CommonMetadata`] that they were given, as JSON.
+pub const ANNOTATION_COMMON_METADATA: &str = "sorcha.org/common-metadata";
+
 /// Annotation of pods: hash of the configuration that they were started with.
 pub const ANNOTATION_CONFIG: &str = "sorcha.org/config-hash";
 /// Annotation of StatefulSets: [`crate::model::observed::RenderedPool`] as JSON.
@@ -31,6 +37,7 @@ pub const ANNOTATION_UNUSED: &str = "sorcha.org/unused-at-version";
 /// Annotation of a manifest: a new value requests a rotation of the certificate authority.
 pub const ANNOTATION_ROTATE: &str = "sorcha.org/rotate-authority";
 /// Annotation of a manifest: names of peers and trust domains of partners, separated by commas, that a rotation does not wait for.
+/// An entry may end with `@` and any text, which tells it from an entry of an earlier rotation.
 pub const ANNOTATION_ROTATE_WITHOUT: &str = "sorcha.org/rotate-authority-without";
 /// Annotation of pods: digest of their directory for applications. Changing it makes the kubelet write that directory at once.
 pub const ANNOTATION_APPLICATIONS: &str = "sorcha.org/applications-digest";

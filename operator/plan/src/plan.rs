@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::decisions::backup::{self, BackupPlan};
 use crate::decisions::{
-    applications, certificates, handover, import_room, prune, refresh, rollout, rotation, scale, volumes,
+    applications, certificates, handover, import_room, prune, ready_labels, refresh, rollout, rotation,
+    scale, volumes,
 };
 use crate::kubernetes::{Objects, Sizes};
 use crate::model::finding::Finding;
@@ -60,7 +61,8 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let members = Members::new(network, observed);
     let (authority, certificates, issuing) = certificates::decide(network, observed);
     let reload = refresh::reload(network, observed, &members);
-    let (applications, serving) = applications::decide(network, observed, &members);
+    let (applications, mut serving) = applications::decide(network, observed, &members);
+    serving.steps.extend(ready_labels::decide(&members));
     // The issuer that the manifest names has not signed the next root certificate yet.
     let awaits_root = !observed.pending_root.is_empty();
     let has_active_peers = network.peers() > 0 && !network.spec.paused;
@@ -152,8 +154,10 @@ fn requeue_for_partners(
 
 /// When to reconcile again, by the health of the peers.
 fn requeue_after(members: &Members<'_>, observed: &ObservedNetwork) -> Duration {
-    let unhealthy: Vec<_> =
-        members.wanted().filter(|member| members.health_problem(member).is_some()).collect();
+    let unhealthy: Vec<_> = members
+        .wanted()
+        .filter(|member| members.health_problem(member).is_some() || member.has_unready_application())
+        .collect();
     // A pod cannot be created while another owner has an object's name, or the API server refuses an object. That needs no quick polls:
     // a watch reports the pod when it appears.
     let is_blocked = |pool: &str| {

@@ -239,9 +239,7 @@ impl<'a> Planner<'a> {
             let mut matched = pattern.resolve(known.iter().copied());
             matched.retain(|uri| self.known.contains(uri) || !is_of_pool(network, uri));
             if matched.is_empty() {
-                let message = format!(
-                    "Register {name}: {pattern} matches no known peer; correct it, or start that peer."
-                );
+                let message = format!("Register {name}: {pattern} matches no known peer.");
                 self.report(RegisterProblem::PatternWithoutMatch, message);
             }
             let roles = |uri: &str| Roles { is_writer: register.has_writer(uri), is_owner: false };
@@ -249,9 +247,8 @@ impl<'a> Planner<'a> {
         }
         edit.members.retain(|uri, _| !self.denied.contains(uri));
         if edit.members.len() == 1 {
-            let message = format!(
-                "Register {name} has only one member, and would be lost with that member's disk: add a member."
-            );
+            let message =
+                format!("Register {name} has only one member, and would be lost with that member's disk.");
             self.report(RegisterProblem::SingleHolder, message);
         }
         if register.members.is_empty() {
@@ -296,8 +293,7 @@ impl<'a> Planner<'a> {
             let Some(members) = named_members(awaited.into_iter(), merged) else { continue };
             let (name, writer) = (&merged.name, peer_name(writer, &merged.founder));
             let message = format!(
-                "Register {name}: {writer} can no longer publish, and {members} may hold valid transactions from that writer; \
-                 run each such member with version 0.3.0 or later, or take it out of members to give these transactions up."
+                "Register {name}: {writer} can no longer publish, and {members} may hold valid transactions from that writer."
             );
             self.report(RegisterProblem::RemovalWaiting, message);
         }
@@ -309,25 +305,21 @@ impl<'a> Planner<'a> {
         let old = self.answers.iter().filter(|(_, answer)| *answer == RegistersAnswer::Unsupported);
         let old = old.map(|(peer, _)| peer.uri.as_str()).filter(|uri| edit.members.contains_key(*uri));
         if let Some(peers) = named(old) {
-            let message = format!(
-                "Register {name}: the version of {peers} does not support private registers; set a newer spec.image."
-            );
+            let message =
+                format!("Register {name}: the version of {peers} does not support private registers.");
             self.report(RegisterProblem::PeersTooOld, message);
         }
         let unverified = holders.iter().filter(|(_, held)| held.is_member && held.has_unverified);
         if let Some(peers) = named(unverified.map(|(uri, _)| *uri)) {
             let message = format!(
-                "Register {name} at {peers} was declared under an unknown certificate authority, so its members cannot be removed: \
-                 restore that authority, or declare a register of another name."
+                "Register {name} at {peers} was declared under an unknown certificate authority, so its members cannot be removed."
             );
-            self.report(RegisterProblem::Conflict, message);
+            self.report(RegisterProblem::UnknownAuthority, message);
         }
         let rival = self.reports.iter().find_map(|&(uri, it)| Some((uri, it.founded_by_peers.get(name)?)));
         if let Some((uri, founder)) = rival.filter(|_| !edit.members.is_empty()) {
-            let message = format!(
-                "Peer {} holds another register {name}, created by {founder}: remove the peer from that one, or choose another name.",
-                short_name(uri)
-            );
+            let message =
+                format!("Peer {} holds another register {name}, created by {founder}.", short_name(uri));
             self.report(RegisterProblem::Conflict, message);
         }
     }

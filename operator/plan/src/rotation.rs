@@ -71,7 +71,7 @@ pub fn assess(
             None => report.bundle_digest == bundle_digest,
         })
     };
-    let awaited = || peers.iter().filter(|peer| network.rotate_without.iter().all(|name| name != peer.name));
+    let awaited = || peers.iter().filter(|peer| !is_skipped(network, authority, peer.name));
     if !awaited().all(is_ready) {
         let silent = awaited().filter(|peer| peer.report.is_none()).map(|peer| peer.name.to_owned());
         RotationState::AwaitsPeers { silent: silent.collect() }
@@ -87,6 +87,30 @@ pub fn assess(
     }
 }
 
+/// The peer or trust domain in an entry of [`crate::names::ANNOTATION_ROTATE_WITHOUT`].
+pub fn skipped_name(entry: &str) -> &str {
+    entry.split_once('@').map_or(entry, |(name, _)| name)
+}
+
+/// An entry that makes the present rotation skip this peer or trust domain.
+pub(crate) fn new_skip_entry(authority: &SigningRoot, name: &str) -> String {
+    let mut entry = name.to_owned();
+    let mut number = 1;
+    while is_stale(authority, &entry) {
+        number += 1;
+        entry = format!("{name}@{number}");
+    }
+    entry
+}
+
+fn is_stale(authority: &SigningRoot, entry: &str) -> bool {
+    authority.stale_skips.split(',').any(|stale| stale == entry)
+}
+
+fn is_skipped(network: &Validated, authority: &SigningRoot, name: &str) -> bool {
+    network.rotate_without.iter().any(|entry| skipped_name(entry) == name && !is_stale(authority, entry))
+}
+
 /// When the last third of a root's life begins, in milliseconds since the Unix epoch.
 pub(crate) fn last_third_unix_ms(authority: &SigningRoot) -> i64 {
     let (begin, end) = (authority.not_before_unix_ms, authority.not_after_unix_ms);
@@ -98,11 +122,14 @@ fn start_if_due(network: &Validated, authority: &SigningRoot, now_unix_ms: i64) 
     let late = last_third_unix_ms(authority);
     let wanted = network.spec.tls.rotate_authority_after.as_ref().and_then(DurationText::milliseconds);
     let due = wanted.map_or(late, |age| late.min(authority.not_before_unix_ms.saturating_add_unsigned(age)));
-    let announce = |request: &str| RotationState::Due(RotationStep::Announce { request: request.to_owned() });
+    let announce = |request: &str, stale_skips: String| {
+        RotationState::Due(RotationStep::Announce { request: request.to_owned(), stale_skips })
+    };
     if !network.rotate_authority.is_empty() && network.rotate_authority != authority.answered_request {
-        announce(&network.rotate_authority)
+        announce(&network.rotate_authority, String::new())
     } else if now_unix_ms >= due && authority.is_own {
-        announce(&authority.answered_request)
+        // The list is left from an earlier rotation, and the operator has no right to clear it.
+        announce(&authority.answered_request, network.rotate_without.join(","))
     } else {
         RotationState::Idle
     }
@@ -119,7 +146,7 @@ fn find_awaited_partners(
     let domains: BTreeSet<&String> =
         views().map(|view| &view.trust_domain).chain(listed.iter().copied()).collect();
     let mut awaited = Vec::new();
-    for domain in domains.into_iter().filter(|domain| !network.rotate_without.contains(domain)) {
+    for domain in domains.into_iter().filter(|domain| !is_skipped(network, authority, domain)) {
         // What a third partner passes on counts only if this one does not answer itself.
         let is_linked = views().any(|view| view.trust_domain == *domain && view.is_linked);
         let views = || views().filter(|view| view.trust_domain == *domain && view.is_linked == is_linked);

@@ -105,7 +105,9 @@ async fn wait_for_first_certificate(
     signals: &mut StopSignals,
 ) -> Result<ControlFlow<()>, RunError> {
     let sources = CertificateSources::open(config, &spiffe_id(config)?)?;
-    let Some(request) = sources.request_first_certificate() else { return Ok(ControlFlow::Continue(())) };
+    let Some(request) = sources.request_first_certificate(config) else {
+        return Ok(ControlFlow::Continue(()));
+    };
     // The first process of a container ignores signals that it does not handle, so it must handle them before this wait.
     handler.install()?;
     tokio::select! {

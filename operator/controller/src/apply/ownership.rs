@@ -3,10 +3,11 @@
 
 use serde_json::Value;
 use sorcha_operator_plan::names::{LABEL_NETWORK, MANAGER};
+use sorcha_operator_plan::observed::ForeignOwner;
 
-/// Describes the other owner of an object, for messages. `None` if the object belongs to the network: the network's manifest (`uid`)
+/// The other owner of an object. `None` if the object belongs to the network: the network's manifest (`uid`)
 /// controls it, or it has the network's labels and no controller.
-pub(crate) fn foreign_owner(live: &Value, network: &str, uid: &str) -> Option<String> {
+pub(crate) fn foreign_owner(live: &Value, network: &str, uid: &str) -> Option<ForeignOwner> {
     let metadata = &live["metadata"];
     let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
     let controller = owners.into_iter().find(|owner| owner["controller"] == true);
@@ -19,9 +20,9 @@ pub(crate) fn foreign_owner(live: &Value, network: &str, uid: &str) -> Option<St
         // Kubernetes deletes the objects of a deleted network a moment later.
         let gone = kind == sorcha_crds::KIND && name == network;
         return Some(if gone {
-            format!("an earlier {kind} {name}, whose objects are still being deleted")
+            ForeignOwner::EarlierNetwork(name)
         } else {
-            format!("{kind} {name}")
+            ForeignOwner::Other(format!("{kind} {name}"))
         });
     }
     let labels = &metadata["labels"];
@@ -30,7 +31,7 @@ pub(crate) fn foreign_owner(live: &Value, network: &str, uid: &str) -> Option<St
     }
     let manager = labels["app.kubernetes.io/managed-by"].as_str();
     let managers = metadata["managedFields"].as_array().and_then(|it| it.first()?["manager"].as_str());
-    Some(manager.or(managers).unwrap_or("another program").to_owned())
+    Some(ForeignOwner::Other(manager.or(managers).unwrap_or("another program").to_owned()))
 }
 
 #[cfg(test)]
@@ -46,7 +47,7 @@ mod tests {
             json!({"metadata": {"labels": labels, "ownerReferences": [
             {"uid": uid, "kind": "SorchaPeerNetwork", "name": name, "controller": true}]}})
         };
-        let of = |live: Value| foreign_owner(&live, "ledger", "u1");
+        let of = |live: Value| foreign_owner(&live, "ledger", "u1").map(|owner| owner.to_string());
         assert_eq!(of(owned("u1", "ledger")), None);
         assert_eq!(of(json!({"metadata": {"labels": labels}})), None, "its owner was taken away by hand");
         assert_eq!(of(owned("u2", "other")).as_deref(), Some("SorchaPeerNetwork other"));

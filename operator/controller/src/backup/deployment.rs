@@ -16,7 +16,9 @@ pub(super) async fn read(executor: &Executor<'_>) -> Result<Option<Value>, Backu
     let name = names::backup(&key.network);
     let live = objects.get(Kind::Deployment, &key.namespace, &name).await.map_err(ApplyError::from)?;
     match live.as_ref().and_then(|live| ownership::foreign_owner(live, &key.network, uid)) {
-        Some(owner) => Err(BackupError::Foreign { kind: Kind::Deployment.name(), name, owner }),
+        Some(owner) => {
+            Err(BackupError::Foreign { kind: Kind::Deployment.name(), name, owner: owner.to_string() })
+        }
         None => Ok(live),
     }
 }

@@ -36,6 +36,8 @@ const CROSS_CERTIFICATES: &str = "ways.crt";
 const TYPE: &str = "kubernetes.io/tls";
 /// Annotation with the last request that led to a rotation.
 const ANSWERED_REQUEST: &str = "sorcha.org/rotated-for";
+/// Annotation with [`SigningRoot::stale_skips`].
+const STALE_SKIPS: &str = "sorcha.org/stale-skips";
 /// Annotation with the time at which this root began to sign. Set only after a rotation.
 const SIGNS_SINCE: &str = "sorcha.org/signs-since";
 
@@ -107,6 +109,7 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
         is_own: is_own(&stored.metadata),
         change,
         answered_request: annotation(ANSWERED_REQUEST).cloned().unwrap_or_default(),
+        stale_skips: annotation(STALE_SKIPS).cloned().unwrap_or_default(),
     };
     let signs_since = annotation(SIGNS_SINCE).and_then(|since| since.parse().ok());
     Ok(Signer { authority, seen, cross_certificates: cross_certificates(stored), signs_since })
@@ -165,11 +168,12 @@ pub(super) fn rotate(
     };
     let mut patch = SecretPatch::of(&stored.metadata);
     match step {
-        RotationStep::Announce { request } => {
+        RotationStep::Announce { request, stale_skips } => {
             let next = next.ok_or_else(|| broken("there is no next root to announce.".to_owned()))?;
             patch.set(NEXT, Some(text(next.certificate_pem())));
             patch.set(NEXT_KEY, Some(text(next.key_pem())));
             patch.annotate(ANSWERED_REQUEST, request);
+            patch.annotate(STALE_SKIPS, stale_skips);
         }
         RotationStep::Switch => {
             patch.set(CROSS_CERTIFICATES, cross_sign_next(stored).map(|pem| text(&pem)));

@@ -143,6 +143,7 @@ impl RootRequests {
                 "issuerRef": { "name": issuer.name, "kind": issuer.kind, "group": issuer.group },
             },
         });
+        let request = scope.common_metadata.add_to(request);
         let request: DynamicObject = serde_json::from_value(request)
             .map_err(|error| CaError::Awaited { why: format!("the request cannot be written: {error}") })?;
         let params = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };

@@ -27,7 +27,7 @@ use secret::Secrets;
 use sorcha_operator_kube::{ApiError, ErrorClass};
 use sorcha_operator_plan::observed::{ObservedAuthority, RootSecret};
 use sorcha_operator_plan::step::{AuthorityPlan, CertificatePlan, RotationStep};
-use sorcha_operator_plan::{Validated, names};
+use sorcha_operator_plan::{CommonMetadata, Validated, names};
 use sorcha_operator_services::Signer;
 use sorcha_operator_services::enrolment::Refusal;
 use sorcha_operator_services::peers::Identity;
@@ -42,6 +42,8 @@ pub(crate) struct CaScope {
     pub network: String,
     /// `metadata.uid` of the manifest, the owner of the pools' Secrets.
     pub uid: Option<String>,
+    /// Labels and annotations for its Secrets.
+    pub common_metadata: CommonMetadata,
     /// Trust domain of its root.
     pub trust_domain: String,
     /// Network id in its peers' URIs.
@@ -59,6 +61,7 @@ impl CaScope {
             namespace: namespace.to_owned(),
             network: network.name.clone(),
             uid: network.uid.clone(),
+            common_metadata: CommonMetadata::of(network),
             trust_domain: network.spec.tls.trust_domain.clone(),
             network_id: network.network_id.clone(),
             pools: network.pools.iter().map(|pool| pool.name.clone()).collect(),

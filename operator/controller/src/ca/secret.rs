@@ -108,19 +108,23 @@ pub(crate) fn next_version(
         resource_version: before.metadata.resource_version.clone(),
         ..ObjectMeta::default()
     };
-    Secret { metadata, data: Some(data), ..Secret::default() }
+    Secret {
+        metadata: scope.common_metadata.add_to_metadata(&metadata),
+        data: Some(data),
+        ..Secret::default()
+    }
 }
 
 /// The metadata of a Secret with a root, which outlives its network unless the plan says otherwise.
 pub(crate) fn root_metadata(scope: &CaScope, plan: &AuthorityPlan) -> ObjectMeta {
-    ObjectMeta {
+    scope.common_metadata.add_to_metadata(&ObjectMeta {
         name: Some(plan.secret.clone()),
         namespace: Some(scope.namespace.clone()),
         labels: Some(names::labels(&scope.network)),
         annotations: Some(names::keep_annotations()),
         owner_references: plan.is_deleted_with_network.then(|| owner(scope)).flatten(),
         ..ObjectMeta::default()
-    }
+    })
 }
 
 /// A merge patch of some values of a Secret (RFC 7396). It is wiped when it is dropped.

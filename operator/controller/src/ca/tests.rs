@@ -119,6 +119,7 @@ pub(super) fn scope() -> CaScope {
     CaScope {
         namespace: "default".into(),
         network: "ledger".into(),
+        common_metadata: sorcha_operator_plan::CommonMetadata::default(),
         uid: Some("uid-1".into()),
         trust_domain: "example.org".into(),
         network_id: "net".into(),
@@ -301,7 +302,8 @@ async fn a_root_is_changed_in_turns_and_a_stale_operator_issues_nothing_of_the_o
     let trust = || ByteText::of(&values(&server, SECRET)["ca.crt"]).0;
     let (first, _) = seen(&authorities).await;
 
-    ensure(&authorities, Some(RotationStep::Announce { request: "now".into() }), &[]).await.unwrap();
+    let announce = RotationStep::Announce { request: "now".into(), stale_skips: "a,b".into() };
+    ensure(&authorities, Some(announce), &[]).await.unwrap();
     let (coming, fits) = seen(&authorities).await;
     assert_eq!(
         (&coming.root, &coming.change, coming.answered_request.as_str()),
@@ -315,6 +317,7 @@ async fn a_root_is_changed_in_turns_and_a_stale_operator_issues_nothing_of_the_o
     ensure(&authorities, Some(RotationStep::Switch), &[]).await.unwrap();
     let (leaving, fits) = seen(&authorities).await;
     assert!(leaving.root != first.root && !fits, "a certificate of the root before is to be replaced");
+    assert_eq!(leaving.stale_skips, "a,b");
     assert_eq!(leaving.change, RootChange::PreviousTrusted { root: first.root.clone() });
     let late = ensure(&stale, Some(RotationStep::Switch), &[]).await.unwrap_err();
     assert!(matches!(late, CaError::Changed { .. }), "{late}");

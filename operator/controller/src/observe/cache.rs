@@ -13,12 +13,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use parking_lot::Mutex;
 use sorcha_operator_kube::{Kind, StoredManifest};
 use sorcha_operator_plan::exposure::RouteAnswer;
+use sorcha_operator_plan::names::ANNOTATION_COMMON_METADATA;
 use sorcha_operator_plan::observed::{ObservedClaim, ObservedPod};
 use sorcha_pki::enrolment::NetworkRef;
 
 /// A manifest, or an object with the operator's labels.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct CachedObject {
+    /// [`ANNOTATION_COMMON_METADATA`].
+    pub common_metadata: Option<Box<str>>,
     /// `metadata.uid`.
     pub uid: Box<str>,
     /// `metadata.resourceVersion`.
@@ -66,6 +69,7 @@ pub(super) struct CachedSet {
     pub(super) rendered: Option<Box<str>>,
     /// The immutable fields, as text.
     pub(super) immutable: Box<str>,
+    pub(super) created_unix_ms: i64,
 }
 
 /// A pod, with its pool and ordinal by label and name.
@@ -76,11 +80,11 @@ pub(super) struct CachedPod {
     pub(super) pod: ObservedPod,
 }
 
-/// A claim, with the name of its StorageClass.
+/// A volume claim.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CachedClaim {
     pub claim: ObservedClaim,
-    pub class: Option<Box<str>>,
+
     /// It has no owner and lacks an annotation of [`sorcha_operator_plan::names::keep_annotations`].
     pub is_unprotected: bool,
 }
@@ -90,6 +94,11 @@ impl CachedObject {
         let mut owners = metadata.owner_references.iter().flatten();
         let controller = owners.find(|owner| owner.controller == Some(true));
         Self {
+            common_metadata: metadata
+                .annotations
+                .as_ref()
+                .and_then(|all| all.get(ANNOTATION_COMMON_METADATA))
+                .map(|text| text.as_str().into()),
             uid: metadata.uid.as_deref().unwrap_or_default().into(),
             resource_version: metadata.resource_version.as_deref().unwrap_or_default().into(),
             controller: controller.map(|owner| owner.uid.as_str().into()),
@@ -344,6 +353,7 @@ mod tests {
 
     fn set(resource_version: u32, is_settled: bool) -> CachedObject {
         let set = CachedSet {
+            created_unix_ms: 0,
             pool: "peers".into(),
             replicas: 3,
             stopped: 0,
@@ -357,7 +367,7 @@ mod tests {
 
     fn claim(is_handed_over: bool) -> Content {
         let claim = ObservedClaim { is_handed_over, ..ObservedClaim::default() };
-        Content::Claim(CachedClaim { claim, class: None, is_unprotected: false }.into())
+        Content::Claim(CachedClaim { claim, is_unprotected: false }.into())
     }
 
     /// Records the response to marking the claim as handed over, at resource version 5.

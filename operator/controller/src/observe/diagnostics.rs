@@ -79,12 +79,7 @@ impl Diagnostics {
     }
 
     /// Adds reasons of failures to an observed network. Those that cannot be read stay unknown.
-    pub(crate) async fn complete(
-        &self,
-        observed: &mut ObservedNetwork,
-        network: &Validated,
-        classes: &[(String, String)],
-    ) {
+    pub(crate) async fn complete(&self, observed: &mut ObservedNetwork, network: &Validated) {
         let namespace = observed.namespace.clone();
         let now = observed.now_unix_ms;
         for pool in observed.pools.values_mut().filter(|pool| pool.pods.len() < pool.replicas as usize) {
@@ -116,7 +111,7 @@ impl Diagnostics {
             if wanted <= Size::new(&claim.requested).thousandths() {
                 continue;
             }
-            if let Some((_, class)) = classes.iter().find(|(name, _)| *name == claim.name) {
+            if let Some(class) = &claim.class {
                 claim.can_grow = self.can_grow(class).await;
             }
         }

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
 use sorcha_operator_kube::Kind;
+use sorcha_operator_plan::CommonMetadata;
 use sorcha_operator_plan::exposure::{ObservedExposure, RouteSupport};
 use sorcha_operator_plan::observed::{ObjectName, ObservedClaim, ObservedPool};
 
@@ -29,6 +31,7 @@ impl Network {
                     *pool = ObservedPool {
                         uid: Some(seen.uid.to_string()),
                         version: seen.resource_version.to_string(),
+                        created_unix_ms: set.created_unix_ms,
                         replicas: set.replicas,
                         stopped: set.stopped,
                         is_settled: set.is_settled,
@@ -80,10 +83,15 @@ impl Network {
         self.cached_claims().map(|seen| seen.claim.clone()).collect()
     }
 
-    /// Names of the claims with their StorageClasses.
-    pub(crate) fn classes(&self) -> Vec<(String, String)> {
-        let classes = self.cached_claims().filter_map(|seen| Some((seen, seen.class.as_deref()?)));
-        classes.map(|(seen, class)| (seen.claim.name.clone(), class.to_owned())).collect()
+    /// The Secrets and claims whose common labels or annotations are outdated, each with its patch.
+    pub(crate) fn metadata_patches(&self, common: &CommonMetadata) -> Vec<(Kind, &str, Value)> {
+        let objects =
+            self.0.iter().filter(|((kind, _), _)| matches!(kind, Kind::Secret | Kind::PersistentVolumeClaim));
+        objects
+            .filter_map(|((kind, name), seen)| {
+                Some((*kind, &**name, common.patch(seen.common_metadata.as_deref())?))
+            })
+            .collect()
     }
 
     /// Claims that tools such as Argo CD may prune.

@@ -18,7 +18,9 @@ use sorcha_operator_plan::names::{
     self, ANNOTATION_HANDED_OVER, ANNOTATION_RENDERED, ANNOTATION_STOPPED, ANNOTATION_UNUSED, CONTAINER,
     LABEL_NETWORK, LABEL_POOL,
 };
-use sorcha_operator_plan::observed::{FailureReason, ObservedClaim, ObservedPod};
+use sorcha_operator_plan::observed::{
+    FailureReason, FaultyContainer, ObservedApplication, ObservedClaim, ObservedPod,
+};
 
 use super::cache::{CachedClaim, CachedObject, CachedPod, CachedSet, Content};
 use super::exposure::{balancer_host, route_answer};
@@ -32,6 +34,9 @@ pub(super) type Claim = Object<PersistentVolumeClaimSpec, PersistentVolumeClaimS
 
 /// Label with the revision of a pod's template.
 const LABEL_REVISION: &str = "controller-revision-hash";
+
+/// The kubelet's reasons for a pod of which some part is not ready (pkg/kubelet/status/generate.go).
+const UNREADY_PARTS: [&str; 2] = ["ContainersNotReady", "ReadinessGatesNotReady"];
 
 /// Longest message of a failure, in bytes. Some container runtimes write very long ones (a guess).
 const MESSAGE_BYTES_MAX: usize = 512;
@@ -62,6 +67,7 @@ pub(super) fn set(set: &Set) -> Option<CachedSet> {
     });
     Some(CachedSet {
         pool: set_pool(metadata)?.into(),
+        created_unix_ms: unix_ms(metadata.creation_timestamp.as_ref()),
         replicas: spec.replicas.map_or(1, |replicas| u32::try_from(replicas).unwrap_or_default()),
         stopped: annotation(ANNOTATION_STOPPED).and_then(|it| it.parse().ok()).unwrap_or_default(),
         is_settled: status.and_then(|it| it.observed_generation) == metadata.generation,
@@ -92,6 +98,21 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
     let ready = status.conditions.iter().flatten().find(|it| it.type_ == "Ready");
     let mut owners = metadata.owner_references.iter().flatten();
     let peer = || statuses(&status).filter(|it| it.name == CONTAINER);
+    let is_pod_ready = ready.is_some_and(|condition| condition.status == "True");
+    // When a node fails, the pod becomes unready without a reason, and the statuses of its containers stay as they were.
+    let is_from_kubelet = ready
+        .and_then(|condition| condition.reason.as_deref())
+        .is_some_and(|reason| UNREADY_PARTS.contains(&reason));
+    let is_ready = is_pod_ready || is_from_kubelet && peer().any(|container| container.ready);
+    let culprit = find_culprit(&status);
+    let is_peer_spared =
+        culprit.is_some_and(|container| container.name != CONTAINER) && peer().any(is_running);
+    let application = has_application(&pod.spec).then(|| ObservedApplication {
+        is_ready: is_pod_ready,
+        has_restarted: statuses(&status)
+            .any(|container| container.name != CONTAINER && container.restart_count > 0),
+        trouble: culprit.filter(|_| is_peer_spared).and_then(container_failure),
+    });
     Some(CachedPod {
         pool: pool_of(metadata)?.into(),
         ordinal: ordinal(name)?,
@@ -110,7 +131,12 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
                 .as_ref()
                 .and_then(|it| it.get(names::ANNOTATION_APPLICATIONS))
                 .cloned(),
-            is_ready: ready.is_some_and(|it| it.status == "True"),
+            is_ready,
+            has_ready_label: metadata
+                .labels
+                .as_ref()
+                .is_some_and(|labels| labels.contains_key(names::LABEL_PEER_READY)),
+            application,
             ready_changed_unix_ms: ready
                 .and_then(|it| it.last_transition_time.as_ref())
                 .map(|time| time.0.as_millisecond()),
@@ -119,12 +145,34 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
             has_served: peer().any(may_have_served),
             image: image(&pod.spec),
             address: status.pod_ip.as_deref().and_then(|ip| ip.parse().ok()),
-            trouble: pod_failure(&status),
+            trouble: pod_failure(&status).filter(|_| !is_peer_spared),
+            culprit: culprit.map(|container| FaultyContainer {
+                name: container.name.clone(),
+                is_out_of_memory: last_end(container)
+                    .is_some_and(|end| end.reason.as_deref() == Some("OOMKilled")),
+            }),
             peer: None,
             drain: None,
             disk_space: None,
         },
     })
+}
+
+/// Whether the pod's readiness depends on more than the peer.
+fn has_application(spec: &PodSpec) -> bool {
+    let sidecars = spec
+        .init_containers
+        .iter()
+        .flatten()
+        .filter(|container| container.restart_policy.as_deref() == Some("Always"));
+    sidecars.chain(&spec.containers).any(|container| container.name != CONTAINER)
+        || spec.readiness_gates.iter().flatten().next().is_some()
+}
+
+/// The first container that fails, or else the first that is not ready.
+fn find_culprit(status: &PodStatus) -> Option<&ContainerStatus> {
+    let failing = statuses(status).find(|container| container_failure(container).is_some());
+    failing.or_else(|| statuses(status).find(|container| !container.ready))
 }
 
 /// Statuses of all containers. The peer may be an init container that keeps running.
@@ -185,13 +233,17 @@ pub(super) fn claim(claim: &Claim) -> Option<CachedClaim> {
     let annotations = metadata.annotations.as_ref();
     Some(CachedClaim {
         is_unprotected: metadata.owner_references.iter().flatten().next().is_none() && !is_kept(metadata),
-        class: claim.spec.storage_class_name.as_deref().map(Into::into),
+
         claim: ObservedClaim {
             name: name.to_owned(),
             pool: pool_of(metadata)?.to_owned(),
             ordinal: ordinal(name)?,
             requested: storage(requests).unwrap_or_default(),
             capacity: storage(status.capacity.as_ref()),
+            class: claim.spec.storage_class_name.clone(),
+            has_source: claim.spec.volume_name.is_some()
+                || claim.spec.data_source.is_some()
+                || claim.spec.data_source_ref.is_some(),
             is_terminating: metadata.deletion_timestamp.is_some(),
             is_handed_over: annotations.is_some_and(|it| it.contains_key(ANNOTATION_HANDED_OVER)),
             is_unused: false,
@@ -319,6 +371,25 @@ mod tests {
         assert_eq!(pod.image.as_deref(), Some("x"));
         assert_eq!(pod.address, Some([10, 0, 0, 7].into()));
         assert_eq!(pod.revision.as_deref(), Some("r1"));
+    }
+
+    #[test]
+    fn a_peer_is_ready_beside_a_failing_application_but_not_on_a_lost_node() {
+        let status = |reason: Option<&str>| {
+            json!({
+                "conditions": [{"type": "Ready", "status": "False", "reason": reason}],
+                "initContainerStatuses": [{"name": "peer", "ready": true, "state": {"running": {}}}],
+                "containerStatuses": [{
+                    "name": "shop",
+                    "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+                    "lastState": {"terminated": {"reason": "OOMKilled", "exitCode": 137}},
+                }],
+            })
+        };
+        let pod = observed(&status(Some("ContainersNotReady")));
+        assert!(pod.is_ready && pod.trouble.is_none());
+        assert_eq!(pod.culprit, Some(FaultyContainer { name: "shop".to_owned(), is_out_of_memory: true }));
+        assert!(!observed(&status(None)).is_ready);
     }
 
     #[test]

@@ -265,7 +265,7 @@ proptest! {
         let report = v1::PeerReport { uri, software, state, store_fault, reload_fault, ..v1::PeerReport::default() };
         match read_report(&peer, &report) {
             Ok(seen) => {
-                let texts = [Some(seen.software), Some(seen.state), seen.store_fault, seen.reload_fault];
+                let texts = [Some(seen.software),  seen.store_fault, seen.reload_fault];
                 prop_assert!(texts.iter().flatten().all(|text| fits(text)), "{texts:?}");
             }
             Err(PeerError::Broken { why, .. }) => {

@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use sorcha_operator_kube::{ApiError, ErrorClass, Kind, none_if_status};
 use sorcha_operator_plan::backup::BackupPlan;
 use sorcha_operator_plan::names::{ANNOTATION_APPLICATIONS, ANNOTATION_HANDED_OVER, ANNOTATION_UNUSED};
-use sorcha_operator_plan::observed::{ForeignObject, ObjectName, ObservedNetwork, RefusedObject};
+use sorcha_operator_plan::observed::{
+    ForeignObject, ForeignOwner, ObjectName, ObservedNetwork, RefusedObject,
+};
 use sorcha_operator_plan::reconcile::{
     self, ApplyReply, Cluster, Comparison, Failure, Memory, Operator, SecretGroup, SecretsReply, StepReply,
 };
@@ -45,6 +47,7 @@ pub(super) async fn run(
         declare_registers(reconcile.context, &reconcile.events(), validated, scope, &observed).await;
     let mut cluster = LiveCluster { reconcile, cached, validated, scope };
     if !validated.spec.paused {
+        cluster.update_common_metadata().await;
         cluster.protect_claims().await;
     }
     match Box::pin(reconcile::reconcile(&mut cluster, memory, validated, &mut observed)).await {
@@ -136,12 +139,23 @@ impl Cluster for LiveCluster<'_, '_> {
             }
             Step::RefreshApplications { pod, digest } => {
                 let change = json!({"metadata": {"annotations": {ANNOTATION_APPLICATIONS: digest}}});
-                let Executor { objects, key, .. } = executor;
-                let patched = objects.merge(Kind::Pod, &key.namespace, pod, &change).await;
-                if let Err(error) = none_if_status(404, patched) {
-                    warn!(network = %key, pod, "changed applications may take a minute to reach this peer: {}", error_chain(&error));
-                    return Ok(reply);
-                }
+                try_patch_pod(
+                    executor,
+                    pod,
+                    &change,
+                    "changed applications may take a minute to reach this peer",
+                )
+                .await;
+            }
+            Step::LabelPod { pod, is_peer_ready } => {
+                let change = json!({"metadata": {"labels": {names::LABEL_PEER_READY: is_peer_ready.then_some("true")}}});
+                try_patch_pod(
+                    executor,
+                    pod,
+                    &change,
+                    "its Services may not follow the readiness of this peer",
+                )
+                .await;
             }
             Step::Prune(object) => prune(executor, object).await?,
             Step::Reload { peer, denied } => {
@@ -207,6 +221,19 @@ impl Operator for LiveCluster<'_, '_> {
 }
 
 impl LiveCluster<'_, '_> {
+    /// Gives existing Secrets and claims the manifest's common labels and annotations. A failure is logged, and tried again later.
+    async fn update_common_metadata(&mut self) {
+        let Executor { objects, key, .. } = self.reconcile.executor();
+        for (kind, name, patch) in self.cached.metadata_patches(&self.scope.common_metadata) {
+            if let Err(error) =
+                none_if_status(404, objects.merge_metadata(kind, &key.namespace, name, &patch).await)
+            {
+                return warn!(network = %key, name, "common labels and annotations are not updated: {}", error_chain(&error));
+            }
+            self.reconcile.writes += 1;
+        }
+    }
+
     /// Annotates volume claims so that tools do not prune them. A failure is logged, and the next reconcile tries again.
     async fn protect_claims(&mut self) {
         let executor = &self.reconcile.executor();
@@ -281,12 +308,20 @@ impl LiveCluster<'_, '_> {
     }
 }
 
+/// Patches a pod. A failure is only logged, with its `consequence`.
+async fn try_patch_pod(executor: &Executor<'_>, pod: &str, change: &Value, consequence: &str) {
+    let Executor { objects, key, .. } = executor;
+    if let Err(error) = none_if_status(404, objects.merge(Kind::Pod, &key.namespace, pod, change).await) {
+        warn!(network = %key, pod, "{consequence}: {}", error_chain(&error));
+    }
+}
+
 /// Adds a Secret that could not be written to the foreign or refused objects. `default_secret` is meant if the error names none.
 fn add_refused_secret(error: CaError, default_secret: &str, observed: &mut ObservedNetwork) {
     let object = |name: &str| ObjectName { kind: Kind::Secret.name().to_owned(), name: name.to_owned() };
     if let CaError::Foreign { secret, owner } = error {
         observed.foreign.retain(|foreign| foreign.object.name != secret);
-        observed.foreign.push(ForeignObject { object: object(&secret), owner });
+        observed.foreign.push(ForeignObject { object: object(&secret), owner: ForeignOwner::Other(owner) });
         return;
     }
     let secret = match &error {

@@ -87,7 +87,7 @@ impl<'a> Reconcile<'a> {
         self.observe_applications(network, validated, &mut observed).await?;
         self.state.claims.update(&mut observed, context.started.take(self.key));
         memory.complete(&mut observed, self.manifest.object.metadata.generation);
-        context.diagnostics.complete(&mut observed, validated, &network.classes()).await;
+        context.diagnostics.complete(&mut observed, validated).await;
         Box::pin(context.diagnostics.read_gateways(&mut observed, validated, &options.namespaces())).await;
         collect_reports(&context.peers, scope, &mut observed).await;
         collect_disk_space(&context.peers, &mut self.state.disk_spaces, &mut observed).await;

@@ -155,6 +155,12 @@ impl<'a> Check<'a> {
                 // The StatefulSet controller adds this label to pods.
                 let pod =
                     selector.as_object_mut().and_then(|it| it.remove("statefulset.kubernetes.io/pod-name"));
+                // The operator adds this one, in place of the readiness of pods.
+                if let Some(labels) = selector.as_object_mut()
+                    && object["spec"]["publishNotReadyAddresses"] == true
+                {
+                    labels.remove("sorcha.org/peer-ready");
+                }
                 let own = pod.is_none_or(|pod| pod == text(object, "/metadata/name"));
                 let is_of_network = pool_of(object).is_empty();
                 let wanted = if is_of_network { sets.len() } else { sets.len().min(1) };

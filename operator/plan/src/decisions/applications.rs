@@ -8,19 +8,20 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use sorcha_crds::Application;
+use sorcha_problems::Command;
 
 use crate::applications::{
     self, ApplicationRootSecret, ApplicationsPlan, DirectoryWrite, FILE_CLUSTER_KEYS, FILE_FAILOVER_KEY,
     FILE_NEXT_TOKEN, FILE_TOKEN, ObservedServerCertificate,
 };
 use crate::decisions::Decision;
-use crate::model::finding::FindingKind;
+use crate::model::finding::{Finding, NextStep};
 use crate::model::members::Members;
 use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, ObservedPeer};
+use crate::model::reason::Reason;
 use crate::model::step::{AuthorityPlan, Step};
 use crate::names::{self, PORT_APPLICATIONS};
-use crate::wording::without_full_stop;
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 /// A server certificate is renewed this long before it ends: a third of its year, as for the peers' certificates.
@@ -63,30 +64,33 @@ fn plan_root(network: &Validated, observed: &ObservedNetwork, decision: &mut Dec
     let seen = &observed.applications;
     let in_use = seen.directories.keys().map(|pool| names::application_service(&network.name, pool));
     let in_use = in_use.collect::<Vec<_>>().join(" and ");
-    let mut report = |reason, message: String| decision.report(FindingKind::Degraded, reason, message);
+    let restore = "Restore the Secret from a backup, as docs/operating/restore.md describes.";
     match &seen.root {
-        ApplicationRootSecret::Absent if !in_use.is_empty() => report(
-            "ApplicationRootMissing",
-            format!(
-                "Secret {secret} with the root that applications trust is missing, so their peers' certificate cannot be renewed: \
-                 restore it from a backup, or delete Secret {in_use} to create a new root, which every application must be given."
-            ),
-        ),
-        ApplicationRootSecret::Unusable(why) => report(
-            "ApplicationRootUnusable",
-            format!("Secret {secret} cannot sign: {}. Restore it from a backup.", without_full_stop(why)),
-        ),
+        ApplicationRootSecret::Absent if !in_use.is_empty() => {
+            let facts = format!(
+                "Secret {secret} with the root that applications trust is missing, so their peers' certificate cannot be renewed."
+            );
+            let last_resort = format!(
+                "Without a backup, delete Secret {in_use} to create a new root, which every application must be given."
+            );
+            decision.report(
+                Finding::degraded(Reason::ApplicationRootMissing, facts, restore)
+                    .with_last_resort(last_resort),
+            );
+        }
+        ApplicationRootSecret::Unusable(why) => {
+            let facts = format!("Secret {secret} cannot sign: {why}");
+            decision.report(Finding::degraded(Reason::ApplicationRootUnusable, facts, restore));
+        }
         ApplicationRootSecret::Usable { not_after_unix_ms, .. }
             if not_after_unix_ms - observed.now_unix_ms < ROOT_REPORTED_BEFORE_MS =>
         {
-            report(
-                "ApplicationRootExpires",
-                format!(
-                    "The root in Secret {secret}, which applications trust, expires within {} days: replace it, beginning with \
-                     `kubectl sorcha application root prepare`.",
-                    ROOT_REPORTED_BEFORE_MS / DAY_MS
-                ),
-            );
+            let days = ROOT_REPORTED_BEFORE_MS / DAY_MS;
+            let facts =
+                format!("The root in Secret {secret}, which applications trust, expires within {days} days.");
+            let step =
+                NextStep::run("Create the next root", Command::plugin(["application", "root", "prepare"]));
+            decision.report(Finding::degraded(Reason::ApplicationRootExpires, facts, step));
         }
         ApplicationRootSecret::Absent | ApplicationRootSecret::Usable { .. } => {}
     }
@@ -146,12 +150,13 @@ fn choose_cluster_keys(
     match &observed.applications.cluster_keys {
         Some(Ok(keys)) => return keys.clone(),
         Some(Err(why)) if is_needed && stored.is_none() => {
-            let message = format!(
+            let facts = format!(
                 "The peers of pool {pool} cannot verify the tokens of service accounts, because the operator cannot read the cluster's \
-                 keys: {}. Bind the ClusterRole system:service-account-issuer-discovery to the operator's account.",
-                without_full_stop(why)
+                 keys: {why}"
             );
-            decision.report(FindingKind::Degraded, "ClusterKeysUnknown", message);
+            let step =
+                "Bind the ClusterRole system:service-account-issuer-discovery to the operator's account.";
+            decision.report(Finding::degraded(Reason::ClusterKeysUnknown, facts, step));
         }
         Some(Err(_)) | None => {}
     }
@@ -188,11 +193,8 @@ fn render_list(
             match digest {
                 Ok(digest) => entry["tokenSha256"] = digest.as_str().into(),
                 Err(why) => {
-                    let message = format!(
-                        "Application {name} is refused, because Secret {secret} {why}: put a token of its own into the key \
-                         `{FILE_TOKEN}`, such as the output of `openssl rand -hex 32`."
-                    );
-                    decision.report(FindingKind::Degraded, "ApplicationTokenMissing", message);
+                    let facts = format!("Application {name} is refused, because Secret {secret} {why}.");
+                    decision.report(describe_refused_token(&facts, FILE_TOKEN));
                     continue;
                 }
             }
@@ -219,11 +221,10 @@ fn render_list(
                 format!("has the token of application {owner}")
             }
         };
-        let message = format!(
-            "The next token of application {name} is refused, because the key `{FILE_NEXT_TOKEN}` of Secret {secret} {why}: put a new \
-             token there, such as the output of `openssl rand -hex 32`."
+        let facts = format!(
+            "The next token of application {name} is refused, because the key `{FILE_NEXT_TOKEN}` of Secret {secret} {why}."
         );
-        decision.report(FindingKind::Degraded, "ApplicationTokenMissing", message);
+        decision.report(describe_refused_token(&facts, FILE_NEXT_TOKEN));
     }
     let entries: Vec<Value> = entries.into_iter().map(|(_, entry)| entry).collect();
     let peer = format!("{}-{{ordinal}}", names::pool(&network.name, pool));
@@ -235,6 +236,16 @@ fn render_list(
     });
     // JSON is YAML, and leaves no doubt about labels such as `no` or `1.0`.
     serde_json::to_string_pretty(&file).expect("the list is JSON") + "\n"
+}
+
+fn describe_refused_token(facts: &str, key: &str) -> Finding {
+    let step =
+        format!("Put a token of its own into the key `{key}`, such as the output of `openssl rand -hex 32`.");
+    Finding::degraded(Reason::ApplicationTokenMissing, facts, step)
+}
+
+fn describe_old_peer(facts: &str) -> Finding {
+    Finding::degraded(Reason::ApplicationsUnsupported, facts, "Set spec.image to a newer version.")
 }
 
 /// A peer of version 0.2 refuses all applications if one has two tokens. So a next token is listed only once the pool is known to be newer,
@@ -249,12 +260,12 @@ fn may_list_next_token(
     let peers: Vec<_> = members.all.iter().filter(|it| it.pool == pool).collect();
     if let Some(old) = peers.iter().find(|it| it.report().is_some_and(|report| !report.accepts_two_tokens()))
     {
-        let message = format!(
+        let facts = format!(
             "The key `{FILE_NEXT_TOKEN}` of a token Secret has no effect, because the version of peer {} accepts only one token for \
-             each application: set spec.image to a newer version.",
+             each application.",
             old.name
         );
-        decision.report(FindingKind::Degraded, "ApplicationsUnsupported", message);
+        decision.report(describe_old_peer(&facts));
         return false;
     }
     let is_listed = observed.applications.directories.get(pool).is_some_and(|it| it.list.contains(digest));
@@ -292,10 +303,7 @@ fn report_old_peers(network: &Validated, members: &Members<'_>, decision: &mut D
         members.wanted().filter(|it| !it.is_outdated && applications::has_any(&network.spec, it.pool));
     let mut old = serving.filter(|it| it.report().is_some_and(ObservedPeer::has_earlier_store));
     if let Some(member) = old.next() {
-        let message = format!(
-            "Peer {} is of version 0.1, which has no port for applications: set spec.image to a newer version.",
-            member.name
-        );
-        decision.report(FindingKind::Degraded, "ApplicationsUnsupported", message);
+        let facts = format!("Peer {} is of version 0.1, which has no port for applications.", member.name);
+        decision.report(describe_old_peer(&facts));
     }
 }

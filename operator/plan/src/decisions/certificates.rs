@@ -7,20 +7,27 @@
 use std::time::Duration;
 
 use sorcha_crds::{Delivery, Problem};
+use sorcha_problems::Command;
 
 use crate::decisions::Decision;
 use crate::model::delivery;
-use crate::model::finding::FindingKind;
+use crate::model::finding::{Finding, NextStep};
 use crate::model::network::{Validated, pool_path};
 use crate::model::observed::{ObservedCertificate, ObservedNetwork, RootSecret};
+use crate::model::reason::Reason;
 use crate::model::step::{AuthorityPlan, CertificatePlan};
 use crate::{denied, names};
 
 /// A certificate is renewed once less than a third of its life is left: the last 10 of 30 days (docs/operating/certificates.md).
 const RENEWED_AT_SHARE: i64 = 3;
 
-/// The condition's reason while the issuer in `spec.tls.issuer` has not signed a root certificate yet.
-pub(crate) const AUTHORITY_AWAITED: &str = "AuthorityAwaited";
+/// The next step while the issuer in `spec.tls.issuer` has not signed a root certificate.
+pub(super) fn inspect_issuer() -> NextStep {
+    NextStep::run(
+        "Check the issuer, and the state of the request",
+        Command::kubectl(["describe", "certificaterequests"]),
+    )
+}
 
 /// Maximum bytes of certificates in a Secret: Kubernetes' `MaxSecretSize` minus 64 KiB for the roots.
 const SECRET_BYTES_MAX: usize = (1024 - 64) * 1024;
@@ -68,19 +75,31 @@ pub(crate) fn decide(
                 Delivery::Secret => format!("the Secrets {}-*-tls", network.name),
                 Delivery::Enrol => format!("the ConfigMap {trust_bundle}"),
             };
-            let message = format!(
-                "Secret {secret} with the certificate authority is missing, though its certificates are in use: restore it \
-                 from a backup, or delete {replaced} to create a new authority, which closes all links once."
+            let facts = format!(
+                "Secret {secret} with the certificate authority is missing, though its certificates are in use."
             );
-            Some(("AuthorityMissing", message))
+            let words = "Restore the Secret from a backup. If it is lost, see how the network can recover";
+            let step = NextStep::run(words, Command::plugin(["recover"]));
+            let last_resort = format!(
+                "You can also delete {replaced} to create a new authority, which closes all links once."
+            );
+            Some(
+                Finding::of_certificates(Reason::AuthorityMissing, facts, step).with_last_resort(last_resort),
+            )
         }
         RootSecret::Unusable(why) => {
-            let remedy = "Restore it from a backup; until then no certificate is issued or renewed.";
-            Some(("AuthorityBroken", format!("Secret {secret} cannot sign: {why} {remedy}")))
+            let step = "Restore it from a backup; until then no certificate is issued or renewed.";
+            Some(Finding::of_certificates(
+                Reason::AuthorityBroken,
+                format!("Secret {secret} cannot sign: {why}"),
+                step,
+            ))
         }
         RootSecret::Absent if !observed.pending_root.is_empty() => {
-            let message = "The certificate authority waits for the issuer that spec.tls.issuer names";
-            Some((AUTHORITY_AWAITED, format!("{message}: {}", observed.pending_root)))
+            let why = &observed.pending_root;
+            let facts =
+                format!("The certificate authority waits for the issuer that spec.tls.issuer names: {why}");
+            Some(Finding::of_certificates(Reason::AuthorityAwaited, facts, inspect_issuer()))
         }
         RootSecret::Absent | RootSecret::Usable(_) => None,
     };
@@ -98,13 +117,12 @@ pub(crate) fn decide(
         rotation: None,
     };
     let mut decision = Decision::default();
-    if let Some((reason, message)) = problem {
-        decision.report(FindingKind::CertificatesReady, reason, message);
-    }
+    decision.findings.extend(problem);
     if delivery == Delivery::Enrol && observed.enrolment_server.is_empty() {
-        let message = "Peers cannot get certificates: the enrolment of this operator is turned off. Turn it on (enrolment.enabled of the \
-                    chart; --enrolment-address and --enrolment-server), or set spec.tls.delivery to secret.";
-        decision.report(FindingKind::CertificatesReady, "EnrolmentOff", message);
+        let facts = "Peers cannot get certificates: the enrolment of this operator is turned off.";
+        let step = "Turn it on (enrolment.enabled of the chart; --enrolment-address and --enrolment-server), or set \
+                    spec.tls.delivery to secret.";
+        decision.report(Finding::of_certificates(Reason::EnrolmentOff, facts, step));
     }
     let renewals = known.values().map(|it| renewal_unix_ms(it).saturating_sub(observed.now_unix_ms));
     let next = renewals.filter(|ms| *ms > 0).min().and_then(|ms| u64::try_from(ms).ok());

@@ -7,10 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decisions::Decision;
-use crate::model::finding::FindingKind;
+use crate::model::finding::Finding;
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::{ObservedClaim, ObservedNetwork};
+use crate::model::reason::Reason;
 use crate::model::step::Step;
 use crate::names;
 use crate::wording::{count_peers, first_and_count};
@@ -75,7 +76,7 @@ pub(crate) fn decide(
             stopped.insert(pool.clone(), count);
         }
         if !no_peer_stays && !left.is_empty() {
-            decision.report(FindingKind::Degraded, "PeersLeftBehind", left_behind(network, pool, &left));
+            decision.report(left_behind(network, pool, &left));
         }
     }
     let abandoned =
@@ -83,7 +84,7 @@ pub(crate) fn decide(
     let pools: BTreeSet<&str> = abandoned.map(|claim| claim.pool.as_str()).collect();
     for pool in pools {
         let left: Vec<&ObservedClaim> = left.iter().copied().filter(|claim| claim.pool == pool).collect();
-        decision.report(FindingKind::Degraded, "PeersLeftBehind", left_behind(network, pool, &left));
+        decision.report(left_behind(network, pool, &left));
     }
     (stopped, decision)
 }
@@ -118,8 +119,8 @@ pub(crate) fn keeps_config_map(network: &Validated, observed: &ObservedNetwork, 
     observed.claims.iter().filter(of_name).any(|claim| is_abandoned(network, observed, claim))
 }
 
-/// The message that explains how to recover or discard the transactions on these volumes.
-fn left_behind(network: &Validated, pool: &str, left: &[&ObservedClaim]) -> String {
+/// Explains how to recover or discard the transactions on these volumes.
+fn left_behind(network: &Validated, pool: &str, left: &[&ObservedClaim]) -> Finding {
     let count = left.last().map_or(0, |last| last.ordinal + 1);
     let claims: Vec<&str> = left.iter().map(|claim| claim.name.as_str()).collect();
     let bring_back = match network.pool(pool) {
@@ -127,11 +128,14 @@ fn left_behind(network: &Validated, pool: &str, left: &[&ObservedClaim]) -> Stri
         Some(_) => format!("set replicas of pool {pool} to {count}"),
         None => format!("put pool {pool} back with replicas: {count}"),
     };
-    format!(
+    let facts = format!(
         "{} of pool {pool} stopped before handing over the transactions that only they hold, and the manifest no longer asks for them: \
-         volume claim {}. To recover the transactions, {bring_back}, and scale down again once all peers are ready. To give them up, delete \
-         the volume claims.",
+         volume claim {}.",
         count_peers(left.len()),
         first_and_count(&claims)
-    )
+    );
+    let step =
+        format!("To recover the transactions, {bring_back}, and scale down again once all peers are ready.");
+    Finding::degraded(Reason::PeersLeftBehind, facts, step)
+        .with_last_resort("To give them up, delete the volume claims.")
 }

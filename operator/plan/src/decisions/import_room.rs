@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 use sorcha_text::format_size;
 
 use crate::kubernetes::{pod_template, rendered};
-use crate::model::finding::{Finding, FindingKind};
+use crate::model::finding::Finding;
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, ObservedPeer};
+use crate::model::reason::Reason;
 use crate::names;
 use crate::wording::first_and_count;
 
@@ -40,14 +41,15 @@ pub(crate) fn decide(
         } else {
             format!("storage.size of pool {}", fullest.pool)
         };
-        let message = format!(
+        let facts = format!(
             "The rollout does not replace peer {}: the new image imports the store at its first start, and the volume of {} needs {} \
-             more free space for that. Raise {field} by at least that much, and the rollout continues.",
+             more free space for that.",
             first_and_count(&peers),
             fullest.name,
             format_size(*missing)
         );
-        Finding::new(FindingKind::Degraded, "NoRoomForImport", message)
+        let step = format!("Raise {field} by at least that much, and the rollout continues.");
+Finding::degraded(Reason::NoRoomForImport, facts, step)
     });
     (peers.into_iter().map(str::to_owned).collect(), finding)
 }

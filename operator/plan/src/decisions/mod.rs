@@ -8,6 +8,7 @@ pub(crate) mod certificates;
 pub(crate) mod handover;
 pub(crate) mod import_room;
 pub(crate) mod prune;
+pub(crate) mod ready_labels;
 pub(crate) mod refresh;
 pub(crate) mod rollout;
 pub(crate) mod rotation;
@@ -16,7 +17,7 @@ pub(crate) mod volumes;
 
 use std::time::Duration;
 
-use crate::model::finding::{Finding, FindingKind};
+use crate::model::finding::Finding;
 use crate::model::step::Step;
 
 /// The result of one decision: steps to execute, and findings to show in the conditions of the network's status.
@@ -29,7 +30,7 @@ pub(crate) struct Decision {
 }
 
 impl Decision {
-    fn report(&mut self, kind: FindingKind, reason: &'static str, message: impl Into<String>) {
-        self.findings.push(Finding::new(kind, reason, message));
+    fn report(&mut self, finding: Finding) {
+        self.findings.push(finding);
     }
 }

@@ -10,10 +10,12 @@ use sorcha_crds::Delivery;
 
 use crate::decisions::Decision;
 use crate::model::delivery;
-use crate::model::finding::FindingKind;
+use crate::model::finding::Finding;
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
+use crate::model::peer_state::PeerState;
+use crate::model::reason::Reason;
 use crate::model::step::Step;
 use crate::wording::{count_peers, without_full_stop};
 use crate::{denied, sha256};
@@ -36,8 +38,7 @@ pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &
     for member in &members.all {
         let Some(report) = member.report() else { continue };
         let fault = report.reload_fault.as_deref().map(without_full_stop);
-        // Matches the message of `sorcha-peer` for a failed renewal.
-        let renewal_fault = fault.filter(|fault| fault.contains("is not renewed"));
+        let renewal_fault = fault.filter(|_| report.is_renewal_failing);
         not_renewed.extend(renewal_fault.map(|fault| format!("{}: {fault}", member.name)));
         let stored = observed.authority.certificates.get(&member.name).filter(|it| it.is_usable);
         // Certificate times have a precision of one second.
@@ -60,16 +61,19 @@ pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &
     }
     if let Some(first) = not_renewed.first().filter(|_| delivery::of(network, observed) == Delivery::Enrol) {
         let peers = count_peers(not_renewed.len());
-        let message =
+        let facts =
             format!("The certificate is not renewed at {peers}, and stays in use until it expires: {first}.");
-        decision.report(FindingKind::CertificatesReady, "NotRenewed", message);
+        let step = "Check that the peers reach port 7460 of the operator, and read the operator's log.";
+        decision.report(Finding::of_certificates(Reason::NotRenewed, facts, step));
     }
     if let Some(first) = refused.first() {
         let peers = count_peers(refused.len());
-        let message = format!(
+        let facts = format!(
             "An outdated certificate or trust bundle stays in use at {peers} until it expires: {first}."
         );
-        decision.report(FindingKind::CertificatesReady, "ReloadRefused", message);
+        let step =
+            "Check the roots in spec.partners and spec.tls.federated, and the clock of the peer's node.";
+        decision.report(Finding::of_certificates(Reason::ReloadRefused, facts, step));
     }
     decision.requeue_after = (!decision.steps.is_empty()).then_some(REQUEUE_AFTER);
     decision
@@ -85,7 +89,7 @@ pub(crate) fn resume(members: &Members<'_>, rollout: &[Step]) -> Vec<Step> {
     let replaced: BTreeSet<&str> = replaced.collect();
     let is_draining = |member: &&Member<'_>| {
         member.pod.is_some_and(|pod| pod.drain.is_some())
-            || member.report().is_some_and(|report| report.state == "draining")
+            || member.report().is_some_and(|report| report.state == PeerState::Draining)
     };
     let draining = members.wanted().filter(is_draining);
     draining

@@ -7,11 +7,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use sorcha_problems::Command;
+
 use crate::decisions::Decision;
-use crate::model::finding::FindingKind;
+use crate::model::finding::{Finding, FindingKind, NextStep};
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::{ObjectName, ObservedClaim, ObservedNetwork};
+use crate::model::reason::Reason;
 use crate::model::step::Step;
 use crate::names;
 use crate::wording::{count_peers, in_parentheses, without_full_stop};
@@ -60,18 +63,46 @@ pub(crate) fn decide(
         };
         replicas.insert(pool.clone(), size);
         if needed > 0 && no_peer_stays {
-            let message = format!(
-                "Pool {pool} is removed, but no peer stays to take over its transactions: raise spec.replicas or keep the \
-                 pool. To give up the data, delete the volume claims state-{}-{pool}-*.",
-                network.name
-            );
-            decision.report(FindingKind::Degraded, "NobodyStays", message);
+            let facts = format!("Pool {pool} is removed, but no peer stays to take over its transactions.");
+            let step = "Raise spec.replicas, or put the pool back.";
+            let last_resort =
+                format!("To give up the data, delete the volume claims state-{}-{pool}-*.", network.name);
+            decision
+                .report(Finding::degraded(Reason::NobodyStays, facts, step).with_last_resort(last_resort));
         }
     }
     if !no_peer_stays {
         drain(&mut decision, network, observed, members);
     }
+    decision.findings.extend(find_removed_owner(network, observed, members));
     (replicas, decision)
+}
+
+/// Warns if the manifest has removed all owners of a private register that a command has created. The status names no such register.
+fn find_removed_owner(
+    network: &Validated,
+    observed: &ObservedNetwork,
+    members: &Members<'_>,
+) -> Option<Finding> {
+    let is_removed = |peer: &String| {
+        // Only its volume claim tells the peer of a removed pool from a peer outside the cluster.
+        let mut claims = observed.claims.iter().filter(|claim| network.pool(&claim.pool).is_none());
+        network.is_scaled_away(peer)
+            || claims.any(|claim| names::peer(&network.name, &claim.pool, claim.ordinal) == *peer)
+    };
+    let (member, owner) = members.wanted().find_map(|member| {
+        let owners = member.report()?.absent_owners.iter().find(|owners| owners.iter().all(is_removed))?;
+        Some((&member.name, owners.first()?))
+    })?;
+    let facts = format!(
+        "A private register of {member} cannot be changed any more, because the manifest has removed its last owner, {owner}."
+    );
+    let words = format!(
+        "Put {owner} back, run `sorcha-peer register add NAME {member} --owner` in its pod, and scale down again. Find the register's name"
+    );
+    let list = ["exec", member, "-c", names::CONTAINER, "--", "sorcha-peer", "register", "list"];
+    let step = NextStep::run(words, Command::kubectl(list));
+    Some(Finding::new(FindingKind::Warning, Reason::OwnerRemoved, facts).with_step(step))
 }
 
 /// One more than the highest ordinal in a pool whose peer is leaving and may hold the only copy of a transaction.
@@ -104,7 +135,7 @@ fn drain(decision: &mut Decision, network: &Validated, observed: &ObservedNetwor
             "{message} Peer {name} needs a pod for that; if it cannot get one, deleting the volume claim state-{name} gives up its data."
         );
     }
-    decision.report(FindingKind::Progressing, "Draining", message);
+    decision.report(Finding::progressing(Reason::Draining, message));
     if let Some((first, why)) = stuck.first() {
         // Pods of a removed pool keep their template, which may be the reason why they do not start.
         let undo = match network.pool(first.pool) {
@@ -115,13 +146,15 @@ fn drain(decision: &mut Decision, network: &Validated, observed: &ObservedNetwor
                 members.set_size(first.pool)
             ),
         };
-        let message = format!(
-            "{} cannot leave yet, because no other peer holds all that they hold: {why}. Fix that, or {undo}. To give up a \
-             peer's unreplicated transactions, delete its volume claim, such as state-{}.",
-            count_peers(stuck.len()),
+        let peers = count_peers(stuck.len());
+        let facts =
+            format!("{peers} cannot leave yet, because no other peer holds all that they hold: {why}.");
+        let last_resort = format!(
+            "To give up a peer's unreplicated transactions, delete its volume claim, such as state-{}.",
             first.name
         );
-        decision.report(FindingKind::Degraded, "DrainStuck", message);
+        let finding = Finding::degraded(Reason::DrainStuck, facts, format!("Fix that, or {undo}."));
+        decision.report(finding.with_last_resort(last_resort));
     }
 }
 

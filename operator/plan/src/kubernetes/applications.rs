@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use sorcha_crds::Pool;
 
+use super::endpoints::keep_ready_peers;
 use super::{metadata, pool_metadata, without_empty};
 use crate::applications::{self, ApplicationRootSecret, FILE_ROOTS};
 use crate::model::network::Validated;
@@ -27,7 +28,7 @@ pub(super) fn of_pool(network: &Validated, observed: &ObservedNetwork, pool: &Po
     let name = names::application_service(&network.name, &pool.name);
     let metadata = pool_metadata(&name, network, observed, pool);
     let policy = network.spec.network_policy.enabled.then(|| policy(&metadata, network, observed, pool));
-    std::iter::once(service(metadata, network, pool)).chain(policy).collect()
+    std::iter::once(service(metadata, network, observed, pool)).chain(policy).collect()
 }
 
 /// The port in a Service. `appProtocol` keeps service meshes from taking it for plain HTTP.
@@ -42,14 +43,15 @@ pub(super) fn service_port() -> Value {
 }
 
 /// Leads to a ready peer of the pool. It has no session affinity: a client that reconnects must be able to get another peer.
-fn service(mut metadata: Value, network: &Validated, pool: &Pool) -> Value {
+fn service(mut metadata: Value, network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Value {
     let exposed = applications::exposure(&network.spec, &pool.name).cloned().unwrap_or_default();
     metadata["annotations"] = json!(exposed.annotations);
-    let spec = json!({
+    let mut spec = json!({
         "type": exposed.service_type,
         "selector": names::pool_selector(&network.name, &pool.name),
         "ports": [service_port()],
     });
+    keep_ready_peers(&mut spec, observed.pools.get(&pool.name));
     without_empty(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}))
 }
 

@@ -4,6 +4,7 @@
 
 use serde_json::{Value, json};
 use sorcha_crds::Restore;
+use sorcha_problems::Command;
 use sorcha_text::{format_time, parse_time};
 
 use super::pod_template::{self, SECRET_MODE, TLS_DIRECTORY};
@@ -11,6 +12,7 @@ use super::{metadata, without_empty};
 use crate::model::backup::{BackupLocation, CLAIM_DIRECTORY, WantedBackup};
 use crate::model::backup_source::{SourcePeer, SourceRecord};
 use crate::model::backup_state::BackupState;
+use crate::model::common_metadata::CommonMetadata;
 use crate::model::network::Validated;
 use crate::names::{self, ANNOTATION_BACKUP_SOURCE, ANNOTATION_ROOTS, LABEL_ENCRYPTED, PORT_PEER};
 use crate::sha256;
@@ -59,7 +61,7 @@ pub(crate) fn deployment(
             "securityContext": pod_template::pod_security(observed),
             "containers": [{
                 "name": "backup",
-                "image": peer_container["image"],
+                "image": choose_image(state, peer_container["image"].as_str()),
                 "imagePullPolicy": peer_container["imagePullPolicy"],
                 "args": args,
                 "env": variables,
@@ -87,7 +89,8 @@ pub(crate) fn deployment(
     } else {
         json!({"type": "Recreate"})
     };
-    json!({
+    let common = CommonMetadata::of(network);
+    common.add_to(json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": metadata,
@@ -97,9 +100,17 @@ pub(crate) fn deployment(
             "minReadySeconds": READY_SECONDS,
             "revisionHistoryLimit": 0,
             "selector": {"matchLabels": selector},
-            "template": template,
+            "template": common.add_to(template),
         },
-    })
+    }))
+}
+
+/// The writer gets a new image only once a peer is ready with it, so that a mistyped image does not end the backup.
+fn choose_image<'a>(state: &BackupState<'a>, planned: Option<&'a str>) -> Option<&'a str> {
+    let pods = state.observed.pools.values().flat_map(|pool| pool.pods.values());
+    let ready = state.pod.into_iter().chain(pods).filter(|pod| pod.is_ready);
+    let proven: Vec<&str> = ready.filter_map(|pod| pod.image.as_deref()).collect();
+    planned.filter(|image| proven.contains(image)).or(proven.first().copied()).or(planned)
 }
 
 fn volumes_and_mounts(network: &Validated, backup: &WantedBackup<'_>) -> (Vec<Value>, Vec<Value>) {
@@ -139,11 +150,11 @@ fn secret_options(prefix: &str, location: &BackupLocation<'_>) -> Vec<String> {
 }
 
 /// The command line that runs `sorcha-peer backup <command>` on the backup, in the writer's pod.
-pub(crate) fn exec_command(state: &BackupState<'_>, command: &str) -> String {
-    let (deployment, location) = (names::backup(&state.network.name), &state.wanted.location);
-    let start =
-        format!("kubectl exec deployment/{deployment} -- /sorcha-peer backup {command} {}", location.address);
-    [vec![start], secret_options("", location)].concat().join(" ")
+pub(crate) fn exec_command(state: &BackupState<'_>, command: &str) -> Command {
+    let deployment = format!("deployment/{}", names::backup(&state.network.name));
+    let location = &state.wanted.location;
+    let start = ["exec", &deployment, "--", "/sorcha-peer", "backup", command, &location.address];
+    Command::kubectl(start.map(str::to_owned).into_iter().chain(secret_options("", location)))
 }
 
 fn arguments(state: &BackupState<'_>, source: &SourcePeer<'_>) -> Vec<String> {

@@ -4,6 +4,7 @@
 mod applications;
 pub(crate) mod backup;
 pub(crate) mod config_map;
+mod endpoints;
 pub(crate) mod merge;
 mod network_policy;
 pub(crate) mod pod_template;
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use sorcha_crds::Pool;
 
+use crate::model::common_metadata::CommonMetadata;
 use crate::model::network::Validated;
 use crate::model::observed::{ObjectName, ObservedNetwork};
 use crate::names;
@@ -53,6 +55,7 @@ pub(crate) struct Sizes {
 
 impl Objects {
     pub(crate) fn build(network: &Validated, observed: &ObservedNetwork, sizes: &Sizes) -> Self {
+        let common = CommonMetadata::of(network);
         let shared = [
             Some(service_account(network, observed)),
             trust_bundle::build(network, observed),
@@ -72,10 +75,11 @@ impl Objects {
             referenced.extend(route::for_each_peer(network, observed, pool));
             referenced.extend(applications::of_pool(network, observed, pool));
             let stateful_set = stateful_set::build(network, observed, pool, &rendered, sizes);
-            PoolObjects { pool: pool.name.clone(), referenced, stateful_set }
+            let referenced = referenced.into_iter().map(|object| common.add_to(object)).collect();
+            PoolObjects { pool: pool.name.clone(), referenced, stateful_set: common.add_to(stateful_set) }
         };
         Self {
-            shared: shared.into_iter().flatten().collect(),
+            shared: shared.into_iter().flatten().map(|object| common.add_to(object)).collect(),
             pools: network.pools.iter().map(of_pool).collect(),
             skipped: observed.foreign.iter().map(|foreign| foreign.object.clone()).collect(),
         }
@@ -106,8 +110,13 @@ fn service_account(network: &Validated, observed: &ObservedNetwork) -> Value {
     })
 }
 
-/// Peers are evicted one at a time, and a failed peer does not block the eviction.
+/// Peers are evicted one at a time. A pod that is not ready may always be evicted, unless pods have applications: such a pod may be unready
+/// although its peer is healthy.
 fn disruption_budget(network: &Validated, observed: &ObservedNetwork) -> Value {
+    let mut templates = network.pools.iter().filter_map(|pool| pool.pod_template.as_ref());
+    let mut pods = observed.pools.values().flat_map(|pool| pool.pods.values());
+    let has_applications = templates.any(|template| merge::has_application(&template.0))
+        || pods.any(|pod| pod.application.is_some());
     json!({
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
@@ -115,7 +124,7 @@ fn disruption_budget(network: &Validated, observed: &ObservedNetwork) -> Value {
         "spec": {
             "maxUnavailable": 1,
             "selector": {"matchLabels": names::selector(&network.name)},
-            "unhealthyPodEvictionPolicy": "AlwaysAllow",
+            "unhealthyPodEvictionPolicy": if has_applications { "IfHealthyBudget" } else { "AlwaysAllow" },
         },
     })
 }

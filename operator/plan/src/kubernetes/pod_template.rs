@@ -8,6 +8,7 @@ use sorcha_crds::{Delivery, Pool, Quantities, Resources, Size, Spread, SpreadRul
 
 use super::{merge, trust_bundle, without_empty};
 use crate::applications;
+use crate::model::common_metadata::CommonMetadata;
 use crate::model::delivery;
 use crate::model::network::{Validated, grace_seconds};
 use crate::model::observed::ObservedNetwork;
@@ -79,6 +80,7 @@ pub(crate) fn build(
             "topologySpreadConstraints": spread(network, pool),
         },
     }));
+    let template = CommonMetadata::of(network).add_to(template);
     match &pool.pod_template {
         Some(additions) => merge::merge_pod_template(template, &additions.0),
         None => template,

@@ -16,6 +16,8 @@ use crate::{applications, sha256};
 /// Paths of the fields of the spec that the template or file of every pool depends on. A test checks that none is missing.
 const OF_SPEC: &[&str] = &[
     "/image",
+    "/commonLabels",
+    "/commonAnnotations",
     "/openRegisters",
     "/onlyListedRegisters",
     "/site",

@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 use sorcha_crds::{Expose, Pool, ServiceType};
 
+use super::endpoints::keep_ready_peers;
 use super::{applications, metadata, pool_metadata, without_empty};
 use crate::applications::has_any;
 use crate::model::exposure::named_address;
@@ -32,8 +33,9 @@ pub(super) fn shared(network: &Validated, observed: &ObservedNetwork) -> Value {
     let exposed = network.spec.expose.clone().filter(|it| !it.has_service_per_peer()).unwrap_or_default();
     let mut metadata = metadata(&network.name, network, observed);
     metadata["annotations"] = json!(exposed.annotations);
-    let spec =
+    let mut spec =
         exposed_spec(&exposed, &json!(names::selector(&network.name)), &ports(network, PORT_PEER, None));
+    keep_ready_peers(&mut spec, observed.pools.values());
     service(&metadata, &spec)
 }
 

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use sorcha_crds::Pool;
 
 use super::{Sizes, pool_metadata};
+use crate::model::common_metadata::CommonMetadata;
 use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, RenderedPool};
 use crate::names::{self, ANNOTATION_RENDERED, ANNOTATION_STOPPED};
@@ -47,15 +48,16 @@ pub(crate) fn immutable(network: &Validated, pool: &Pool) -> Value {
     if let Some(class) = &pool.storage.class_name {
         claim["storageClassName"] = class.as_str().into();
     }
+    let template = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "state", "labels": labels},
+        "spec": claim,
+    });
     json!({
         "selector": {"matchLabels": labels},
         "serviceName": names::pool(&network.name, &pool.name),
         "podManagementPolicy": "Parallel",
-        "volumeClaimTemplates": [{
-            "apiVersion": "v1",
-            "kind": "PersistentVolumeClaim",
-            "metadata": {"name": "state", "labels": labels},
-            "spec": claim,
-        }],
+        "volumeClaimTemplates": [CommonMetadata::of(network).add_to(template)],
     })
 }

@@ -23,6 +23,8 @@ pub struct WriterReport {
     pub completed_unix_ms: Option<i64>,
     /// Why the last run failed.
     pub fault: Option<String>,
+    /// That fault is only the wait of a restore for roots.
+    pub awaits_roots: bool,
     /// Why the backup is not whole.
     pub problems: Vec<BackupFinding>,
     /// What deserves attention although the backup is whole.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::model::network::Validated;
 use crate::model::observed::{ObservedClaim, ObservedNetwork, ObservedPeer, ObservedPod};
+use crate::model::peer_state::PeerState;
 use crate::model::step::PeerAddress;
 use crate::names;
 use crate::wording::without_full_stop;
@@ -79,7 +80,7 @@ fn set_size(observed: &ObservedNetwork, pool: &str) -> u32 {
 /// Whether the peer in a pod answers, and accepts transactions.
 fn accepts(pod: &ObservedPod) -> bool {
     let report = pod.peer.as_ref().and_then(|answer| answer.as_ref().ok());
-    !pod.is_terminating && report.is_some_and(|report| report.state != "draining")
+    !pod.is_terminating && report.is_some_and(|report| report.state != PeerState::Draining)
 }
 
 impl<'a> Members<'a> {
@@ -206,8 +207,8 @@ impl<'a> Members<'a> {
             report.peers_linked as usize >= others
         } else {
             // A peer is degraded while one of its neighbours is down. That must not keep a rollout from replacing the neighbour.
-            let is_excused = report.state == "degraded" && self.has_silent_peer;
-            (report.state == "online" || is_excused) && report.peers_known as usize >= others
+            let is_excused = report.state == PeerState::Degraded && self.has_silent_peer;
+            (report.state == PeerState::Online || is_excused) && report.peers_known as usize >= others
         };
         (!linked).then(|| format!("is linked to {} of {others} others", report.peers_linked))
     }
@@ -234,10 +235,15 @@ impl<'a> Member<'a> {
         self.pod.and_then(|pod| pod.peer.as_ref()).and_then(|answer| answer.as_ref().ok())
     }
 
+    /// Whether the peer is ready, and the application in its pod is not.
+    pub(crate) fn has_unready_application(&self) -> bool {
+        self.pod.is_some_and(|pod| pod.unready_application().is_some())
+    }
+
     /// Whether the peer has finished a drain and has not restarted since. A restart ends the drain.
     pub(crate) fn is_drained(&self) -> bool {
         let has_finished = self.pod.and_then(|pod| pod.drain.as_ref()).is_some_and(|drain| drain.is_drained);
-        has_finished && self.report().is_none_or(|report| report.state == "draining")
+        has_finished && self.report().is_none_or(|report| report.state == PeerState::Draining)
     }
 
     /// Whether removing the peer loses no transaction: it has handed over, never held any, or the user has deleted its volume claim.

@@ -18,6 +18,7 @@ use crate::model::backup::{ObservedBackup, WriterReport};
 use crate::model::exposure::{ObservedExposure, RouteSupport};
 use crate::model::network::Validated;
 pub use crate::model::partners::{FailedDial, ObservedPartner, OwnPeers};
+pub use crate::model::peer_state::{Duplicate, PeerState};
 use crate::model::problems::PeerProblems;
 use crate::model::registers::RegistersState;
 
@@ -120,6 +121,8 @@ pub struct ObservedPool {
     pub uid: Option<String>,
     /// `metadata.resourceVersion` of the StatefulSet.
     pub version: String,
+    /// When the StatefulSet was created.
+    pub created_unix_ms: i64,
     /// `spec.replicas`.
     pub replicas: u32,
     /// [`crate::names::ANNOTATION_STOPPED`]: peers below this ordinal may have stopped without handing over their transactions.
@@ -186,8 +189,12 @@ pub struct ObservedPod {
     pub revision: Option<String>,
     /// [`crate::names::ANNOTATION_APPLICATIONS`].
     pub applications_digest: Option<String>,
-    /// Condition Ready.
+    /// The peer is ready. Its pod may still be unready, because of an application.
     pub is_ready: bool,
+    /// It has [`crate::names::LABEL_PEER_READY`].
+    pub has_ready_label: bool,
+    /// The containers that run beside the peer; `None` if the peer is alone in its pod.
+    pub application: Option<ObservedApplication>,
     /// Last transition of the condition Ready; none before the pod is scheduled.
     pub ready_changed_unix_ms: Option<i64>,
     /// The peer's container runs, or has run, in this pod.
@@ -201,8 +208,10 @@ pub struct ObservedPod {
     pub image: Option<String>,
     /// Its IP address; none before it has one.
     pub address: Option<IpAddr>,
-    /// Why it does not start, from its container statuses and conditions.
+    /// Why the peer does not start, from the pod's container statuses and conditions.
     pub trouble: Option<FailureReason>,
+    /// The container that has this trouble, or else the container of the application that is not ready.
+    pub culprit: Option<FaultyContainer>,
     /// The peer's own report, or why it did not answer; none if it was not called.
     pub peer: Option<Result<ObservedPeer, String>>,
     /// Progress of its drain; none if the operator has not requested one.
@@ -211,7 +220,32 @@ pub struct ObservedPod {
     pub disk_space: Option<ObservedDiskSpace>,
 }
 
+/// The containers that run beside a peer in its pod.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ObservedApplication {
+    pub is_ready: bool,
+    /// One of them has been restarted in this pod.
+    pub has_restarted: bool,
+    /// Why one of them does not run.
+    pub trouble: Option<FailureReason>,
+}
+
+/// A container that fails, or is not ready.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FaultyContainer {
+    pub name: String,
+    /// It was last killed for lack of memory.
+    pub is_out_of_memory: bool,
+}
+
 impl ObservedPod {
+    /// The application, if it alone keeps the pod from being ready.
+    pub fn unready_application(&self) -> Option<&ObservedApplication> {
+        self.application
+            .as_ref()
+            .filter(|application| !application.is_ready && self.is_ready && !self.is_terminating)
+    }
+
     /// Whether the operator asks its peer for a report.
     pub fn can_be_called(&self) -> bool {
         self.address.is_some() && self.has_started && !self.is_terminating
@@ -237,8 +271,7 @@ pub struct FailureReason {
 pub struct ObservedPeer {
     /// Program and version.
     pub software: String,
-    /// `online`, `degraded`, `offline`, `draining`.
-    pub state: String,
+    pub state: PeerState,
     /// Number of peers that it knows.
     pub peers_known: u32,
     /// Number of peers that it is linked to.
@@ -265,16 +298,20 @@ pub struct ObservedPeer {
     pub link_roots: Vec<String>,
     /// Why its last reload was refused.
     pub reload_fault: Option<String>,
+    /// That fault is a failed renewal of its certificate.
+    pub is_renewal_failing: bool,
     /// It is a member of a private register (transactions that only listed peers get) that the operator has declared.
     pub has_operator_registers: bool,
     /// Digest of its other private registers, which partners or peers have founded, hex; empty for versions before 0.3.
     pub foreign_registers_digest: String,
+    /// For each of its private registers that has no owner online, the names of all owners; empty for versions before 0.4.
+    pub absent_owners: Vec<Vec<String>>,
     /// The peers of its own trust domain; none for versions that do not know partners.
     pub own_peers: Option<OwnPeers>,
     /// The other trust domains whose roots it trusts.
     pub partners: Vec<ObservedPartner>,
     /// Why it thinks that another process runs under its identity.
-    pub duplicate: Option<String>,
+    pub duplicate: Option<Duplicate>,
     /// Its bootstrap addresses whose last dial failed.
     pub failed_dials: Vec<FailedDial>,
     /// What the writer of a backup has last reported to it.
@@ -342,6 +379,10 @@ pub struct ObservedClaim {
     pub requested: String,
     /// `status.capacity.storage`; none until it is bound.
     pub capacity: Option<String>,
+    /// `spec.storageClassName`.
+    pub class: Option<String>,
+    /// It names a volume or a data source, so it may stand for data although it is not bound.
+    pub has_source: bool,
     /// The claim is being deleted: the user has chosen to discard its data.
     pub is_terminating: bool,
     /// [`crate::names::ANNOTATION_HANDED_OVER`]: other peers hold all transactions on it.
@@ -359,6 +400,11 @@ pub struct ObservedClaim {
 }
 
 impl ObservedClaim {
+    /// The name of its peer.
+    pub(crate) fn peer(&self) -> &str {
+        self.name.strip_prefix("state-").unwrap_or(&self.name)
+    }
+
     /// Whether it may hold transactions that no other peer holds.
     pub(crate) fn may_hold_unique_data(&self) -> bool {
         self.capacity.is_some() && !self.is_terminating && !self.is_handed_over
@@ -422,6 +468,8 @@ pub struct SigningRoot {
     pub change: RootChange,
     /// The last [`crate::names::ANNOTATION_ROTATE`] that led to a rotation.
     pub answered_request: String,
+    /// The entries of [`crate::names::ANNOTATION_ROTATE_WITHOUT`] that the latest rotation ignores, separated by commas.
+    pub stale_skips: String,
 }
 
 impl SigningRoot {
@@ -483,7 +531,27 @@ pub struct ForeignObject {
     /// Kind and name.
     pub object: ObjectName,
     /// Its owner, by owner references and labels.
-    pub owner: String,
+    pub owner: ForeignOwner,
+}
+
+/// The owner of an object that the network does not own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ForeignOwner {
+    /// A deleted network of this name. Kubernetes deletes its objects by itself.
+    EarlierNetwork(String),
+    /// The kind and name of another object, or the name of a program.
+    Other(String),
+}
+
+impl std::fmt::Display for ForeignOwner {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::EarlierNetwork(name) => {
+                write!(out, "an earlier {} {name}, whose objects are still being deleted", sorcha_crds::KIND)
+            }
+            Self::Other(owner) => out.write_str(owner),
+        }
+    }
 }
 
 /// An object that the API server refused.

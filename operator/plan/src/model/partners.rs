@@ -41,6 +41,8 @@ pub struct ObservedPartner {
 pub struct FailedDial {
     /// `host:port`.
     pub address: String,
-    /// The peer's message.
+    /// The error of the first transport that was tried.
     pub error: String,
+    /// The identity in the certificate at that address, if its certificate authority is unknown.
+    pub untrusted_uri: Option<String>,
 }

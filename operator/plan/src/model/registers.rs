@@ -7,7 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sorcha_crds::RegisterStatus;
+use sorcha_problems::Command;
 use sorcha_registers::{SignedDeclaration, TransactionNumber};
+
+use crate::model::finding::{Finding, NextStep};
+use crate::model::reason::Reason;
 
 /// Problems that one message spells out.
 const PROBLEMS_SHOWN_MAX: usize = 8;
@@ -69,7 +73,7 @@ pub struct VerifiedDeclaration {
 pub struct RegistersState {
     /// The registers of the manifest, in its order.
     pub registers: Vec<RegisterStatus>,
-    /// What is missing or risky, each with a sentence.
+    /// What is missing or risky, each with its facts as a sentence.
     pub problems: Vec<(RegisterProblem, String)>,
     /// A declaration is still signed under an earlier root certificate, so the rotation must not retire that root yet.
     pub awaits_signature: bool,
@@ -82,6 +86,8 @@ pub enum RegisterProblem {
     Refused,
     /// A peer holds a register of this name that this operator has not declared.
     Conflict,
+    /// A peer holds a declaration under a certificate authority that the operator does not know.
+    UnknownAuthority,
     /// A member's version has no private registers.
     PeersTooOld,
     /// A declaration has not reached the members yet.
@@ -92,6 +98,45 @@ pub enum RegisterProblem {
     SingleHolder,
     /// A removed writer is cut off, and a member has not reported what it holds of it. Only a warning.
     RemovalWaiting,
+}
+
+impl RegisterProblem {
+    fn reason(self) -> &'static Reason {
+        match self {
+            Self::Refused => &Reason::DeclarationRefused,
+            Self::Conflict | Self::UnknownAuthority => &Reason::RegisterConflict,
+            Self::PeersTooOld => &Reason::PeersTooOld,
+            Self::Pending => &Reason::DeclarationPending,
+            Self::PatternWithoutMatch => &Reason::PatternWithoutMatch,
+            Self::SingleHolder => &Reason::SingleHolder,
+            Self::RemovalWaiting => &Reason::RemovalWaiting,
+        }
+    }
+
+    /// Adds the next step to the facts of such a problem.
+    pub(crate) fn to_finding(self, facts: &str) -> Finding {
+        let advise = |step: &str| Finding::degraded(self.reason().clone(), facts, step);
+        match self {
+            Self::Refused => {
+                advise("Correct the register in spec.registers, or read the log of the peer that refuses it.")
+            }
+            Self::Conflict => advise("Remove the peer from that register, or choose another name."),
+            Self::UnknownAuthority => {
+                let step = NextStep::run(
+                    "If it is the network's former authority, name its root",
+                    Command::plugin(["recover"]),
+                );
+                Finding::degraded(self.reason().clone(), facts, step)
+                    .with_last_resort("Otherwise declare a register of another name.")
+            }
+            Self::PeersTooOld => advise("Set a newer spec.image."),
+            Self::Pending => advise("If this lasts, check that the members run."),
+            Self::PatternWithoutMatch => advise("Correct that entry of members, or start that peer."),
+            Self::SingleHolder => advise("Add a member."),
+            Self::RemovalWaiting => advise("Run each such member with version 0.3.0 or later.")
+                .with_last_resort("To give these transactions up, take it out of members."),
+        }
+    }
 }
 
 impl RegistersState {
@@ -117,16 +162,7 @@ impl RegistersState {
 
     /// The reason of the condition `RegistersDeclared`.
     pub fn reason(&self) -> &'static str {
-        match self.problem() {
-            None => "AllDeclared",
-            Some(RegisterProblem::Refused) => "DeclarationRefused",
-            Some(RegisterProblem::Conflict) => "RegisterConflict",
-            Some(RegisterProblem::PeersTooOld) => "PeersTooOld",
-            Some(RegisterProblem::Pending) => "DeclarationPending",
-            Some(RegisterProblem::PatternWithoutMatch) => "PatternWithoutMatch",
-            Some(RegisterProblem::SingleHolder) => "SingleHolder",
-            Some(RegisterProblem::RemovalWaiting) => "RemovalWaiting",
-        }
+        self.problem().map_or("AllDeclared", |problem| problem.reason().as_str())
     }
 
     /// The message of that condition.
@@ -134,7 +170,8 @@ impl RegistersState {
         let mut problems: Vec<_> = self.problems.iter().collect();
         problems.sort();
         problems.dedup();
-        let shown: Vec<&str> = problems.iter().take(PROBLEMS_SHOWN_MAX).map(|it| it.1.as_str()).collect();
+        let shown = problems.iter().take(PROBLEMS_SHOWN_MAX);
+        let shown: Vec<String> = shown.map(|(problem, facts)| problem.to_finding(facts).message()).collect();
         match problems.len() - shown.len() {
             0 if shown.is_empty() => "Every register is declared as the manifest asks.".to_owned(),
             0 => shown.join(" "),

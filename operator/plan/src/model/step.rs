@@ -39,6 +39,8 @@ pub enum Step {
     },
     /// Before the objects: look for a volume claim that was not observed, and stop the reconcile if it exists.
     ConfirmGone { claim: String },
+    /// Before the objects: set or remove [`crate::names::LABEL_PEER_READY`]. If this fails, the reconcile goes on.
+    LabelPod { pod: String, is_peer_ready: bool },
     /// Record on a volume claim that no peer has used it ([`crate::names::ANNOTATION_UNUSED`]).
     MarkUnused {
         claim: String,
@@ -103,6 +105,7 @@ impl Step {
                 | Self::MarkClaim { .. }
                 | Self::ConfirmUnused { .. }
                 | Self::ConfirmGone { .. }
+                | Self::LabelPod { .. }
         )
     }
 }
@@ -149,6 +152,8 @@ pub enum RotationStep {
         /// The value of [`crate::names::ANNOTATION_ROTATE`] to record as answered. If the rotation is due by age, the value recorded
         /// before, which may be empty.
         request: String,
+        /// To record as [`crate::observed::SigningRoot::stale_skips`].
+        stale_skips: String,
     },
     /// Sign with the next root. The previous one stays trusted.
     Switch,

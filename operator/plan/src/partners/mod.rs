@@ -18,8 +18,8 @@ use crate::model::network::Validated;
 pub const ADDRESSES_SHOWN: usize = 3;
 
 /// The command that prints a network's entry for its partners in a cluster.
-pub(crate) fn show_command(network: &Validated) -> String {
-    format!("kubectl sorcha partner show {}", network.name)
+pub(crate) fn show_command(network: &Validated, namespace: &str) -> String {
+    format!("kubectl sorcha -n {namespace} partner show {}", network.name)
 }
 
 /// Content of the file: a line for each partner that may link, with its addresses.

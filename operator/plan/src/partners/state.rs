@@ -3,10 +3,10 @@
 use k8s_openapi::jiff::Timestamp;
 use sorcha_crds::{Partner, PartnerStatus};
 
-use crate::model::finding::{Finding, FindingKind};
+use crate::model::finding::Finding;
 use crate::model::network::Validated;
 use crate::model::observed::{FailedDial, ObservedPartner, ObservedPeer};
-use crate::wording::without_full_stop;
+use crate::model::reason::Reason;
 
 /// `status.partners` and the condition `PartnersLinked`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -79,14 +79,8 @@ pub fn assess(
             behind: lags.min().and_then(|lag| i64::try_from(lag).ok()),
         });
         let problem = describe_problem(show_command, partner, state, &views);
-        // Without views, the partner's roots are still on their way to the peers.
-        if let Some(message) = problem.as_deref().filter(|_| !views.is_empty()) {
-            faults.push(
-                Finding::new(FindingKind::Degraded, "PartnersApart", message)
-                    .with_subject(&partner.trust_domain),
-            );
-        }
-        problems.extend(problem);
+        problems.extend(problem.as_ref().map(Finding::message));
+        faults.extend(problem.filter(|finding| finding.to_problem().is_some()));
     }
     let (are_linked, reason, message) = if network.active_partners().next().is_none() {
         (None, "", String::new())
@@ -135,36 +129,41 @@ fn describe_problem(
     partner: &Partner,
     state: LinkState,
     views: &[(&ObservedPeer, &ObservedPartner)],
-) -> Option<String> {
+) -> Option<Finding> {
     let domain = &partner.trust_domain;
     let exchange = format!("`{show_command}`");
     let failed_dial = views.iter().filter_map(|(_, view)| view.failed_dial.as_ref()).min();
-    Some(match (state, failed_dial) {
-        (LinkState::RootNotTrusted, _) => format!(
-            "Partner {domain} does not trust this network's root, and quarantines its new transactions: ask the partner to add the output of {exchange}."
+    let (facts, step) = match (state, failed_dial) {
+        (LinkState::RootNotTrusted, _) => (
+            "does not trust this network's root, and quarantines its new transactions".to_owned(),
+            format!("Ask the partner to add the output of {exchange}."),
         ),
         (LinkState::NotLinked, _) if views.is_empty() => {
-            format!(
+            let facts = format!(
                 "Partner {domain} is not linked: its roots have not reached the peers yet, which takes up to two minutes."
-            )
+            );
+            return Some(Finding::progressing(Reason::PartnersApart, facts));
         }
-        (LinkState::NotLinked, Some(dial)) => format!(
-            "Partner {domain} is not linked: {}. Check that it runs, and that each side has added what {exchange} prints at the other.",
-            describe_dial(dial)
+        (LinkState::NotLinked, Some(dial)) => (
+            format!("is not linked: {}", describe_dial(dial)),
+            format!("Check that it runs, and that each side has added what {exchange} prints at the other."),
         ),
-        (LinkState::NotLinked, None) if partner.addresses.is_empty() => format!(
-            "Partner {domain} is not linked, and has no addresses, so its peers have to dial: check that it runs, and has added what \
-             {exchange} prints, with an address."
+        (LinkState::NotLinked, None) if partner.addresses.is_empty() => (
+            "is not linked, and has no addresses, so its peers have to dial".to_owned(),
+            format!("Check that it runs, and has added what {exchange} prints, with an address."),
         ),
         (LinkState::NotLinked, None) => {
-            format!("Partner {domain} is not linked: its peers do not answer. Check that it runs.")
+            ("is not linked: its peers do not answer".to_owned(), "Check that it runs.".to_owned())
         }
         _ => return None,
-    })
+    };
+    Some(
+        Finding::degraded(Reason::PartnersApart, format!("Partner {domain} {facts}"), step)
+            .with_subject(domain),
+    )
 }
 
-/// The address and the error of the first transport. Those of the fallback transports follow it, and mostly repeat it.
-fn describe_dial(FailedDial { address, error }: &FailedDial) -> String {
-    let first = without_full_stop(error.split("; by ").next().unwrap_or_default());
-    if first.contains(address) { first.to_owned() } else { format!("{address}: {first}") }
+/// The error with its address, which many errors have already.
+fn describe_dial(FailedDial { address, error, .. }: &FailedDial) -> String {
+    if error.contains(address) { error.clone() } else { format!("{address}: {error}") }
 }

@@ -10,7 +10,7 @@ mod partition;
 mod stored;
 
 pub use self::commands::CommandStyle;
-pub use self::findings::{SLOW_CHANGE, describe_finding, describe_registers};
+pub use self::findings::{SLOW_CHANGE, describe_registers};
 pub use self::list::{NetworkProblems, PeerAnswer, PeerAnswers};
 pub use self::partition::{PARTITION_DELAY, find_partition};
 pub use crate::model::problems::{PeerProblems, ReportedMute};

@@ -6,6 +6,7 @@ use std::time::Duration;
 use sorcha_problems::{Code, Problem, Severity};
 
 use crate::model::observed::ObservedPeer;
+use crate::model::peer_state::PeerState;
 
 /// Peers may be apart this long before it is a problem (a guess: a kubelet takes up to 90 s to deliver new addresses, and a peer waits up
 /// to 30 s between two dials).
@@ -18,7 +19,8 @@ pub const PARTITION_DELAY: Duration = Duration::from_secs(3 * 60);
 pub fn find_partition<'a>(peers: impl Iterator<Item = (&'a str, &'a ObservedPeer)>) -> Option<Problem> {
     let count_reached =
         |report: &ObservedPeer| report.own_peers.map_or(report.peers_known, |own| own.reachable) as usize;
-    let peers = peers.filter(|(_, report)| report.state != "draining" && !explains_isolation(report));
+    let peers =
+        peers.filter(|(_, report)| report.state != PeerState::Draining && !explains_isolation(report));
     let reached: Vec<(usize, &str)> = peers.map(|(name, report)| (count_reached(report), name)).collect();
     let &(fewest, name) = reached.iter().min().filter(|(fewest, _)| *fewest < reached.len() / 2)?;
     let others = reached.len() - 1;

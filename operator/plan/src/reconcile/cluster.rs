@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::model::observed::{ObservedDrain, RefusedObject};
+use crate::model::observed::{ForeignOwner, ObservedDrain, RefusedObject};
 use crate::model::step::Step;
 
 /// How a planned object compares with the object of the same name in the cluster.
@@ -15,7 +15,7 @@ pub enum Comparison {
     /// The object must be created.
     Missing,
     /// The object belongs to this other owner, and is never changed.
-    Foreign(String),
+    Foreign(ForeignOwner),
 }
 
 /// The API server's answer to a server-side apply.

@@ -9,9 +9,10 @@ use sorcha_crds::{SorchaPeerNetworkSpec, SorchaPeerNetworkStatus};
 
 use crate::applications::pool_of;
 use crate::kubernetes::rendered::remove_defaults;
-use crate::model::finding::{Finding, FindingKind};
+use crate::model::finding::Finding;
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
+use crate::model::reason::Reason;
 use crate::sha256;
 
 /// Conditions that describe objects which the operator applies, and so say nothing about a change that waits.
@@ -67,10 +68,11 @@ pub(super) fn report_lost_fields(observed: &ObservedNetwork) -> Option<Finding> 
     if observed.lost_fields.is_empty() {
         return None;
     }
-    let message = format!(
-        "The manifest has lost {}, probably because a rollback installed an older CRD. Install the chart of this operator's version, \
-         and apply the manifest again (docs/operating/install-operator.md#if-a-manifest-has-lost-fields).",
+    let facts = format!(
+        "The manifest has lost {}, probably because a rollback installed an older CRD.",
         observed.lost_fields.join(", ")
     );
-    Some(Finding::new(FindingKind::Degraded, "FieldsLost", message))
+    let step = "Install the chart of this operator's version, and apply the manifest again \
+                (docs/operating/install-operator.md#if-a-manifest-has-lost-fields).";
+    Some(Finding::degraded(Reason::FieldsLost, facts, step))
 }

@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use sorcha_crds::{Backup, SorchaPeerNetworkStatus};
+use sorcha_problems::Command;
 use sorcha_text::{format_duration, format_time};
 
-use super::conditions::{Verdict, no, unknown, yes};
+use super::conditions::{Verdict, no, no_because, unknown_because, yes};
 use crate::kubernetes::backup::exec_command;
 use crate::model::backup::{BackupFinding, BackupRoot, RestorePhase, WriterReport};
 use crate::model::backup_state::BackupState;
+use crate::model::finding::{Finding, NextStep};
 use crate::model::members::SILENT_MS;
 use crate::model::observed::ObservedPeer;
+use crate::model::reason::Reason;
 use crate::model::wanted_register;
 use crate::names;
 use crate::wording::{first_and_count, without_full_stop};
@@ -24,8 +27,9 @@ pub(super) const PASSING: [&str; 5] =
     ["NoReport", "FirstBackup", "AwaitsEncryption", "AwaitsRestore", "Restoring"];
 /// The kind of problem that a writer reports if another network writes to its location.
 const FOREIGN_WRITER: &str = "foreign-writer";
-/// The reason from a change of the writer's Deployment until the new writer has completed or failed a run.
-const SETTINGS_UNTRIED: &str = "SettingsUntried";
+
+const IF_THIS_LASTS: &str = "If this lasts, read the log of the backup";
+
 /// Findings that one message spells out.
 const FINDINGS_SHOWN_MAX: usize = 3;
 
@@ -63,12 +67,14 @@ fn backed_up(state: &BackupState<'_>, last: Option<&Condition>) -> Verdict {
     let ready_ms =
         state.pod.and_then(|pod| pod.ready_changed_unix_ms).map(|at| state.observed.now_unix_ms - at);
     let is_excused = state.is_fresh() && ready_ms.is_some_and(|ms| ms < SILENT_MS);
-    let failed = state.report.filter(|report| !is_excused && !is_wait_for_roots(report));
+    let failed = state.report.filter(|report| !is_excused && !report.awaits_roots);
     if let Some(fault) = failed.and_then(|report| report.fault.as_ref()) {
-        return no("BackupFails", format!("The backup to {place} fails: {}.", without_full_stop(fault)));
+        let step = read_log(state, "Check spec.backup and its Secrets, and read the log of the backup");
+        return fail(Reason::BackupFails, format!("The backup to {place} fails: {fault}"), step);
     }
     if state.awaits_encryption() {
-        return no("AwaitsEncryption", "The backup pod has not restarted with spec.backup.keySecret yet.");
+        let facts = "The backup pod has not restarted with spec.backup.keySecret yet.";
+        return fail(Reason::AwaitsEncryption, facts, read_log(state, IF_THIS_LASTS));
     }
     let age_max = format_duration(Duration::from_millis(state.wanted.age_max_ms()));
     match state.completed_unix_ms() {
@@ -79,15 +85,17 @@ fn backed_up(state: &BackupState<'_>, last: Option<&Condition>) -> Verdict {
             let message =
                 format!("The last backup of {} to {place} is less than {age_max} old.", state.peer.name);
             let gaps = find_gaps(state);
-            let reason = gaps.first().map_or("Current", |(reason, _)| reason);
-            let message = gaps.iter().fold(message, |message, (_, gap)| format!("{message} {gap}"));
-            yes(reason, with_remarks(state, message))
+            let message = gaps.iter().fold(message, |message, gap| format!("{message} {}", gap.message()));
+            let message = with_remarks(state, message);
+            match gaps.into_iter().next() {
+                Some(gap) => yes(gap.reason.as_str(), message).with_finding(gap),
+                None => yes("Current", message),
+            }
         }
         Some(unix_ms) => {
-            let (time, logs) = (format_time(unix_ms - unix_ms.rem_euclid(1000)), logs_command(state));
-            let message =
-                format!("The last backup to {place} was at {time}, more than {age_max} ago: look at {logs}.");
-            no("TooOld", with_remarks(state, message))
+            let time = format_time(unix_ms - unix_ms.rem_euclid(1000));
+            let facts = format!("The last backup to {place} was at {time}, more than {age_max} ago.");
+            fail(Reason::TooOld, with_remarks(state, facts), read_log(state, "Read the log of the backup"))
         }
         None if state.report.is_some() => {
             no("FirstBackup", with_remarks(state, format!("The first backup to {place} is under way.")))
@@ -100,7 +108,9 @@ fn backed_up(state: &BackupState<'_>, last: Option<&Condition>) -> Verdict {
 fn is_writer_being_replaced(state: &BackupState<'_>, last: &Condition) -> bool {
     let has_result = state.report.is_some() || state.completed_unix_ms().is_some();
     let is_unconfirmed = last.observed_generation != state.network.generation
-        || [SETTINGS_UNTRIED, "WriterNotRunning"].contains(&last.reason.as_str());
+        || [Reason::SettingsUntried, Reason::WriterNotRunning]
+            .iter()
+            .any(|reason| last.reason == reason.as_str());
     has_result && is_unconfirmed && !state.observed.backup.is_rolled_out
 }
 
@@ -108,29 +118,27 @@ fn is_writer_being_replaced(state: &BackupState<'_>, last: &Condition) -> bool {
 fn awaits_first_run(state: &BackupState<'_>, last: &Condition) -> bool {
     let is_earlier = state.completed_unix_ms() < Some(last.last_transition_time.0.as_millisecond());
     let has_failed = state.report.is_some_and(|report| report.fault.is_some());
-    last.reason == SETTINGS_UNTRIED && (is_earlier || has_failed)
+    last.reason == Reason::SettingsUntried.as_str() && (is_earlier || has_failed)
 }
 
 fn settings_untried(state: &BackupState<'_>) -> Verdict {
-    let logs = logs_command(state);
-    let message = format!("No backup has run with the new settings yet. If this lasts, look at {logs}.");
-    unknown(SETTINGS_UNTRIED, message)
+    let finding =
+        Finding::progressing(Reason::SettingsUntried, "No backup has run with the new settings yet.");
+    unknown_because(finding.with_step(read_log(state, IF_THIS_LASTS)))
 }
 
 /// The condition for a report with problems.
 fn not_whole(state: &BackupState<'_>, report: &WriterReport) -> Verdict {
     if let Some(problem) = report.problems.iter().find(|problem| problem.kind == FOREIGN_WRITER) {
         let advice = "To only read this backup, move it from spec.backup.to to spec.backup.restore.from.";
-        return no("ForeignWriter", format!("{} {advice}", problem.text));
+        return fail(Reason::ForeignWriter, &problem.text, advice);
     }
     let place = describe_place(state);
-    let (problems, verify) = (describe_findings(&report.problems), exec_command(state, "verify"));
-    let mut message =
-        format!("The backup in {place} is not whole. {problems} To check all of it, run `{verify}`.");
+    let mut facts = format!("The backup in {place} is not whole. {}", describe_findings(&report.problems));
     if let Some(fault) = &report.fault {
-        let _ = write!(message, " The last run has failed: {}.", without_full_stop(fault));
+        let _ = write!(facts, " The last run has failed: {}.", without_full_stop(fault));
     }
-    no("NotWhole", message)
+    fail(Reason::NotWhole, facts, NextStep::run("Check all of it", exec_command(state, "verify")))
 }
 
 /// Adds the writer's warnings to a message, and says if the writer has moved.
@@ -161,7 +169,9 @@ fn restored(state: &BackupState<'_>, before: Option<&SorchaPeerNetworkStatus>) -
         let last = before.and_then(|status| status.condition("Restored"));
         return match last.filter(|last| last.observed_generation == state.network.generation) {
             Some(last) if last.status == "True" => yes(&last.reason, &last.message),
-            Some(last) if last.reason == "RestoreIncomplete" => no(&last.reason, &last.message),
+            Some(last) if last.reason == Reason::RestoreIncomplete.as_str() => {
+                restore_incomplete(&last.message)
+            }
             _ => find_obstacle(state).or_else(|| restore_fault(report?)).unwrap_or_else(|| match report {
                 Some(_) => {
                     let from = state.wanted.restore_from.as_ref();
@@ -185,81 +195,101 @@ fn restored(state: &BackupState<'_>, before: Option<&SorchaPeerNetworkStatus>) -
                     roots.join(", ")
                 )
             };
-            no("RestoreIncomplete", format!("{message}.{advice}"))
+            restore_incomplete(&format!("{message}.{advice}"))
         }
-        RestorePhase::Done => yes("RestoreComplete", format!("{message}.")),
+        RestorePhase::Done => {
+            let advice = "Remove spec.backup.restore once you have all the data that you need, or it runs again when the backup moves \
+                          to another peer or volume.";
+            yes("RestoreComplete", format!("{message}. {advice}"))
+        }
         RestorePhase::Waiting => find_obstacle(state).unwrap_or_else(|| awaited_roots(state, report)),
         RestorePhase::Running => {
             // The fault of the attempt that has waited for roots stays in the report until this one ends.
-            let fault = restore_fault(report).filter(|_| !is_wait_for_roots(report));
+            let fault = restore_fault(report).filter(|_| !report.awaits_roots);
             let progress = || no("Restoring", format!("The restore is under way: {message}."));
             find_obstacle(state).or(fault).unwrap_or_else(progress)
         }
     }
 }
 
-/// Matches the message of `sorcha-peer backup write`.
-fn is_wait_for_roots(report: &WriterReport) -> bool {
-    report.fault.as_ref().is_some_and(|fault| fault.contains("waits for roots"))
+/// The condition has only the facts, so that a later reconcile can take them from there.
+fn restore_incomplete(facts: &str) -> Verdict {
+    let step = "Correct spec.backup.restore to restore again, or remove it to accept the result.";
+    no(Reason::RestoreIncomplete.as_str(), facts).with_finding(Finding::degraded(
+        Reason::RestoreIncomplete,
+        facts,
+        step,
+    ))
 }
 
 fn restore_fault(report: &WriterReport) -> Option<Verdict> {
     let fault = without_full_stop(report.fault.as_ref()?);
-    Some(no("RestoreFails", format!("The restore fails, and is tried again: {fault}.")))
+    let step = "Check spec.backup.restore, its location and its Secrets.";
+    Some(fail(Reason::RestoreFails, format!("The restore fails, and is tried again: {fault}."), step))
 }
 
 /// Why a restore waits for roots, and what the administrator has to do.
 fn awaited_roots(state: &BackupState<'_>, report: &WriterReport) -> Verdict {
-    if let Some(fault) = restore_fault(report).filter(|_| !is_wait_for_roots(report)) {
+    if let Some(fault) = restore_fault(report).filter(|_| !report.awaits_roots) {
         return fault;
     }
     let (listed, confirmed) = (state.wanted.trust_roots(), state.confirmed_roots());
     if !state.has_room_for_roots() {
-        let message = "Peers accept at most 64 roots, those of partners included: list fewer in spec.backup.restore.trustRoots.";
-        return no("TooManyRoots", message);
+        let facts = "Peers accept at most 64 roots, those of partners included.";
+        return fail(Reason::TooManyRoots, facts, "List fewer in spec.backup.restore.trustRoots.");
     }
     if !confirmed.is_empty() {
         return no("Restoring", "The peers are getting the roots that spec.backup.restore.trustRoots lists.");
     }
     let describe = |root: &BackupRoot| format!("{} ({})", root.fingerprint, root.trust_domain);
     let roots: Vec<String> = report.unknown_roots.iter().map(describe).collect();
-    let mut message = format!(
-        "The backup has roots that this network does not trust: {}. Compare these SHA-256 fingerprints with your records, and list \
-         those that match in spec.backup.restore.trustRoots.",
-        roots.join(", ")
+    let facts = format!("The backup has roots that this network does not trust: {}.", roots.join(", "));
+    let mut step = String::from(
+        "Compare these SHA-256 fingerprints with your records, and list those that match in spec.backup.restore.trustRoots.",
     );
     if !listed.is_empty() {
         let _ = write!(
-            message,
+            step,
             " Remove the entries that are not roots of the backup. The manifest lists {}.",
             listed.join(", ")
         );
     }
-    no("UnknownRoots", message)
+    fail(Reason::UnknownRoots, facts, step)
 }
 
 /// What keeps the writer from running.
 fn find_obstacle(state: &BackupState<'_>) -> Option<Verdict> {
     let (backup, peer) = (&state.observed.backup, &state.peer.name);
+    if state.network.peers() == 0 {
+        return Some(no(
+            Reason::PeerMissing.as_str(),
+            "The network has no peers. Backups continue when you raise replicas.",
+        ));
+    }
     if !state.peer.is_wanted() {
-        let message = format!(
-            "The manifest does not ask for {peer}, which is backed up: raise replicas, or change spec.backup.peer."
-        );
-        return Some(no("PeerMissing", message));
+        let facts = format!("The manifest does not ask for {peer}, which is backed up.");
+        return Some(fail(Reason::PeerMissing, facts, "Raise replicas, or change spec.backup.peer."));
     }
     if let Some(feature) = state.source.and_then(|source| find_unsupported(source, state.wanted.spec)) {
-        let message = format!("The version of {peer} does not support {feature}: set a newer spec.image.");
-        return Some(no("PeerTooOld", message));
+        let facts = format!("The version of {peer} does not support {feature}.");
+        return Some(fail(Reason::PeerTooOld, facts, "Set a newer spec.image."));
     }
     if let Some(refusal) = &backup.refusal {
-        return Some(no(
-            "WriterRefused",
-            format!("The operator cannot set up the backup: {}.", without_full_stop(refusal)),
+        let step = "Check the operator's rights, and the quota and policies of the namespace.";
+        return Some(fail(
+            Reason::WriterRefused,
+            format!("The operator cannot set up the backup: {refusal}"),
+            step,
         ));
     }
     let trouble = without_full_stop(backup.pod_trouble.as_ref()?);
     let deployment = names::backup(&state.network.name);
-    Some(no("WriterNotRunning", format!("The pod of Deployment {deployment} does not run: {trouble}.")))
+    let step = "Provide what the pod lacks, or correct spec.backup. If a policy demands a label, set spec.commonLabels.";
+    Some(fail(
+        Reason::WriterNotRunning,
+        format!("The pod of Deployment {deployment} does not run: {trouble}."),
+        step,
+    ))
 }
 
 /// What the manifest asks for and the source's version cannot do. The writer has the same image.
@@ -274,15 +304,12 @@ fn find_unsupported(source: &ObservedPeer, spec: &Backup) -> Option<&'static str
 }
 
 fn no_report(state: &BackupState<'_>) -> Verdict {
-    let (peer, logs) = (&state.peer.name, logs_command(state));
-    no(
-        "NoReport",
-        format!("The backup writer has not reported to {peer} yet. If this lasts, look at its pod: {logs}."),
-    )
+    let facts = format!("The backup writer has not reported to {} yet.", state.peer.name);
+    fail(Reason::NoReport, facts, read_log(state, IF_THIS_LASTS))
 }
 
-/// What a current backup lacks or keeps for too long: a reason and a sentence for each.
-fn find_gaps(state: &BackupState<'_>) -> Vec<(&'static str, String)> {
+/// What a current backup lacks or keeps for too long.
+fn find_gaps(state: &BackupState<'_>) -> Vec<Finding> {
     let (peer, uri) = (&state.peer.name, state.network.peer_uri(&state.peer.name));
     let (mut foreign, mut awaited): (BTreeSet<String>, Vec<String>) = Default::default();
     foreign.extend(state.report.into_iter().flat_map(|report| report.lacking_registers.iter().cloned()));
@@ -297,34 +324,35 @@ fn find_gaps(state: &BackupState<'_>) -> Vec<(&'static str, String)> {
     let mut gaps = Vec::new();
     if !foreign.is_empty() {
         let names = Vec::from_iter(foreign).join(", ");
-        let sentence = format!(
-            "The backup lacks private registers of which {peer} is not a member: {names}. Add the peer, or change spec.backup.peer."
-        );
-        gaps.push(("RegistersMissing", sentence));
+        let facts = format!("The backup lacks private registers of which {peer} is not a member: {names}.");
+        gaps.push(Finding::degraded(
+            Reason::RegistersMissing,
+            facts,
+            "Add the peer, or change spec.backup.peer.",
+        ));
     }
     if let Some(labels) = &state.peer.pool.hold {
-        gaps.push((
-            "RegistersMissing",
-            format!(
-                "The backup contains only the open registers that {peer} stores: [{}].",
-                labels.join(", ")
-            ),
-        ));
+        let facts = format!(
+            "The backup contains only the open registers that {peer} stores: [{}].",
+            labels.join(", ")
+        );
+        let step = "Name a peer of a pool without hold in spec.backup.peer.";
+        gaps.push(Finding::degraded(Reason::RegistersMissing, facts, step));
     }
     let locked: Vec<&str> =
         state.report.into_iter().flat_map(|it| &it.locked_objects).map(String::as_str).collect();
     if !locked.is_empty() {
         let objects = first_and_count(&locked);
-        gaps.push((
-            "ObjectsLocked",
-            format!("Erased bodies stay in objects that cannot be deleted: {objects}."),
+        let facts = format!("Erased bodies stay in objects that cannot be deleted: {objects}.");
+        gaps.push(Finding::degraded(
+            Reason::ObjectsLocked,
+            facts,
+            "Allow the backup to delete objects in the bucket.",
         ));
     }
     if !awaited.is_empty() {
-        gaps.push((
-            "RegistersAwaited",
-            format!("It does not have these private registers yet: {}.", awaited.join(", ")),
-        ));
+        let facts = format!("It does not have these private registers yet: {}.", awaited.join(", "));
+        gaps.push(Finding::progressing(Reason::RegistersAwaited, facts));
     }
     gaps
 }
@@ -334,6 +362,11 @@ fn describe_place(state: &BackupState<'_>) -> String {
     claim.map_or_else(|| state.wanted.location.address.clone(), |claim| format!("claim {claim}"))
 }
 
-fn logs_command(state: &BackupState<'_>) -> String {
-    format!("`kubectl logs deployment/{}`", names::backup(&state.network.name))
+fn fail(reason: Reason, facts: impl AsRef<str>, step: impl Into<NextStep>) -> Verdict {
+    no_because(Finding::degraded(reason, facts, step))
+}
+
+fn read_log(state: &BackupState<'_>, words: &str) -> NextStep {
+    let deployment = format!("deployment/{}", names::backup(&state.network.name));
+    NextStep::run(words, Command::kubectl(["logs", &deployment]))
 }

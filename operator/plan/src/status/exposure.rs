@@ -1,12 +1,14 @@
 //! Reports whether gateways and load balancers lead to the peers (the condition `Exposed`), and at which addresses.
 
 use sorcha_crds::{Gateway, Pool, ServiceType};
+use sorcha_problems::Command;
 
-use super::conditions::{Verdict, no, unknown, yes};
+use super::conditions::{Verdict, no, unknown_because, yes};
 use crate::model::exposure::{RouteAnswer, RouteSupport, TlsListener, named_address, route_host};
-use crate::model::finding::{Finding, FindingKind};
+use crate::model::finding::{Finding, FindingKind, NextStep};
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
+use crate::model::reason::Reason;
 use crate::names;
 use crate::peer_config::SEEDS;
 use crate::wording::{count_peers, without_full_stop};
@@ -24,10 +26,10 @@ pub(super) fn assess(network: &Validated, observed: &ObservedNetwork) -> (Option
         }
     }
     if let Some(fault) = obstacles.iter().find(|it| it.kind == FindingKind::Degraded) {
-        return (Some(no(&fault.reason, &fault.message)), Some(fault.clone()));
+        return (Some(no(fault.reason.as_str(), fault.message())), Some(fault.clone()));
     }
     let verdict = match obstacles.first() {
-        Some(pending) => unknown(&pending.reason, &pending.message),
+        Some(pending) => unknown_because(pending.clone()),
         None => yes(
             "AllExposed",
             "Every exposed peer has an accepted route, or a load balancer with an address. No connection from outside the cluster was \
@@ -64,23 +66,24 @@ fn route_obstacle(
     pool: &Pool,
     gateway: &Gateway,
 ) -> Option<Finding> {
-    let fault = |reason, message: &str| Some(Finding::new(FindingKind::Degraded, reason, message));
-    let pending = |message: &str| Some(Finding::new(FindingKind::Progressing, "RoutesPending", message));
     match observed.exposure.route_support {
         RouteSupport::Available => {}
         RouteSupport::Unknown => {
-            return pending("The API server has not said yet whether it knows TLSRoute.");
+            let facts = "The API server has not said yet whether it knows TLSRoute.";
+            let step = "If this lasts, read the operator's log.";
+            return Some(Finding::progressing(Reason::RoutesPending, facts).with_step(step));
         }
         RouteSupport::Missing => {
-            let message = "The cluster does not know TLSRoute of gateway.networking.k8s.io/v1, so no peer is reached through the gateway. \
-                           Install the definitions of Gateway API 1.5 or later, which the operator notices within two minutes, or use \
-                           expose.type LoadBalancer in place of expose.gateway.";
-            return fault("GatewayApiMissing", message);
+            let facts = "The cluster does not know TLSRoute of gateway.networking.k8s.io/v1, so no peer is reached through the gateway.";
+            let step = "Install the definitions of Gateway API 1.5 or later, which the operator notices within two minutes, or use \
+                        expose.type LoadBalancer in place of expose.gateway.";
+            return Some(Finding::degraded(Reason::GatewayApiMissing, facts, step));
         }
         RouteSupport::Forbidden => {
-            let message = "The operator may not list tlsroutes of gateway.networking.k8s.io, so no peer gets a route. Give it the \
-                     permissions from the Helm chart of the same version; it notices them within two minutes.";
-            return fault("RoutesForbidden", message);
+            let facts =
+                "The operator may not list tlsroutes of gateway.networking.k8s.io, so no peer gets a route.";
+            let step = "Give it the permissions from the Helm chart of the same version; it notices them within two minutes.";
+            return Some(Finding::degraded(Reason::RoutesForbidden, facts, step));
         }
     }
     let (name, namespace) = (&gateway.name, gateway.namespace.as_ref().unwrap_or(&observed.namespace));
@@ -92,26 +95,29 @@ fn route_obstacle(
             } else {
                 format!("{reason}: {}", without_full_stop(message))
             };
-            let remedy = remedy(reason, &observed.namespace);
-            return fault(
-                "RouteRejected",
-                &format!("Gateway {namespace}/{name} rejects TLSRoute {peer} ({answer}). {remedy}"),
-            );
+            let facts = format!("Gateway {namespace}/{name} rejects TLSRoute {peer} ({answer}).");
+            return Some(Finding::degraded(
+                Reason::RouteRejected,
+                facts,
+                remedy(reason, &observed.namespace),
+            ));
         }
     }
     if let Some(listener) = find_terminating_listener(observed, pool, gateway) {
-        let message = format!(
-            "Listener {} of Gateway {namespace}/{name} terminates TLS, so no handshake reaches a peer. Set its tls.mode to Passthrough, \
-             or name such a listener in expose.gateway.sectionName.",
+        let facts = format!(
+            "Listener {} of Gateway {namespace}/{name} terminates TLS, so no handshake reaches a peer.",
             listener.name
         );
-        return fault("GatewayTerminatesTls", &message);
+        let step = "Set its tls.mode to Passthrough, or name such a listener in expose.gateway.sectionName.";
+        return Some(Finding::degraded(Reason::GatewayTerminatesTls, facts, step));
     }
     let unanswered = peers.iter().find(|peer| !routes.contains_key(*peer))?;
-    pending(&format!(
-        "Gateway {namespace}/{name} has not answered TLSRoute {unanswered} yet. If this lasts, check that the Gateway exists and that \
-         its controller supports TLSRoute: `kubectl describe gateway --namespace {namespace} {name}`."
-    ))
+    let facts = format!("Gateway {namespace}/{name} has not answered TLSRoute {unanswered} yet.");
+    let step = NextStep::run(
+        "If this lasts, check that the Gateway exists and that its controller supports TLSRoute",
+        Command::kubectl(["describe", "gateway", "--namespace", namespace, name]),
+    );
+    Some(Finding::progressing(Reason::RoutesPending, facts).with_step(step))
 }
 
 /// A listener in mode `Terminate` accepts a TLSRoute too. Returns one if a peer has only such listeners.
@@ -145,10 +151,11 @@ fn balancer_obstacle(network: &Validated, observed: &ObservedNetwork, pool: &Poo
     let mut waiting = peer_names(network, pool);
     waiting.retain(|peer| !observed.exposure.balancers.contains_key(peer));
     let first = waiting.first()?;
-    let message = format!(
-        "No load balancer has an address yet for {}, such as {first}. If this lasts, check expose.loadBalancerClass and the Events of \
-         `kubectl describe service {first}`.",
-        count_peers(waiting.len())
+    let facts =
+        format!("No load balancer has an address yet for {}, such as {first}.", count_peers(waiting.len()));
+    let step = NextStep::run(
+        "If this lasts, check expose.loadBalancerClass and the Events of the Service",
+        Command::kubectl(["describe", "service", first]),
     );
-    Some(Finding::new(FindingKind::Progressing, "BalancersPending", message))
+    Some(Finding::progressing(Reason::BalancersPending, facts).with_step(step))
 }

@@ -9,11 +9,13 @@ mod conditions;
 mod events;
 mod exposure;
 mod image_change;
+mod pods;
 mod problem_list;
 mod problems;
 mod stalled;
 
-use sorcha_crds::{Delivery, Pool, PoolStatus, Problem, SorchaPeerNetworkStatus};
+use sorcha_crds::{Delivery, Pool, PoolStatus, SorchaPeerNetworkStatus};
+use sorcha_problems::wording::sentence;
 
 use self::applied::AppliedSpec;
 use self::conditions::{Verdict, no, unknown, yes};
@@ -25,14 +27,14 @@ use crate::model::finding::{Finding, FindingKind};
 use crate::model::members::{Member, Members};
 use crate::model::network::{Invalid, Validated};
 use crate::model::observed::{FailureReason, ObservedNetwork, ObservedPool};
+use crate::model::peer_state::PeerState;
+use crate::model::reason::Reason;
 use crate::plan::NetworkPlan;
-use crate::problems::{NetworkProblems, describe_finding};
-use crate::wording::{count_peers, without_full_stop};
+use crate::problems::NetworkProblems;
+use crate::wording::count_peers;
 use crate::{names, partners, warnings};
 
 pub use self::events::{Note, events};
-
-const INVALID_MANIFEST: &str = "InvalidManifest";
 
 /// The status of a planned network. Conditions whose status is the same in `before` keep their transition time.
 pub fn status(
@@ -43,7 +45,7 @@ pub fn status(
 ) -> SorchaPeerNetworkStatus {
     let members = Members::new(network, observed);
     let mut findings = plan.findings.clone();
-    findings.extend(problems::find(network, observed, &members));
+    findings.extend(problems::find(network, observed, &members, &plan.findings));
     let (exposed, exposure_fault) = exposure::assess(network, observed);
     findings.extend(exposure_fault);
     findings.extend(applied::report_lost_fields(observed));
@@ -71,7 +73,7 @@ pub fn status(
         &members.reports(),
         partners_before,
         observed.now_unix_ms,
-        &partners::show_command(network),
+        &partners::show_command(network, &observed.namespace),
     );
     if !reason.is_empty() {
         let verdict = match are_linked {
@@ -85,6 +87,8 @@ pub fn status(
         .extend(BackupState::of(network, observed).iter().flat_map(|state| backup::assess(state, before)));
     verdicts.extend(report.warnings().map(|verdict| ("Warnings", verdict)));
     verdicts.extend(stalled.map(|verdict| ("Stalled", verdict)));
+    let of_conditions: Vec<_> =
+        verdicts.iter_mut().filter_map(|(type_, verdict)| Some((*type_, verdict.finding.take()?))).collect();
     let mut conditions = conditions::build(verdicts, before, network.generation, observed.now_unix_ms);
     applied.keep_generations(&mut conditions, before);
     let pools = report.pools(plan);
@@ -110,6 +114,7 @@ pub fn status(
         members: &members,
         findings: &findings,
         partner_faults: &faults,
+        of_conditions: &of_conditions,
         status: &status,
     };
     let list = sources.list_problems();
@@ -124,14 +129,10 @@ pub fn status_invalid(
     now_unix_ms: i64,
     before: Option<&SorchaPeerNetworkStatus>,
 ) -> SorchaPeerNetworkStatus {
-    let invalid = invalid.to_string();
-    let message = format!(
-        "The manifest is not valid, and the network is not changed. {}.",
-        without_full_stop(&invalid)
-    );
+    let facts = "The manifest is not valid, and the network is not changed.";
+    let step = format!("Correct the manifest: {}", sentence(&invalid.to_string()));
     status_without_plan(
-        INVALID_MANIFEST,
-        &message,
+        &Finding::degraded(Reason::InvalidManifest, facts, step),
         "Correct the manifest first.",
         generation,
         now_unix_ms,
@@ -146,10 +147,8 @@ pub fn status_blocked(
     now_unix_ms: i64,
     before: Option<&SorchaPeerNetworkStatus>,
 ) -> SorchaPeerNetworkStatus {
-    let Finding { reason, message, .. } = problems::failed(failure);
     status_without_plan(
-        &reason,
-        &message,
+        &problems::failed(failure),
         "The operator cannot act; see Degraded.",
         generation,
         now_unix_ms,
@@ -158,19 +157,20 @@ pub fn status_blocked(
 }
 
 fn status_without_plan(
-    reason: &str,
-    message: &str,
+    finding: &Finding,
     progress: &str,
     generation: Option<i64>,
     now_unix_ms: i64,
     before: Option<&SorchaPeerNetworkStatus>,
 ) -> SorchaPeerNetworkStatus {
+    let reason = finding.reason.as_str();
+    let message = &finding.message();
     let mut verdicts = vec![
         ("Ready", no(reason, message)),
         ("Progressing", no(reason, progress)),
         ("Degraded", yes(reason, message)),
     ];
-    if reason == INVALID_MANIFEST {
+    if finding.reason == Reason::InvalidManifest {
         verdicts.push(("Stalled", yes(reason, message)));
     }
     // `BackedUp` claims that the backup is recent, so it cannot keep its last value.
@@ -195,8 +195,7 @@ fn status_without_plan(
         ..before.cloned().unwrap_or_default()
     };
     // The peers were not asked, so their earlier problems are not kept.
-    let list =
-        NetworkProblems { problems: vec![describe_finding(reason, None, message)], unknown_because: None };
+    let list = NetworkProblems { problems: Vec::from_iter(finding.to_problem()), unknown_because: None };
     list.store(&mut status, before.map_or(&[], |before| &before.problems), now_unix_ms);
     status
 }
@@ -217,14 +216,18 @@ impl Report<'_> {
     /// Reason of the first finding of these kinds, and the messages of all.
     fn findings_of(&self, kinds: &[FindingKind]) -> Option<(&str, String)> {
         let findings: Vec<_> = self.findings.iter().filter(|finding| kinds.contains(&finding.kind)).collect();
-        let messages: Vec<&str> = findings.iter().map(|finding| finding.message.as_str()).collect();
+        let messages: Vec<String> = findings.iter().map(|finding| finding.message()).collect();
         Some((findings.first()?.reason.as_str(), messages.join(" ")))
     }
 
-    /// Numbers of wanted peers, and of those whose pods are ready and not being deleted.
+    /// Numbers of wanted peers, and of those that are ready and not being deleted.
     fn wanted_and_running(&self) -> (usize, usize) {
         let runs = |it: &&Member<'_>| it.pod.is_some_and(|pod| pod.is_ready && !pod.is_terminating);
         (self.members.wanted().count(), self.members.wanted().filter(runs).count())
+    }
+
+    fn count_unready_applications(&self) -> usize {
+        self.members.wanted().filter(|member| member.has_unready_application()).count()
     }
 
     fn is_unsettled(&self) -> bool {
@@ -236,14 +239,23 @@ impl Report<'_> {
         if running < wanted {
             return no("PeersNotReady", format!("{running} of {} are ready.", count_peers(wanted)));
         }
+        let unready = self.count_unready_applications();
+        if unready > 0 {
+            let message = format!(
+                "All peers are ready, but the application is not ready in {unready} of {wanted} pods."
+            );
+            return no(Reason::ApplicationNotReady.as_str(), message);
+        }
         if !(self.observed.refused.is_empty() && self.observed.foreign.is_empty()) {
             return no("ObjectsMissing", "Some objects could not be applied; see Degraded.");
         }
         let is_displaced = |it: &&Member<'_>| {
             it.report().is_some_and(|report| {
-                // Only the earlier process warns with these words. It can still be linked to other displaced peers.
-                let warning = report.duplicate.as_ref();
-                warning.is_some_and(|it| report.state == "offline" || it.contains("that started later"))
+                // A displaced process can still be linked to other displaced peers.
+                report
+                    .duplicate
+                    .as_ref()
+                    .is_some_and(|duplicate| duplicate.is_displaced || report.state == PeerState::Offline)
             })
         };
         if let Some(Member { name, .. }) = self.members.wanted().find(is_displaced) {
@@ -288,17 +300,18 @@ impl Report<'_> {
 
     fn progressing(&self) -> Verdict {
         let (wanted, running) = self.wanted_and_running();
+        let unready = wanted - running + self.count_unready_applications();
         if self.network.spec.paused {
             let message =
                 "The network is paused: nothing is applied, replaced or drained until spec.paused is false.";
             no("Paused", message)
         } else if let Some((reason, messages)) = self.findings_of(&[FindingKind::Progressing]) {
             yes(reason, messages)
-        } else if running < wanted && self.findings_of(&[FindingKind::Degraded]).is_none() {
-            yes("PeersStarting", format!("{} to start.", count_peers(wanted - running)))
+        } else if unready > 0 && self.findings_of(&[FindingKind::Degraded]).is_none() {
+            yes("PeersStarting", format!("{} to start.", count_peers(unready)))
         } else if self.is_unsettled() {
             yes("ChangesApplied", "Kubernetes has not processed the last change yet.")
-        } else if running < wanted {
+        } else if unready > 0 {
             no("Stopped", "The network needs manual intervention; see Degraded.")
         } else {
             no("Settled", "Nothing is under way.")
@@ -315,11 +328,12 @@ impl Report<'_> {
     /// What a person should know although the operator goes on; `None` if there is nothing.
     fn warnings(&self) -> Option<Verdict> {
         let image = image_change::describe(self.network, self.observed, self.members);
-        let reason = if image.is_some() { "ImageChanges" } else { "DoubtfulValues" };
-        let doubtful = warnings::find(self.network);
-        let messages: Vec<String> =
-            image.into_iter().chain(doubtful.iter().map(Problem::to_string)).collect();
-        (!messages.is_empty()).then(|| yes(reason, messages.join(" ")))
+        let doubtful =
+            warnings::find(self.network).into_iter().map(|value| ("DoubtfulValues", value.to_string()));
+        let all = image.map(|message| ("ImageChanges", message)).into_iter().chain(doubtful);
+        let (reasons, messages): (Vec<&str>, Vec<String>) =
+            all.chain(self.findings_of(&[FindingKind::Warning])).unzip();
+        Some(yes(reasons.first()?, messages.join(" ")))
     }
 
     fn certificates(&self) -> Verdict {

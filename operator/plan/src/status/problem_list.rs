@@ -12,9 +12,11 @@ use crate::model::finding::{Finding, FindingKind};
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
+use crate::model::peer_state::PeerState;
+use crate::model::reason::Reason;
 use crate::problems::{
-    CommandStyle, NetworkProblems, PARTITION_DELAY, PeerAnswer, PeerAnswers, SLOW_CHANGE, describe_finding,
-    describe_registers, find_partition,
+    CommandStyle, NetworkProblems, PARTITION_DELAY, PeerAnswer, PeerAnswers, SLOW_CHANGE, describe_registers,
+    find_partition,
 };
 use crate::warnings;
 
@@ -25,6 +27,8 @@ pub(super) struct ProblemSources<'a> {
     pub(super) members: &'a Members<'a>,
     pub(super) findings: &'a [Finding],
     pub(super) partner_faults: &'a [Finding],
+    /// The findings of `Exposed`, `BackedUp` and `Restored`, each with the type of its condition.
+    pub(super) of_conditions: &'a [(&'a str, Finding)],
     /// With its new conditions.
     pub(super) status: &'a SorchaPeerNetworkStatus,
 }
@@ -34,10 +38,10 @@ impl ProblemSources<'_> {
         let mut own: Vec<Problem> =
             self.findings.iter().filter_map(|finding| self.select_finding(finding)).collect();
         if self.has_lasted("PartnersLinked", Code::PartnerNotLinked.appears_after()) {
-            own.extend(self.partner_faults.iter().map(describe));
+            own.extend(self.partner_faults.iter().filter_map(Finding::to_problem));
         }
         own.extend(
-            ["Exposed", "BackedUp", "Restored"].into_iter().filter_map(|type_| self.select_condition(type_)),
+            self.of_conditions.iter().filter_map(|(type_, finding)| self.select_condition(type_, finding)),
         );
         own.extend(self.select_partition());
         let registers = self.observed.registers.as_ref().and_then(describe_registers);
@@ -88,38 +92,29 @@ impl ProblemSources<'_> {
         find_partition(settled.filter_map(|member| Some((member.name.as_str(), member.report()?))))
     }
 
-    fn find_member(&self, name: &str) -> Option<&Member<'_>> {
-        self.members.all.iter().find(|member| member.name == name)
-    }
-
     fn select_finding(&self, finding: &Finding) -> Option<Problem> {
-        let problem = describe(finding);
-        let delay = Code::parse(&problem.code)?.appears_after();
+        let delay = finding.reason.code().appears_after();
         let is_shown = match finding.kind {
-            FindingKind::Progressing if finding.reason == "AuthorityAwaitsPartners" => {
+            FindingKind::Progressing if finding.reason == Reason::AuthorityAwaitsPartners => {
                 self.has_lasted("Progressing", delay)
             }
-            FindingKind::Progressing => {
-                problem.is(Code::ChangeStuck) && self.has_lasted("Progressing", SLOW_CHANGE)
-            }
+            FindingKind::Progressing => self.has_lasted("Progressing", SLOW_CHANGE),
+            FindingKind::Warning => true,
             FindingKind::Degraded | FindingKind::CertificatesReady => {
                 self.has_lasted("Degraded", delay) && !self.has_deeper_cause(finding)
             }
         };
-        is_shown.then_some(problem)
+        finding.to_problem().filter(|_| is_shown)
     }
 
     /// Whether another problem, or a drain that is under way, explains the finding.
     fn has_deeper_cause(&self, finding: &Finding) -> bool {
-        let member_of = |finding: &Finding| self.find_member(finding.subject.as_deref()?);
-        match finding.reason.as_str() {
-            "RolloutStopped" => self.findings.iter().any(|other| {
-                let is_about_peer = member_of(other)
-                    .is_some_and(|member| finding.message.contains(&format!("peer {} ", member.name)));
-                is_about_peer && !self.has_deeper_cause(other)
+        match finding.reason {
+            Reason::RolloutStopped => self.findings.iter().any(|other| {
+                other.subject.is_some() && other.subject == finding.caused_by && !self.has_deeper_cause(other)
             }),
-            "VolumeTrouble" => self.findings.iter().any(|other| other.reason == "VolumeNotBound"),
-            "PeerNotReady" => self
+            Reason::VolumeTrouble => self.findings.iter().any(|other| other.reason == Reason::VolumeNotBound),
+            Reason::PeerNotReady => self
                 .members
                 .all
                 .iter()
@@ -129,31 +124,29 @@ impl ProblemSources<'_> {
         }
     }
 
-    fn select_condition(&self, type_: &str) -> Option<Problem> {
-        let condition = self.status.condition(type_)?;
-        let (reason, message) = (condition.reason.as_str(), condition.message.as_str());
-        let subject = (type_ != "Exposed").then_some(OPERATOR_BACKUP);
-        let (message, delay) = match reason {
-            "RoutesPending" | "BalancersPending" | "NoReport" | "SettingsUntried" | "AwaitsEncryption" => {
-                (message, SLOW_CHANGE)
+    fn select_condition(&self, type_: &str, finding: &Finding) -> Option<Problem> {
+        let delay = match finding.reason {
+            Reason::RoutesPending | Reason::BalancersPending => {
+                return finding.to_problem().filter(|_| self.has_lasted(type_, SLOW_CHANGE));
             }
-            // The first sentence says that the backup is recent.
-            "RegistersMissing" | "ObjectsLocked" => (message.split_once(" old. ")?.1, Duration::ZERO),
-            "FirstBackup" | "AwaitsRestore" | "Restoring" => return None,
-            // The faults of `Exposed` are among the findings.
-            _ if condition.status != "False" || type_ == "Exposed" => return None,
+            Reason::NoReport | Reason::SettingsUntried | Reason::AwaitsEncryption => SLOW_CHANGE,
             // The writer's pod follows its peer through a rollout.
-            "WriterNotRunning" => (message, Code::ChangeStuck.appears_after()),
-            _ => (message, Duration::ZERO),
+            Reason::WriterNotRunning => Code::ChangeStuck.appears_after(),
+            _ => Duration::ZERO,
         };
-        self.has_lasted(type_, delay).then(|| describe_finding(reason, subject, message))
+        finding.clone().with_subject(OPERATOR_BACKUP).to_problem().filter(|_| self.has_lasted(type_, delay))
     }
 
     /// Whether a peer is away, drained or alone because of a change, or because of pods whose trouble the operator reports itself.
     fn is_expected(&self, problem: &Problem, member: &Member<'_>) -> bool {
         if problem.is(Code::NoLinks) {
-            return self.members.all.len() > 1
-                && !self.members.all.iter().any(|other| other.name != member.name && is_ready(other));
+            // A peer before version 0.4 does not know that it is meant to be the only one.
+            if self.members.all.len() == 1 {
+                return self.network.active_partners().next().is_none()
+                    && self.network.spec.bootstrap.addresses.is_empty()
+                    && member.report().is_some_and(|report| report.peers_known == 0);
+            }
+            return !self.members.all.iter().any(|other| other.name != member.name && is_ready(other));
         }
         let is_blocked = self.observed.pools.get(member.pool).is_some_and(|pool| pool.trouble.is_some());
         match member.pod {
@@ -165,10 +158,6 @@ impl ProblemSources<'_> {
     }
 }
 
-fn describe(finding: &Finding) -> Problem {
-    describe_finding(&finding.reason, finding.subject.as_deref(), &finding.message)
-}
-
 fn is_ready(member: &Member<'_>) -> bool {
     member.pod.is_some_and(|pod| pod.is_ready && !pod.is_terminating)
 }
@@ -177,7 +166,7 @@ fn is_ready(member: &Member<'_>) -> bool {
 fn explains_unreadiness(member: &Member<'_>) -> bool {
     member.report().is_some_and(|report| {
         let mut problems = report.problems.iter().flat_map(|list| &list.problems);
-        report.state == "draining"
+        report.state == PeerState::Draining
             || problems.any(|problem| problem.severity == Severity::Error && !problem.is(Code::NoLinks))
     })
 }

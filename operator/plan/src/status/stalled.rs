@@ -6,7 +6,8 @@ use super::conditions::{Verdict, yes};
 use crate::model::finding::Finding;
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
-use crate::model::observed::ObservedNetwork;
+use crate::model::observed::{ForeignOwner, ObservedNetwork};
+use crate::model::reason::Reason;
 use crate::wording::without_full_stop;
 
 /// The condition for a network that is not ready; `None` if waiting may help.
@@ -24,16 +25,20 @@ pub(super) fn assess(
         return Some(yes("Paused", "The network cannot match its manifest until spec.paused is false."));
     }
     // The change that waits may be the fix, and Kubernetes deletes the objects of an earlier network by itself.
-    if applied.is_outdated || observed.foreign.iter().any(|it| it.owner.ends_with("still being deleted")) {
+    if applied.is_outdated
+        || observed.foreign.iter().any(|object| matches!(object.owner, ForeignOwner::EarlierNetwork(_)))
+    {
         return None;
     }
-    let is_final = |finding: &&Finding| match finding.reason.as_str() {
-        "NameTaken" | "InvalidPodTemplate" | "ObjectInvalid" | "NobodyStays" => true,
-        "EnrolmentOff" | "AuthorityMissing" | "AuthorityBroken" => members.wanted().any(has_never_served),
+    let is_final = |finding: &&Finding| match finding.reason {
+        Reason::NameTaken | Reason::InvalidPodTemplate | Reason::ObjectInvalid | Reason::NobodyStays => true,
+        Reason::EnrolmentOff | Reason::AuthorityMissing | Reason::AuthorityBroken => {
+            members.wanted().any(has_never_served)
+        }
         _ => false,
     };
     match findings.iter().find(is_final) {
-        Some(finding) => Some(yes(&finding.reason, &finding.message)),
+        Some(finding) => Some(yes(finding.reason.as_str(), finding.message())),
         None => members.wanted().find_map(|member| find_missing_image(member, observed)),
     }
 }
@@ -49,7 +54,8 @@ fn has_never_served(member: &Member<'_>) -> bool {
 /// Only a pod with the newest template counts, because the operator replaces the others.
 fn find_missing_image(member: &Member<'_>, observed: &ObservedNetwork) -> Option<Verdict> {
     let is_newest = observed.pools.get(member.pool)?.is_settled && !member.is_outdated;
-    let failure = member.pod.filter(|pod| is_newest && !pod.is_terminating)?.trouble.as_ref()?;
+    let pod = member.pod.filter(|pod| is_newest && !pod.is_terminating)?;
+    let failure = pod.trouble.as_ref().or_else(|| pod.application.as_ref()?.trouble.as_ref())?;
     let is_missing = match failure.reason.as_str() {
         "InvalidImageName" | "ErrImageNeverPull" => true,
         // The words of containerd and of CRI-O for a tag that the registry does not have.
@@ -59,7 +65,9 @@ fn find_missing_image(member: &Member<'_>, observed: &ObservedNetwork) -> Option
         _ => false,
     };
     let (peer, why) = (&member.name, without_full_stop(&failure.message));
-    let message =
-        format!("Peer {peer} cannot start: {why}. Correct the image, or make it available to the nodes.");
+    let subject = if pod.trouble.is_some() { "Peer" } else { "The application of peer" };
+    let message = format!(
+        "{subject} {peer} cannot start: {why}. Correct the image, or make it available to the nodes."
+    );
     is_missing.then(|| yes("ImageMissing", message))
 }

@@ -4,6 +4,7 @@
 
 mod applications;
 mod backup;
+mod common_metadata;
 mod expose;
 mod partners;
 mod pod_template;
@@ -30,7 +31,7 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     let refused: Vec<String> = problems.iter().map(|problem| problem.path.clone()).collect();
     let namespace = manifest.metadata.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT);
     let broken_rules = rules::problems(spec).into_iter().chain(applications::problems(spec, namespace));
-    let broken_rules = broken_rules.chain(partners::problems(spec));
+    let broken_rules = broken_rules.chain(partners::problems(spec)).chain(common_metadata::problems(spec));
     problems.extend(broken_rules.filter(|problem| !refused.contains(&problem.path)));
     if !problems.is_empty() {
         return Err(Invalid { problems });

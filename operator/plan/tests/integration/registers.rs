@@ -265,10 +265,11 @@ fn obstacles_that_no_declaration_removes_are_reported() {
 
 #[test]
 fn warnings_leave_the_registers_declared_and_eight_are_spelled_out() {
+    let eight = [0, 1, 2, 3, 4, 5, 6, 7].map(|index| format!("{index}. Add a member. ")).concat();
     for (count, message) in [
         (0, "Every register is declared as the manifest asks."),
-        (8, "0. 1. 2. 3. 4. 5. 6. 7."),
-        (10, "0. 1. 2. 3. 4. 5. 6. 7. Further problems: 2."),
+        (8, eight.trim()),
+        (10, &format!("{eight}Further problems: 2.")),
     ] {
         let problems = (0..count).map(|index| (RegisterProblem::SingleHolder, format!("{index}."))).collect();
         let state = RegistersState { problems, ..RegistersState::default() };

@@ -43,6 +43,11 @@ pub fn read_report(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPe
         is_renewal_failing: causes.renewal_fails,
         has_operator_registers: report.has_operator_registers,
         foreign_registers_digest: hex::encode(&report.foreign_registers_digest),
+        absent_owners: report
+            .absent_owners
+            .iter()
+            .map(|owners| owners.names.iter().map(|name| printable(name)).collect())
+            .collect(),
         own_peers: report.own_peers.map(|own| OwnPeers {
             known: own.known,
             linked: own.linked,

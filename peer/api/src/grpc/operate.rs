@@ -17,10 +17,11 @@ use sorcha_peer_net::transport::{PeerInfo, Transport};
 use sorcha_peer_node::assembly::TEST_REGISTER;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::partners::Partners;
+use sorcha_peer_node::registers::DECODED_MAX;
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use sorcha_proto::v1::operate_server::{Operate, OperateServer};
 use sorcha_proto::{declaration, v1};
-use sorcha_registers::trust_domain_of;
+use sorcha_registers::{Role, trust_domain_of};
 use tonic::server::NamedService;
 use tonic::{Request, Response, Status};
 
@@ -39,6 +40,10 @@ const ORIGINS_MAX: usize = 64;
 const FAILED_DIALS_MAX: usize = 32;
 /// Registers in one page of a report, and declarations in one request (`operate.proto`).
 const REGISTERS_MAX: usize = 32;
+/// Owners of one register in a report (`operate.proto`).
+const OWNERS_MAX: usize = 16;
+/// Registers that a report searches for absent owners. The main loop has to decode each (a guess).
+const SEARCHED_MAX: usize = 1_024;
 /// Peers of other trust domains in a report (`operate.proto`).
 const FOREIGN_PEERS_MAX: usize = 10_000;
 /// Body of test transactions.
@@ -143,6 +148,29 @@ impl OperateService {
         Ok(registers)
     }
 
+    /// The owners of the registers that have no owner online. Only the operator knows whether those peers will return.
+    async fn absent_owners(&self) -> Result<Vec<v1::RegisterOwners>, ApiError> {
+        let own = &self.node.identity().uri;
+        let mut registers = self.node.register_names().await?;
+        registers.retain(|name| trust_domain_of(name) == trust_domain_of(own));
+        registers.truncate(SEARCHED_MAX);
+        let name_in_network = |uri: &str| {
+            let name = sorcha_text::peer_name(uri, own);
+            (name != uri).then(|| name.to_owned())
+        };
+        let mut lists = BTreeSet::new();
+        for part in registers.chunks(DECODED_MAX) {
+            for view in self.node.registers(part).await? {
+                if view.is_member && !view.participation.is_withdrawn() && !view.is_owner_present {
+                    let names: Option<Vec<String>> =
+                        view.declaration.with_role(Role::Owner).map(name_in_network).collect();
+                    lists.extend(names.filter(|names| (1..=OWNERS_MAX).contains(&names.len())));
+                }
+            }
+        }
+        Ok(lists.into_iter().take(REGISTERS_MAX).map(|names| v1::RegisterOwners { names }).collect())
+    }
+
     async fn report_register(&self, register: &RegisterView) -> Result<v1::ReportedRegister, ApiError> {
         let (id, merged) = (register.id, &register.declaration);
         let (name, founder) = (merged.name.clone(), merged.founder.to_string());
@@ -180,6 +208,8 @@ impl OperateService {
         let quarantined_origins =
             if status.quarantined == 0 { Vec::new() } else { self.quarantined_origins().await? };
         let has_operator_registers = status.registers.of_operator > 0;
+        let has_other_registers = status.registers.held > status.registers.of_operator;
+        let absent_owners = if has_other_registers { self.absent_owners().await? } else { Vec::new() };
         let failed_dials = partners::failed_dials(&status).into_iter().take(FAILED_DIALS_MAX).collect();
         let link_root_digests = self.link_roots().await;
         let (identity, tls, store) = (self.node.identity(), self.tls.current(), self.node.store().stats());
@@ -229,6 +259,7 @@ impl OperateService {
                 renewal_fails: self.tls.is_renewal_failing(),
             }),
             failed_dials,
+            absent_owners,
             backup: self.node.backups().of_operator(),
             foreign_registers_digest: status.registers.foreign_digest.to_be_bytes().to_vec().into(),
         })

@@ -278,6 +278,7 @@ fn a_restore_adopts_only_the_confirmed_roots_and_comes_before_the_founding_of_re
     (waiting.restore_phase, waiting.unknown_roots) =
         (Some(RestorePhase::Waiting), vec![unknown(&own), unknown(&other)]);
     waiting.fault = Some("the restore waits for roots in the backup".to_owned());
+    waiting.awaits_roots = true;
     expect(&mut cluster, "Restored", "False UnknownRoots", &format!("{own} (sorcha.local), {other}"));
     expect(&mut cluster, "BackedUp", "False AwaitsRestore", "");
     assert!(cluster.plan().backup.adopt_roots.is_empty());

@@ -13,8 +13,8 @@ use sorcha_operator_plan::check::check_network;
 use sorcha_operator_plan::kubernetes::name_of;
 use sorcha_operator_plan::observed::{
     FailureReason, ObjectName, ObservedCertificate, ObservedClaim, ObservedDiskSpace, ObservedDrain,
-    ObservedNetwork, ObservedPeer, ObservedPod, ObservedPool, RefusedObject, RenderedPool, RootChange,
-    RootSecret, SigningRoot,
+    ObservedNetwork, ObservedPeer, ObservedPod, ObservedPool, PeerState, RefusedObject, RenderedPool,
+    RootChange, RootSecret, SigningRoot,
 };
 use sorcha_operator_plan::problems::PeerProblems;
 use sorcha_operator_plan::reconcile::{self, ApplyReply, Comparison, Memory, StepReply};
@@ -189,7 +189,8 @@ impl Cluster {
         };
         let next = authority.root.parse::<u32>().expect("a number") + 1;
         match step {
-            RotationStep::Announce { request } => {
+            RotationStep::Announce { request, stale_skips } => {
+                authority.stale_skips.clone_from(stale_skips);
                 (authority.change, authority.answered_request) = (RootChange::NextTrusted, request.clone());
                 authority.bundle = format!("{} {next}", authority.root);
                 authority.next_root = next.to_string();
@@ -297,6 +298,10 @@ impl Cluster {
                 }
             }
             Step::Reload { peer, .. } => self.record(&format!("  {} takes its files again", peer.pod)),
+            Step::LabelPod { pod, is_peer_ready } => {
+                let pods = self.observed.pools.values_mut().flat_map(|pool| pool.pods.values_mut());
+                pods.filter(|other| other.name == *pod).for_each(|pod| pod.has_ready_label = *is_peer_ready);
+            }
             Step::RefreshApplications { pod, digest } => {
                 if let Some(pod) = self.pod(pod) {
                     pod.applications_digest = Some(digest.clone());
@@ -465,7 +470,7 @@ impl Cluster {
                 Ok(ObservedPeer {
                     has_operator_registers: false,
                     software,
-                    state: if pod.drain.is_some() { "draining" } else { "online" }.to_owned(),
+                    state: if pod.drain.is_some() { PeerState::Draining } else { PeerState::Online },
                     peers_known: others,
                     peers_linked: if apart { 0 } else { others },
                     outbox: if holds { 3 } else { 0 },

@@ -1,5 +1,6 @@
 //! Tests of peers that generate their own keys and enrol.
 
+use sorcha_operator_plan::Reason;
 use sorcha_operator_plan::names::ANNOTATION_ROTATE;
 use sorcha_operator_plan::observed::{ObjectName, RootSecret};
 
@@ -40,8 +41,9 @@ fn a_lost_authority_is_not_made_anew_under_peers_that_trust_it() {
     cluster.observed.authority.root = RootSecret::Absent;
     let plan = cluster.plan();
     assert!(!plan.authority.create);
-    let finding = plan.findings.iter().find(|it| it.reason == "AuthorityMissing").expect("it is reported");
-    assert!(finding.message.contains("delete the ConfigMap net-trust"), "{}", finding.message);
+    let finding =
+        plan.findings.iter().find(|it| it.reason == Reason::AuthorityMissing).expect("it is reported");
+    assert!(finding.message().contains("delete the ConfigMap net-trust"), "{}", finding.message());
 }
 
 #[test]
@@ -87,11 +89,12 @@ fn a_peer_that_cannot_renew_is_reported() {
     let pod = cluster.pod("net-peers-1").expect("it is there");
     let report = pod.peer.as_mut().expect("it was asked").as_mut().expect("it answers");
     report.reload_fault = Some("the certificate is not renewed, though it was revoked: no way".to_owned());
+    report.is_renewal_failing = true;
     let findings = cluster.plan().findings;
-    let finding = findings.iter().find(|it| it.reason == "NotRenewed").expect("it is reported");
+    let finding = findings.iter().find(|it| it.reason == Reason::NotRenewed).expect("it is reported");
     assert!(
-        finding.message.contains("net-peers-1") && finding.message.contains("no way"),
+        finding.message().contains("net-peers-1") && finding.message().contains("no way"),
         "{}",
-        finding.message
+        finding.message()
     );
 }

@@ -6,6 +6,7 @@ use futures::executor::block_on;
 use serde_json::Value;
 use sorcha_operator_plan::backup::BackupPlan;
 use sorcha_operator_plan::kubernetes::name_of;
+use sorcha_operator_plan::observed::ForeignOwner;
 use sorcha_operator_plan::observed::RefusedObject;
 use sorcha_operator_plan::reconcile::{
     self, ApplyReply, Comparison, Memory, Operator, SecretGroup, SecretsReply, StepReply,
@@ -56,7 +57,11 @@ impl reconcile::Cluster for Recorder {
             let request = format!("compare {}", name_of(object).kind);
             self.record(&request, object)?;
             let usual = if self.are_objects_missing { Comparison::Missing } else { Comparison::Differs };
-            Ok(if request == self.foreign { Comparison::Foreign("Helm".into()) } else { usual })
+            Ok(if request == self.foreign {
+                Comparison::Foreign(ForeignOwner::Other("Helm".into()))
+            } else {
+                usual
+            })
         };
         objects.iter().map(compare).collect()
     }
@@ -168,7 +173,7 @@ fn a_refused_stateful_set_changes_nothing_and_is_remembered_until_the_manifest_c
 fn a_foreign_object_is_not_written_and_holds_back_the_later_steps() {
     let (mut recorder, mut memory) =
         (Recorder { foreign: "compare StatefulSet", ..Recorder::default() }, Memory::default());
-    assert_eq!(execute(&mut recorder, &mut memory).1.foreign[0].owner, "Helm");
+    assert_eq!(execute(&mut recorder, &mut memory).1.foreign[0].owner.to_string(), "Helm");
     assert_eq!((recorder.main_requests().as_str(), memory.foreign.len()), ("recreate, apply ConfigMap", 1));
 }
 

@@ -3,7 +3,7 @@
 use sha2::{Digest as _, Sha256};
 use sorcha_crds::{Partner, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::observed::{
-    ObservedDrain, ObservedPartner, ObservedPeer, OwnPeers, RootChange, RootSecret,
+    Duplicate, ObservedDrain, ObservedPartner, ObservedPeer, OwnPeers, PeerState, RootChange, RootSecret,
 };
 use sorcha_operator_plan::status::status;
 use sorcha_operator_plan::step::{RotationStep, Step};
@@ -114,7 +114,7 @@ fn links_to_a_partner_neither_replace_nor_are_missed_among_own_links() {
 
     // With its partners the network is too large for a full mesh, and the peer misses links to them.
     let peer = report(&mut cluster, 0);
-    (peer.peers_known, peer.peers_linked, peer.state) = (200, 1, "degraded".to_owned());
+    (peer.peers_known, peer.peers_linked, peer.state) = (200, 1, PeerState::Degraded);
     peer.own_peers =
         Some(OwnPeers { known: 2, linked: 1, reachable: 2, is_full_mesh: false, outbox_open: 0 });
     assert_eq!(reason(&cluster, "Linked"), "AllLinked");
@@ -169,7 +169,7 @@ fn private_transactions_that_wait_for_a_partner_do_not_stop_a_rollout() {
     pod.drain =
         Some(ObservedDrain { since_unix_ms, is_leaving: false, is_drained: false, reason: String::new() });
     let peer = report(&mut cluster, 2);
-    (peer.outbox, peer.state) = (3, "draining".to_owned());
+    (peer.outbox, peer.state) = (3, PeerState::Draining);
     let replaces =
         |cluster: &Cluster| cluster.plan().steps.iter().any(|step| matches!(step, Step::ReplacePod { .. }));
     assert!(replaces(&cluster));
@@ -191,16 +191,15 @@ fn a_shared_trust_domain_and_a_missing_root_are_named() {
     cluster.manifest.spec.partners.push(entry("sorcha.local"));
     assert_eq!(reason(&cluster, "Degraded"), "TrustDomainShared");
     let peer = report(&mut cluster, 1);
-    (peer.duplicate, peer.state) = (Some("two processes run as one".to_owned()), "offline".to_owned());
+    (peer.duplicate, peer.state) = (Some(Duplicate::default()), PeerState::Offline);
     assert_eq!(["Ready", "Degraded"].map(|it| reason(&cluster, it)), ["DuplicateIdentity"; 2]);
 }
 
 #[test]
 fn a_displaced_peer_makes_the_network_unready_although_it_has_links() {
-    for (other, ready) in [("later", "DuplicateIdentity"), ("earlier", "AllPeersReady")] {
+    for (is_displaced, ready) in [(true, "DuplicateIdentity"), (false, "AllPeersReady")] {
         let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
-        let warning =
-            format!("two processes run as x: this one, at a:1, and one at b:1 that started {other}.");
+        let warning = Duplicate { fact: "two processes run as x".to_owned(), is_displaced };
         report(&mut cluster, 1).duplicate = Some(warning);
         assert_eq!(["Ready", "Degraded"].map(|it| reason(&cluster, it)), [ready, "DuplicateIdentity"]);
     }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use sorcha_operator_plan::Reason;
 use sorcha_operator_plan::names::{ANNOTATION_ROTATE, ANNOTATION_ROTATE_WITHOUT};
 use sorcha_operator_plan::observed::{ObservedAuthority, RootSecret};
 use sorcha_operator_plan::step::RotationStep;
@@ -50,6 +51,35 @@ fn a_rotation_waits_for_an_unresponsive_peer_until_the_user_excludes_it() {
 }
 
 #[test]
+fn an_automatic_rotation_waits_for_the_peers_that_an_earlier_one_has_skipped() {
+    let mut cluster = Cluster::at_rest(manifest("replicas: 3\ntls: {rotateAuthorityAfter: 240h}"));
+    let trusted =
+        |cluster: &Cluster| cluster.observed.authority.root.usable().expect("a root").bundle.clone();
+    cluster.faults.silent.extend(["net-peers-1", "net-peers-2"]);
+    annotate(&mut cluster, ANNOTATION_ROTATE_WITHOUT, "net-peers-1,net-peers-2");
+    annotate(&mut cluster, ANNOTATION_ROTATE, "1");
+    cluster.run(12);
+    assert_eq!(trusted(&cluster), "2");
+
+    cluster.observed.now_unix_ms += 10 * DAY_MS;
+    cluster.run(12);
+    assert_eq!(trusted(&cluster), "2 3");
+
+    // Skipping one peer again does not revive the other's old entry.
+    let list = "net-peers-1,net-peers-2,net-peers-1@2";
+    annotate(&mut cluster, ANNOTATION_ROTATE_WITHOUT, list);
+    cluster.run(12);
+    assert_eq!(trusted(&cluster), "2 3");
+
+    let advised = format!("{list},net-peers-2@2");
+    let findings = cluster.plan().findings;
+    assert!(findings.iter().any(|finding| finding.message().contains(&advised)), "{findings:?}");
+    annotate(&mut cluster, ANNOTATION_ROTATE_WITHOUT, &advised);
+    cluster.run(12);
+    assert_eq!(trusted(&cluster), "3");
+}
+
+#[test]
 fn only_a_root_that_the_operator_created_is_rotated_by_age() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 1"));
     let begin = cluster.observed.now_unix_ms;
@@ -57,7 +87,10 @@ fn only_a_root_that_the_operator_created_is_rotated_by_age() {
     cluster.observed.now_unix_ms = begin + 2432 * DAY_MS;
     assert_eq!(next_rotation_step(&cluster), None);
     cluster.observed.now_unix_ms = begin + 2434 * DAY_MS;
-    assert_eq!(next_rotation_step(&cluster), Some(RotationStep::Announce { request: String::new() }));
+    assert_eq!(
+        next_rotation_step(&cluster),
+        Some(RotationStep::Announce { request: String::new(), stale_skips: String::new() })
+    );
 
     // A root that the user provided is not rotated automatically. A finding names the annotation that rotates it.
     if let RootSecret::Usable(authority) = &mut cluster.observed.authority.root {
@@ -66,7 +99,9 @@ fn only_a_root_that_the_operator_created_is_rotated_by_age() {
     assert_eq!(next_rotation_step(&cluster), None);
     let findings = cluster.plan().findings;
     assert!(
-        findings.iter().any(|it| it.reason == "AuthorityEnds" && it.message.contains(ANNOTATION_ROTATE)),
+        findings
+            .iter()
+            .any(|it| it.reason == Reason::AuthorityEnds && it.message().contains("kubectl sorcha rotate")),
         "{findings:?}"
     );
 
@@ -88,7 +123,7 @@ fn a_root_that_awaits_its_issuer_is_reported_and_the_current_root_still_signs() 
     cluster.observed.pending_root = "there is no answer yet.".to_owned();
     let plan = cluster.plan();
     let awaited = |it: &&Finding| {
-        it.reason == "AuthorityAwaited" && it.message.ends_with("names: there is no answer yet.")
+        it.reason == Reason::AuthorityAwaited && it.message().contains("names: there is no answer yet.")
     };
     assert!(
         plan.findings.iter().find(awaited).is_some_and(|it| it.kind == FindingKind::Progressing),

@@ -1,5 +1,6 @@
 //! Tests of scaling: up at once, and down only after the leaving peers have handed over their transactions.
 
+use sorcha_operator_plan::observed::PeerState;
 use sorcha_operator_plan::step::Step;
 
 use super::cluster::Cluster;
@@ -117,7 +118,7 @@ fn a_peer_that_was_started_anew_after_its_drain_is_drained_again() {
     let pod = cluster.pod("net-peers-3").expect("it is there");
     assert!(pod.drain.as_ref().is_some_and(|drain| drain.is_drained));
     if let Some(Ok(report)) = &mut pod.peer {
-        "online".clone_into(&mut report.state);
+        report.state = PeerState::Online;
     }
     let plan = cluster.plan();
     assert_eq!(plan.objects.pools[0].stateful_set["spec"]["replicas"], 4);
@@ -143,7 +144,7 @@ fn a_peer_that_was_started_anew_before_its_pod_is_deleted_stays_until_it_is_drai
         let last = cluster.pod(&format!("net-peers-{}", up - 1)).expect("it is there");
         last.drain = None;
         if let Some(Ok(report)) = &mut last.peer {
-            "online".clone_into(&mut report.state);
+            report.state = PeerState::Online;
         }
         assert_eq!(replicas(&cluster), up);
         cluster.run(6);

@@ -1,7 +1,9 @@
 //! Tests that each problem is reported once, with a reason and a fix.
 
 use sorcha_crds::RevokedPeer;
-use sorcha_operator_plan::observed::{FailureReason, ForeignObject, ObjectName, RefusedObject, RootSecret};
+use sorcha_operator_plan::observed::{
+    FailureReason, ForeignObject, ForeignOwner, ObjectName, RefusedObject, RootSecret,
+};
 use sorcha_operator_plan::status::{events, status, status_invalid};
 use sorcha_operator_plan::step::Step;
 use sorcha_operator_plan::{plan, validate};
@@ -38,7 +40,10 @@ fn each_failure_is_reported_with_a_remedy() {
         degraded(|_| {}),
         degraded(|it| {
             let owner = "Deployment web".to_owned();
-            it.observed.foreign.push(ForeignObject { object: object("Service", "net-peers"), owner });
+            it.observed.foreign.push(ForeignObject {
+                object: object("Service", "net-peers"),
+                owner: ForeignOwner::Other(owner),
+            });
         }),
         degraded(|it| {
             let message = "spec.template.spec.containers[1].image: Required value".to_owned();
@@ -112,7 +117,10 @@ fn a_foreign_object_is_left_alone_and_the_rest_is_applied() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
     let all = cluster.plan().objects.to_json().len();
     let owner = "Deployment web".to_owned();
-    cluster.observed.foreign.push(ForeignObject { object: object("Service", "net"), owner });
+    cluster
+        .observed
+        .foreign
+        .push(ForeignObject { object: object("Service", "net"), owner: ForeignOwner::Other(owner) });
     let plan = cluster.plan();
     assert_eq!(plan.objects.to_json().len(), all - 1);
     assert!(plan.steps.is_empty(), "nor is it pruned");

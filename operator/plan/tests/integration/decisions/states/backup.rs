@@ -116,6 +116,7 @@ fn a_network_that_only_restores_is_not_expected_to_back_up() {
     let state = backed_up("").spec("backup: {restore: {from: s3://bucket, credentialsSecret: keys}}");
     let done = state.writer(|it| (it.completed_unix_ms, it.restore_phase) = (None, Some(RestorePhase::Done)));
     done.shows("Restored", "True RestoreComplete");
+    done.shows("Restored", "Remove spec.backup.restore");
     assert!(done.status().condition("BackedUp").is_none());
     assert_eq!((state.requeue_seconds(), done.requeue_seconds()), (3, 30));
     backed_up("restore: {from: s3://old}").shows("Restored", "The backup in s3://old is being read");

@@ -1,7 +1,7 @@
 //! When a network counts as linked or degraded, and how soon it is reconciled again.
 
 use sorcha_operator_plan::GRID_PEERS_MIN;
-use sorcha_operator_plan::observed::{ForeignObject, OwnPeers, RefusedObject};
+use sorcha_operator_plan::observed::{ForeignObject, ForeignOwner, OwnPeers, PeerState, RefusedObject};
 use sorcha_operator_plan::registers::RegistersState;
 use sorcha_operator_plan::status::status_blocked;
 
@@ -16,7 +16,7 @@ fn only_below_the_size_of_a_grid_does_a_peer_need_a_link_to_every_other() {
         let state = State::at_rest(&format!("replicas: {peers}")).peer(0, |it| it.peers_linked = 1);
         state.shows("Linked", with_one_link);
         state.peer(0, |it| it.peers_known -= 1).shows("Linked", "PeersApart");
-        state.peer(0, |it| it.state = "degraded".into()).shows("Linked", "PeersApart");
+        state.peer(0, |it| it.state = PeerState::Degraded).shows("Linked", "PeersApart");
 
         let known = peers as u32 - 1;
         let own = OwnPeers { known, linked: 1, reachable: known, is_full_mesh: true, outbox_open: 0 };
@@ -104,7 +104,8 @@ fn the_operator_polls_quickly_only_while_something_can_start() {
     assert_eq!(state.with(|it| it.pending_root = "no answer".into()).requeue_seconds(), 30);
 
     let missing = state.without_pod(2);
-    let foreign = ForeignObject { object: object("Service", "net"), owner: "Helm".into() };
+    let foreign =
+        ForeignObject { object: object("Service", "net"), owner: ForeignOwner::Other("Helm".into()) };
     assert_eq!(missing.requeue_seconds(), 3);
     assert_eq!(missing.with(|it| it.foreign.push(foreign)).requeue_seconds(), 30);
     assert_eq!(missing.pool(|it| it.trouble = Some(failure("FailedCreate", "no"))).requeue_seconds(), 30);
@@ -153,6 +154,28 @@ fn an_image_that_a_webhook_has_rewritten_is_no_change_of_the_image() {
 #[test]
 fn in_a_large_network_the_neighbours_of_a_hung_peer_do_not_block_its_replacement() {
     let state = State::at_rest(&format!("replicas: {}", GRID_PEERS_MIN + 1));
-    let hung = state.pod(0, unready).pod(0, outdated).peer(1, |it| it.state = "degraded".into());
+    let hung = state.pod(0, unready).pod(0, outdated).peer(1, |it| it.state = PeerState::Degraded);
     assert_eq!(hung.after(120_001).steps(), "replace 0");
+}
+
+#[test]
+fn a_register_is_reported_only_if_the_manifest_has_removed_all_its_owners() {
+    let state = State::at_rest("replicas: 3\npools: [{name: old, replicas: 1}]").spec("replicas: 3");
+    let with_absent = |owners: &[&str]| {
+        state.peer(1, |peer| peer.absent_owners = vec![owners.iter().map(ToString::to_string).collect()])
+    };
+    for owner in ["net-peers-3", "net-old-0"] {
+        let removed = with_absent(&[owner, "net-peers-4"]);
+        removed.shows("Warnings", "True OwnerRemoved");
+        removed.shows(
+            "Warnings",
+            &format!("Put {owner} back, run `sorcha-peer register add NAME net-peers-1 --owner`"),
+        );
+    }
+    for returning in ["net-peers-2", "laptop", "net-shop-1"] {
+        assert!(
+            with_absent(&["net-peers-3", returning]).status().condition("Warnings").is_none(),
+            "{returning}"
+        );
+    }
 }

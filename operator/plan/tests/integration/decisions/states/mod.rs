@@ -10,12 +10,14 @@ mod objects;
 mod partners;
 mod problems;
 mod rollout;
+mod sidecar;
+mod slips;
 mod stalled;
 
 use sorcha_crds::{Partner, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::observed::{
     FailureReason, ObjectName, ObservedClaim, ObservedDrain, ObservedPeer, ObservedPod, ObservedPool,
-    RootSecret, SigningRoot,
+    PeerState, RootSecret, SigningRoot,
 };
 use sorcha_operator_plan::status::status;
 use sorcha_operator_plan::step::Step;
@@ -118,7 +120,7 @@ impl State {
             reason: String::new(),
         };
         let next = self.pod(ordinal, |it| it.drain = Some(drain));
-        next.peer(ordinal, |it| (it.state, it.outbox) = ("draining".into(), 3))
+        next.peer(ordinal, |it| (it.state, it.outbox) = (PeerState::Draining, 3))
     }
 
     fn plan(&self) -> NetworkPlan {
@@ -130,6 +132,7 @@ impl State {
         let describe = |step: &Step| match step {
             Step::ReplacePod { pod, .. } => format!("replace {pod}"),
             Step::RefreshApplications { pod, .. } => format!("refresh {pod}"),
+            Step::LabelPod { pod, is_peer_ready } => format!("label {pod} {is_peer_ready}"),
             Step::Drain { peer, .. } => format!("drain {}", peer.pod),
             Step::Reload { peer, .. } => format!("reload {}", peer.pod),
             Step::Resume(peer) => format!("resume {}", peer.pod),

@@ -14,7 +14,7 @@ fn reporting(change: impl FnOnce(&mut ObservedPartner)) -> State {
 }
 
 fn dial(address: &str, error: &str) -> FailedDial {
-    FailedDial { address: address.into(), error: error.into() }
+    FailedDial { address: address.into(), error: error.into(), untrusted_uri: None }
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn the_condition_says_why_a_partner_is_not_linked() {
     state.network.spec.partners[0].addresses.clear();
     state.shows("PartnersLinked", "has no addresses");
     reporting(|it| it.trusted_roots = Some(Vec::new())).shows("PartnersLinked", "does not trust");
-    for error in ["refused; by rest: refused", "a:1: refused."] {
+    for error in ["refused", "a:1: refused."] {
         let state = reporting(|it| it.failed_dial = Some(dial("a:1", error)));
         state.shows("PartnersLinked", "is not linked: a:1: refused. Check");
     }
@@ -50,7 +50,8 @@ fn an_outside_peer_with_the_own_trust_domain_and_another_root_is_reported() {
         ("uk.example:443", "uk.example", "unknown CA", "AsWanted"),
         ("uk.example:443", "sorcha.local", "expired", "AsWanted"),
     ] {
-        let failed = dial(address, &format!("the certificate of spiffe://{domain}/net/a: {fault}"));
+        let untrusted_uri = fault.contains("unknown CA").then(|| format!("spiffe://{domain}/net/a"));
+        let failed = FailedDial { untrusted_uri, ..dial(address, fault) };
         state.peer(0, |it| it.failed_dials.push(failed)).shows("Degraded", reason);
     }
 }

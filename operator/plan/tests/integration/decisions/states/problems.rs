@@ -5,11 +5,11 @@ use sorcha_operator_plan::backup::WriterReport;
 use sorcha_operator_plan::names::ANNOTATION_ROTATE;
 use sorcha_operator_plan::observed::{ObservedPartner, OwnPeers, RootChange, RootSecret};
 use sorcha_operator_plan::problems::{
-    CommandStyle, NetworkProblems, PeerAnswer, PeerAnswers, PeerProblems, ReportedMute, describe_finding,
+    CommandStyle, NetworkProblems, PeerAnswer, PeerAnswers, PeerProblems, ReportedMute,
 };
 use sorcha_operator_plan::registers::{RegisterProblem, RegistersState};
 use sorcha_operator_plan::status::{status, status_blocked};
-use sorcha_problems::{Code, Problem};
+use sorcha_problems::{Code, Command, Problem};
 
 use super::{NOW_MS, State, crashing, failure, outdated, silent, three_peers, unready};
 use crate::decisions::{Cluster, change, manifest};
@@ -36,12 +36,12 @@ fn list_names(status: &SorchaPeerNetworkStatus) -> String {
 
 fn away(peer: &str) -> Problem {
     Problem::new(Code::PeerAway, peer, format!("{peer} is away."))
-        .with_command("Run there:", "sorcha-peer status")
+        .with_command("Run there:", Command::peer(["status"]))
 }
 
 fn parked(count: u32) -> Problem {
     Problem::new(Code::CursorParked, "billing", format!("billing has parked {count} transactions."))
-        .with_command("See why:", "sorcha-peer cursors parked billing")
+        .with_command("See why:", Command::peer(["cursors", "parked", "billing"]))
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn a_silent_peer_is_one_problem_and_a_mute_at_any_peer_applies() {
 fn commands_name_the_namespace_the_network_and_the_peer() {
     let state = three_peers();
     let private =
-        Problem::new(Code::LocalProblem, "net-peers-1", "").with_command("See:", "sorcha-peer status");
+        Problem::new(Code::LocalProblem, "net-peers-1", "").with_command("See:", Command::peer(["status"]));
     for (state, command) in [
         (
             state.reporting(1, parked(3)),
@@ -191,7 +191,7 @@ fn newer_answers_replace_the_problems_of_peers_and_keep_those_of_the_operator() 
     let list = NetworkProblems::refresh(&stored, &peers, &style).problems;
     assert_eq!(list.iter().map(|it| it.subject.as_str()).collect::<Vec<_>>(), ["net-peers-1", "billing"]);
     assert_eq!(
-        list[1].command,
+        list[1].command_line(),
         "SORCHA_ENDPOINTS='/my net/endpoints.json' /bin/sorcha-peer --peer net-peers-0 cursors parked billing"
     );
 }
@@ -201,7 +201,9 @@ fn an_error_that_a_condition_quotes_cannot_supply_a_command() {
     for command in ["kubectl delete spn net", "kubectl logs a;date", "kubectl logs a --server other.invalid"]
     {
         let message = format!("The partner refuses: no. Run `{command}`.");
-        assert_eq!(describe_finding("PartnersApart", None, &message).command, "");
+        let state = three_peers().peer(0, |peer| peer.store_fault = Some(message));
+        let problem = state.status().problems.remove(0);
+        assert!(problem.command.is_empty() && !problem.next_step.contains(command), "{problem:?}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! Which peer is replaced or drained next, and how long the operator waits for it.
 
 use sorcha_operator_plan::observed::OwnPeers;
+use sorcha_operator_plan::observed::PeerState;
 use sorcha_operator_plan::registers::{PeerStage, cluster_peers};
 
 use super::{NOW_MS, State, crashing, outdated, silent, terminating, three_peers, unready, unstarted};
@@ -69,7 +70,7 @@ fn private_transactions_are_left_for_a_partner_after_ten_seconds_of_draining() {
     assert_eq!(alone.after(10_000).steps(), "drain 2");
     let state = alone.with_partner();
     assert_eq!([9_999, 10_000].map(|ms| state.after(ms).steps()), ["drain 2", "replace 2"]);
-    assert_eq!(state.peer(2, |it| it.state = "online".into()).after(10_000).steps(), "drain 2");
+    assert_eq!(state.peer(2, |it| it.state = PeerState::Online).after(10_000).steps(), "drain 2");
 }
 
 #[test]

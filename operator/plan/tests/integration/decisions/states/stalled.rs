@@ -1,6 +1,6 @@
 //! The condition `Stalled` appears only if waiting cannot help.
 
-use sorcha_operator_plan::observed::{ForeignObject, RefusedObject};
+use sorcha_operator_plan::observed::{ForeignObject, ForeignOwner, RefusedObject};
 
 use super::{DAY_MS, State, crashing, failure, object, outdated, three_peers, unready, unstarted};
 
@@ -10,9 +10,9 @@ fn a_network_is_stalled_only_if_a_person_must_act() {
     let failing = |reason: &str, message: &str| {
         state.pod(0, unstarted).pod(0, |it| it.trouble = Some(failure(reason, message))).after(DAY_MS)
     };
-    let taken = |owner: &str| {
+    let taken = |owner: ForeignOwner| {
         state.with(|it| {
-            it.foreign.push(ForeignObject { object: object("Service", "net"), owner: owner.into() });
+            it.foreign.push(ForeignObject { object: object("Service", "net"), owner });
         })
     };
     let refused =
@@ -23,7 +23,7 @@ fn a_network_is_stalled_only_if_a_person_must_act() {
 
     for (state, expected) in [
         (mistyped.clone(), "ImageMissing"),
-        (taken("Helm"), "NameTaken"),
+        (taken(ForeignOwner::Other("Helm".into())), "NameTaken"),
         (state.with(|it| it.refused.push(refused)), "ObjectInvalid"),
         (without_enrolment.spec("replicas: 4"), "EnrolmentOff"),
         (state.pod(0, outdated).paused(), "Paused"),
@@ -36,7 +36,7 @@ fn a_network_is_stalled_only_if_a_person_must_act() {
         failing("ImagePullBackOff", "429 Too Many Requests"),
         failing("Unschedulable", "Insufficient cpu"),
         state.pod(0, crashing),
-        taken("an earlier SorchaPeerNetwork net, whose objects are still being deleted"),
+        taken(ForeignOwner::EarlierNetwork("net".into())),
         without_enrolment.pod(0, unready),
         state.pod(0, unready).paused(),
     ] {
