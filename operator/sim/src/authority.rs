@@ -74,7 +74,8 @@ fn rotate_root(world: &mut World, step: &RotationStep) {
     let Some(authority) = &mut world.cluster.authority else { return };
     let next = authority.root.parse::<u32>().unwrap_or_default() + 1;
     match step {
-        RotationStep::Announce { request } => {
+        RotationStep::Announce { request, stale_skips } => {
+            authority.stale_skips.clone_from(stale_skips);
             (authority.change, authority.answered_request) = (RootChange::NextTrusted, request.clone());
             authority.bundle = format!("{} {next}", authority.root);
             authority.next_root = next.to_string();

@@ -10,6 +10,7 @@ use sorcha_operator_plan::backup::WriterCertificate;
 use sorcha_operator_plan::observed::{FailureReason, ObjectName, ObservedCertificate, SigningRoot};
 use sorcha_operator_plan::{names, validate};
 
+use crate::discovery::AddressBook;
 use crate::ledger::{Transactions, VolumeId};
 use crate::objects::{BackupWriter, Claim, Manifest, NodeId, Other, Pod, StatefulSet, Uid, secret_named};
 
@@ -53,6 +54,7 @@ pub(crate) struct Cluster {
     pub(crate) pods: BTreeMap<String, Pod>,
     pub(crate) claims: BTreeMap<String, Claim>,
     pub(crate) others: BTreeMap<ObjectName, Other>,
+    pub(crate) addresses: AddressBook,
     /// The Secret with the root's key.
     pub(crate) authority: Option<SigningRoot>,
     /// By peer: certificates in the Secrets of the pools.

@@ -2,7 +2,7 @@
 //! what it writes, or which peers get a certificate.
 
 use serde_json::Value;
-use sorcha_crds::Delivery;
+use sorcha_crds::{Delivery, SorchaPeerNetworkSpec};
 use sorcha_operator_plan::Validated;
 use sorcha_operator_plan::observed::ObservedNetwork;
 
@@ -19,6 +19,12 @@ pub enum InjectedBug {
     WaitForUnused,
     /// The role does not allow the operator to read a volume claim.
     NoGetOnClaims,
+    /// Peers know only the seeds of their own pool and of the default pool.
+    NoPoolSeeds,
+    /// A peer counts as unready if the application in its pod is.
+    PodIsPeer,
+    /// The CRD refuses a change of the StorageClass.
+    FrozenClass,
 }
 
 /// The bug that is injected into a run, if any.
@@ -34,6 +40,25 @@ impl BugInjection {
         self.0 == Some(InjectedBug::NoGetOnClaims) && (verb, kind) == ("get", "PersistentVolumeClaim")
     }
 
+    pub(crate) fn refuses_change(
+        self,
+        before: &SorchaPeerNetworkSpec,
+        after: &SorchaPeerNetworkSpec,
+    ) -> bool {
+        self.0 == Some(InjectedBug::FrozenClass) && before.storage.class_name != after.storage.class_name
+    }
+
+    /// An applied object, as peers read it.
+    pub(crate) fn corrupt_addresses(self, object: &Value) -> Value {
+        let mut object = object.clone();
+        if self.0 == Some(InjectedBug::NoPoolSeeds)
+            && let Some(file) = object.pointer_mut("/data/partners")
+        {
+            *file = Value::Null;
+        }
+        object
+    }
+
     /// Changes what the plan observes.
     pub(crate) fn corrupt_view(self, observed: &mut ObservedNetwork) {
         for claim in &mut observed.claims {
@@ -45,6 +70,11 @@ impl BugInjection {
                 match self.0 {
                     Some(InjectedBug::NoCertificate) => pod.has_served |= pod.has_started,
                     Some(InjectedBug::GuessDelivery) if is_missing => pod.delivery = Some(Delivery::Secret),
+                    Some(InjectedBug::PodIsPeer) => {
+                        let Some(application) = pod.application.take() else { continue };
+                        pod.is_ready &= application.is_ready;
+                        pod.trouble = pod.trouble.take().or(application.trouble);
+                    }
                     _ => {}
                 }
             }

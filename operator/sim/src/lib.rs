@@ -5,13 +5,16 @@
 //! transactions. A seed chooses a network and its disturbances. The checks find lost transactions, deadlocks and wrong conditions.
 //! [docs/internals/operator-simulator.md](../../../docs/internals/operator-simulator.md) explains how to use it.
 
+mod admission;
 mod applications;
 mod authority;
 mod backup;
 pub mod cli;
 mod cluster;
+mod discovery;
 mod inject;
 mod ledger;
+mod manifests;
 mod objects;
 mod operator;
 mod random;

@@ -53,12 +53,16 @@ pub(crate) struct StatefulSet {
     /// Digest of the pod template.
     pub(crate) revision: String,
     pub(crate) image: String,
+    /// The image of the container beside the peer.
+    pub(crate) application_image: Option<String>,
     pub(crate) delivery: Delivery,
     /// Its pods mount the pool's Secret for applications.
     pub(crate) mounts_applications: bool,
     pub(crate) rendered: Option<Arc<RenderedPool>>,
     pub(crate) immutable: Arc<Value>,
     pub(crate) claim_size: String,
+    pub(crate) claim_class: String,
+    pub(crate) created_ms: i64,
     /// `persistentVolumeClaimRetentionPolicy`: true for `Delete`.
     pub(crate) deletes_scaled: bool,
     pub(crate) deletes_deleted: bool,
@@ -83,11 +87,15 @@ pub(crate) struct Pod {
     pub(crate) ends_ms: Option<i64>,
     pub(crate) revision: String,
     pub(crate) image: String,
+    /// The image of the container beside the peer.
+    pub(crate) application_image: Option<String>,
     pub(crate) delivery: Delivery,
     pub(crate) mounts_applications: bool,
     /// The annotation that makes the kubelet write the directory for applications at once.
     pub(crate) applications_digest: Option<String>,
     pub(crate) node: Option<NodeId>,
+    pub(crate) has_ready_label: bool,
+    /// The status of the peer's container.
     pub(crate) status: PodStatus,
 }
 
@@ -123,6 +131,7 @@ pub(crate) struct Claim {
     pub(crate) created_ms: i64,
     pub(crate) is_deleting: bool,
     pub(crate) requested: String,
+    pub(crate) class: String,
     pub(crate) capacity: Option<String>,
     pub(crate) is_handed_over: bool,
     pub(crate) unused_at_version: Option<String>,

@@ -4,7 +4,8 @@
 use futures::executor::block_on;
 use sha2::{Digest as _, Sha256};
 use sorcha_operator_plan::backup::BackupPlan;
-use sorcha_operator_plan::observed::{ObservedNetwork, ObservedPartner, ObservedPeer};
+use sorcha_operator_plan::observed::{ObservedNetwork, ObservedPartner, ObservedPeer, PeerState};
+use sorcha_operator_plan::problems::PeerProblems;
 use sorcha_operator_plan::reconcile::{self, Failure, Memory, SecretGroup, SecretsReply};
 use sorcha_operator_plan::status::status;
 use sorcha_operator_plan::{ClaimHistory, NetworkPlan};
@@ -152,9 +153,8 @@ impl reconcile::Operator for Connection<'_> {
         let Self { world, manifest, .. } = self;
         let live = world.cluster.manifest.as_ref().filter(|live| live.uid == manifest.uid);
         let Some(before) = live.map(|live| live.status.clone()) else { return Ok(()) };
-        let mut after = status(&manifest.validated, plan, observed, before.as_deref());
-        // No decision reads the problems, and the simulated user follows the conditions.
-        (after.health, after.problems) = (None, Vec::new());
+        let after = status(&manifest.validated, plan, observed, before.as_deref());
+
         if before.as_deref() == Some(&after) {
             return Ok(());
         }
@@ -184,7 +184,8 @@ fn ask_peer(world: &World, uid: Uid, name: &str) -> Result<ObservedPeer, String>
     let is_current =
         world.cluster.authority.as_ref().is_some_and(|authority| authority.root == process.issuer);
     Ok(ObservedPeer {
-        state: if process.drain.is_some() { "draining" } else { "online" }.to_owned(),
+        state: if process.drain.is_some() { PeerState::Draining } else { PeerState::Online },
+        problems: Some(PeerProblems::default()),
         peers_known: linked,
         peers_linked: linked,
         outbox: volume.map_or(0, |volume| world.cluster.held_alone(&world.ledger, volume).count()),

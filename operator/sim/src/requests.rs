@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 use sorcha_crds::Delivery;
 use sorcha_operator_plan::kubernetes::name_of;
 use sorcha_operator_plan::names;
-use sorcha_operator_plan::observed::{ObjectName, ObservedDrain, RefusedObject};
+use sorcha_operator_plan::observed::{ForeignOwner, ObjectName, ObservedDrain, RefusedObject};
 use sorcha_operator_plan::reconcile::{ApplyReply, Cluster, Comparison, StepReply};
 use sorcha_operator_plan::step::{PeerAddress, Step};
 
@@ -53,7 +53,7 @@ fn request_of(step: &Step) -> Option<(&str, &str)> {
             ("patch", "PersistentVolumeClaim")
         }
         Step::ReplacePod { .. } | Step::RemovePod { .. } => ("delete", "Pod"),
-        Step::RefreshApplications { .. } => ("patch", "Pod"),
+        Step::RefreshApplications { .. } | Step::LabelPod { .. } => ("patch", "Pod"),
         Step::Prune(object) => ("delete", object.kind.as_str()),
         Step::Drain { .. } | Step::Resume(_) | Step::Reload { .. } => return None,
     })
@@ -114,6 +114,7 @@ impl Cluster for Connection<'_> {
                 return apply_set(world, self.manifest, &object, digest);
             }
             world.cluster.others.insert(name.clone(), Other { owner: self.manifest.uid, applied: digest });
+            world.cluster.addresses.record(&world.injected.corrupt_addresses(&object));
             if name.kind == "ConfigMap" {
                 world.cluster.configured.insert((self.manifest.uid, name.name.clone()));
             }
@@ -190,6 +191,13 @@ impl Cluster for Connection<'_> {
                 // A failure of this step does not end the reconcile.
                 send_write(self.world, pod, annotate).or(Ok(()))
             }
+            Step::LabelPod { pod, is_peer_ready } => {
+                let label = |world: &mut World| {
+                    let Some(there) = world.cluster.pods.get_mut(pod) else { return };
+                    there.has_ready_label = *is_peer_ready;
+                };
+                send_write(self.world, pod, label).or(Ok(()))
+            }
             Step::Drain { peer, leaving, leave } => {
                 return self.drain(peer, leaving, *leave).map(StepReply::Draining);
             }
@@ -221,7 +229,7 @@ impl Connection<'_> {
         }
         authorize(self.world, "get", &name.kind);
         if is_foreign(self.world, self.manifest.uid, &name) {
-            return Ok(Comparison::Foreign("an earlier network".to_owned()));
+            return Ok(Comparison::Foreign(ForeignOwner::EarlierNetwork(NETWORK.to_owned())));
         }
         let cluster = &self.world.cluster;
         if let Some(live) = cluster.sets.get(&name.name).filter(|_| name.kind == "StatefulSet") {
@@ -324,6 +332,7 @@ fn apply_set(world: &mut World, manifest: &Manifest, object: &Value, applied: u6
         // The change is lost with the object that is being deleted.
         return;
     }
+    let created_ms = before.map_or(world.cluster.now_ms, |before| before.created_ms);
     let counts = before.map_or([0; 3], |before| before.counts);
     let known =
         before.map(|it| (it.uid, it.generation + 1, it.observed_generation, it.update_revision.clone()));
@@ -334,6 +343,9 @@ fn apply_set(world: &mut World, manifest: &Manifest, object: &Value, applied: u6
     let policy = |field: &str| spec["persistentVolumeClaimRetentionPolicy"][field] == "Delete";
     let size = &spec["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"];
     let replicas = u32::try_from(spec["replicas"].as_u64().unwrap_or_default()).unwrap_or(u32::MAX);
+    let class = &spec["volumeClaimTemplates"][0]["spec"]["storageClassName"];
+    let main_image = text("/spec/template/spec/containers/0/image");
+    let sidecar_image = template["spec"]["initContainers"][0]["image"].as_str();
     let set = StatefulSet {
         name: name.clone(),
         uid,
@@ -345,7 +357,10 @@ fn apply_set(world: &mut World, manifest: &Manifest, object: &Value, applied: u6
         is_parallel: spec["podManagementPolicy"] == "Parallel",
         stopped: text("/metadata/annotations/sorcha.org~1stopped-peers").parse().unwrap_or_default(),
         revision: hex::encode(&Sha256::digest(template.to_string())[..4]),
-        image: text("/spec/template/spec/containers/0/image").to_owned(),
+        image: sidecar_image.unwrap_or(main_image).to_owned(),
+        application_image: sidecar_image.map(|_| main_image.to_owned()),
+        claim_class: class.as_str().unwrap_or("standard").to_owned(),
+        created_ms,
         delivery: if is_secret { Delivery::Secret } else { Delivery::Enrol },
         mounts_applications: template.to_string().contains(&names::application_service(NETWORK, &pool)),
         rendered: serde_json::from_str(text("/metadata/annotations/sorcha.org~1rendered")).ok().map(Arc::new),
@@ -360,8 +375,8 @@ fn apply_set(world: &mut World, manifest: &Manifest, object: &Value, applied: u6
         pool,
     };
     world.note(&format!(
-        "StatefulSet {name} is applied: {replicas} replicas, {} remembered, image {}",
-        set.stopped, set.image
+        "StatefulSet {name} is applied: {replicas} replicas, {} remembered, images {} {:?}, class {}",
+        set.stopped, set.image, set.application_image, set.claim_class
     ));
     check_delivery(world, manifest, &set);
     world.cluster.sets.insert(name, set);

@@ -3,13 +3,14 @@
 
 use crate::cluster::{Cluster, NodeState};
 use crate::inject::{BugInjection, InjectedBug};
+use crate::manifests::{correct, first_manifest, make_slip};
 use crate::operator::Operator;
 use crate::random::RandomSource;
 use crate::world::check::{
-    check_conditions, check_unused_peers_left, condition, find_outdated, has_converged, missing_transactions,
+    check_conditions, check_healthy, check_unused_peers_left, condition, find_outdated, has_converged,
+    missing_transactions,
 };
 use crate::world::faults::{self, Disturbance, Faults};
-use crate::world::nodes::{BROKEN_IMAGE, CRASHING_IMAGE};
 use crate::world::user::{edit_manifest, follow_advice};
 use crate::world::{Violation, World};
 
@@ -40,10 +41,15 @@ pub fn run(seed: u64, inject: Option<InjectedBug>) -> Outcome {
     let (nodes, has_local_disks) = (random.within(2..6) as usize, random.happens(0.2));
     let mut cluster = Cluster::new(BEGIN_MS, nodes, has_local_disks);
     cluster.binds_at_once = random.happens(0.5);
-    cluster.apply_manifest(faults::first_manifest(&mut random));
+    let mut manifest = first_manifest(&mut random);
+    let has_slip = random.happens(0.2);
+    if has_slip {
+        make_slip(&mut manifest.spec, &mut random);
+    }
+    cluster.apply_manifest(manifest);
     let world = World::new(cluster, random, BugInjection(inject));
     let mut run = Run { operator: Operator::new(&world), world };
-    if run.wait(COMES_UP_S) {
+    if has_slip || run.wait(COMES_UP_S) {
         run.disturb();
         run.heal();
         run.converge();
@@ -115,15 +121,7 @@ impl Run {
                 world.cluster.nodes[node].state = NodeState::Dead;
             }
         }
-        edit_manifest(world, "the last manifest", |spec, random| {
-            spec.paused = false;
-            if spec.image.as_deref().is_some_and(|image| [BROKEN_IMAGE, CRASHING_IMAGE].contains(&image)) {
-                spec.image = Some("sorcha-peer:4".to_owned());
-            }
-            if spec.replicas == 0 {
-                spec.replicas = random.within(1..4) as i32;
-            }
-        });
+        edit_manifest(world, "the last manifest", correct);
     }
 
     /// Waits until the network has recovered, while a person follows its conditions.
@@ -143,7 +141,7 @@ impl Run {
                 }
                 let missing = missing_transactions(&self.world);
                 if missing.is_empty() {
-                    return;
+                    return check_healthy(&mut self.world);
                 }
                 complete_s += 1;
                 if complete_s > COMPLETE_S {

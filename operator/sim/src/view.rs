@@ -3,13 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sorcha_operator_plan::exposure::RouteAnswer;
 use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::{
-    FailureReason, ObjectName, ObservedAuthority, ObservedClaim, ObservedNetwork, ObservedPod, ObservedPool,
-    RootSecret,
+    FailureReason, ObjectName, ObservedApplication, ObservedAuthority, ObservedClaim, ObservedNetwork,
+    ObservedPod, ObservedPool, RootSecret,
 };
 
 use crate::cluster::Cluster;
+use crate::manifests::{MISSING_APPLICATION, UNREADY_APPLICATION};
 use crate::objects::{Claim, Manifest, Other, Pod, StatefulSet, Uid};
 use crate::random::RandomSource;
 use crate::world::nodes::FAILED_MOUNT;
@@ -104,6 +106,14 @@ impl View {
         let sets = self.sets.values().filter(|set| set.owner == manifest.uid);
         let sets = sets.map(|set| ObjectName { kind: "StatefulSet".to_owned(), name: set.name.clone() });
         observed.owned.extend(sets);
+        // Load balancers and gateways answer at once.
+        for ObjectName { kind, name } in &observed.owned {
+            match kind.as_str() {
+                "Service" => _ = observed.exposure.balancers.insert(name.clone(), format!("{name}.example")),
+                "TLSRoute" => _ = observed.exposure.routes.insert(name.clone(), RouteAnswer::Accepted),
+                _ => {}
+            }
+        }
         observed
     }
 
@@ -114,6 +124,7 @@ impl View {
                 uid: Some(set.uid.to_string()),
                 version: set.version.to_string(),
                 replicas: set.replicas,
+                created_unix_ms: set.created_ms,
                 stopped: set.stopped,
                 is_settled: set.observed_generation == set.generation,
                 update_revision: set.update_revision.clone(),
@@ -154,6 +165,11 @@ fn observed_pod(pod: &Pod, now_ms: i64) -> ObservedPod {
         applications_digest: pod.applications_digest.clone(),
         revision: Some(pod.revision.clone()),
         is_ready: status.is_ready,
+        has_ready_label: pod.has_ready_label,
+        application: pod
+            .application_image
+            .as_deref()
+            .map(|image| observed_application(image, status.is_ready)),
         ready_changed_unix_ms: status.ready_changed_ms,
         has_started: status.has_started,
         is_running: status.is_running,
@@ -162,6 +178,18 @@ fn observed_pod(pod: &Pod, now_ms: i64) -> ObservedPod {
         address: pod.node.map(|_| [10, 0, 0, 1].into()),
         trouble: status.trouble.as_ref().filter(is_visible).cloned(),
         ..ObservedPod::default()
+    }
+}
+
+fn observed_application(image: &str, is_peer_ready: bool) -> ObservedApplication {
+    let trouble = (is_peer_ready && image == MISSING_APPLICATION).then(|| FailureReason {
+        reason: "ErrImagePull".to_owned(),
+        message: "container shop: there is no such image".to_owned(),
+    });
+    ObservedApplication {
+        is_ready: is_peer_ready && trouble.is_none() && image != UNREADY_APPLICATION,
+        has_restarted: false,
+        trouble,
     }
 }
 
@@ -177,6 +205,8 @@ fn claim(claim: &Claim) -> ObservedClaim {
         is_unused: false,
         unused_at_version: claim.unused_at_version.clone(),
         created_unix_ms: claim.created_ms,
+        class: Some(claim.class.clone()),
+        has_source: claim.capacity.is_some(),
         can_grow: Some(true),
         trouble: None,
     }

@@ -27,6 +27,9 @@ fn each_mistake_that_is_put_back_is_found() {
         (InjectedBug::GuessDelivery, 4, "deliveryStays"),
         (InjectedBug::WaitForUnused, 36, "unusedPeersGo"),
         (InjectedBug::NoGetOnClaims, 27, "requestsAreAllowed"),
+        (InjectedBug::NoPoolSeeds, 0, "comesUp"),
+        (InjectedBug::PodIsPeer, 0, "converges"),
+        (InjectedBug::FrozenClass, 0, "converges"),
     ];
     assert_eq!(expected.len(), InjectedBug::value_variants().len());
     for (inject, start, property) in expected {

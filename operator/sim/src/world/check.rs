@@ -5,11 +5,13 @@ use serde_json::Value;
 use sorcha_crds::{Delivery, Pool};
 use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::RootChange;
+use sorcha_operator_plan::problems::PARTITION_DELAY;
 
 use super::World;
-use super::peers::has_just_begun;
+use super::peers::{has_just_begun, is_split};
 use crate::cluster::NETWORK;
 use crate::ledger::Transactions;
+use crate::manifests::{MISSING_APPLICATION, UNREADY_APPLICATION};
 use crate::objects::{BackupWriter, Claim, Manifest, Pod, StatefulSet};
 
 /// How long a condition may be wrong. The operator reconciles every minute.
@@ -22,6 +24,7 @@ const WRITER_STAYS_MS: i64 = 300_000;
 pub(crate) struct WrongConditions {
     falsely_ready_since_ms: Option<i64>,
     silent_on_dead_pod_since_ms: Option<i64>,
+    falsely_working_since_ms: Option<i64>,
 }
 
 /// Updates `since_ms` and returns how long something has been wrong.
@@ -155,12 +158,36 @@ pub(crate) fn check_conditions(world: &mut World, operator_began_ms: Option<i64>
             "Ready is True, and not every peer is as the manifest says".to_owned(),
         );
     }
+    let is_hidden = is_shown_working(world) && is_complete(world) && is_split(world);
+    if lasts(&mut world.wrong_conditions.falsely_working_since_ms, is_hidden, now_ms)
+        > PARTITION_DELAY.as_millis() as i64 + LATE_MS
+    {
+        world.violate(
+            "workingMeansConnected",
+            "the network is shown as working, and its peers are apart".to_owned(),
+        );
+    }
     let is_dead = |pod: &Pod| pod.ends_ms.is_some_and(|ends| now_ms - ends > 40_000);
     let silent = world.cluster.pods.values().any(is_dead) && condition(world, "Degraded").0 != "True";
     let is_paused = world.cluster.manifest.as_ref().is_some_and(|manifest| manifest.resource.spec.paused);
     if lasts(&mut world.wrong_conditions.silent_on_dead_pod_since_ms, silent && !is_paused, now_ms) > LATE_MS
     {
         world.violate("conditionsAreTrue", "a pod never ends, and Degraded is not True".to_owned());
+    }
+}
+
+fn is_shown_working(world: &World) -> bool {
+    let status = world.cluster.manifest.as_ref().and_then(|manifest| manifest.status.as_deref());
+    status.is_some_and(|status| status.health.as_deref() == Some("working"))
+}
+
+/// Called when the network has converged. Warnings about the manifest are the only problems that it may have.
+pub(crate) fn check_healthy(world: &mut World) {
+    let status = world.cluster.manifest.as_ref().and_then(|manifest| manifest.status.clone());
+    let problem =
+        status.iter().flat_map(|status| &status.problems).find(|problem| problem.code != "ConfigFaulty");
+    if problem.is_some() || !is_shown_working(world) {
+        world.violate("healthyHasNoProblem", format!("a healthy network is not shown as such: {problem:?}"));
     }
 }
 
@@ -181,6 +208,7 @@ fn is_complete(world: &World) -> bool {
         let is_wanted = manifest.validated.pool(&pod.pool).is_some_and(|pool| pod.ordinal < pool.peers());
         is_wanted
             && pod.status.is_ready
+            && !matches!(pod.application_image.as_deref(), Some(MISSING_APPLICATION | UNREADY_APPLICATION))
             && pod.ends_ms.is_none()
             && set.is_some_and(|set| set.revision == pod.revision)
     };
@@ -215,6 +243,7 @@ pub(crate) fn find_outdated(world: &World) -> Option<&'static str> {
 pub(crate) fn has_converged(world: &World) -> bool {
     let expected = [("Ready", "True"), ("Progressing", "False"), ("Degraded", "False"), ("Linked", "True")];
     is_complete(world)
+        && !is_split(world)
         && find_outdated(world).is_none()
         && expected.iter().all(|(type_, status)| condition(world, type_).0 == *status)
 }

@@ -7,6 +7,7 @@ use sorcha_operator_plan::observed::FailureReason;
 use super::World;
 use super::check::{check_scaled_away, check_volume_deleted, record_given_up_volumes};
 use crate::cluster::{FailedCreate, NETWORK};
+use crate::manifests::MISSING_CLASS;
 use crate::objects::{Claim, Pod, PodStatus, Propagation, StatefulSet, Uid};
 
 /// Runs each controller once, or delays it.
@@ -106,7 +107,9 @@ fn create_claim(world: &mut World, set: &StatefulSet, ordinal: u32) -> Result<()
         ordinal,
         created_ms: world.cluster.now_ms,
         requested: set.claim_size.clone(),
-        capacity: world.cluster.binds_at_once.then(|| set.claim_size.clone()),
+        class: set.claim_class.clone(),
+        capacity: (world.cluster.binds_at_once && set.claim_class != MISSING_CLASS)
+            .then(|| set.claim_size.clone()),
         volume: world.ledger.make_volume(),
         ..Claim::default()
     };
@@ -131,6 +134,8 @@ fn create_pod(world: &mut World, set: &StatefulSet, ordinal: u32) -> Result<(), 
         ends_ms: None,
         revision: set.revision.clone(),
         image: set.image.clone(),
+        application_image: set.application_image.clone(),
+        has_ready_label: false,
         delivery: set.delivery,
         mounts_applications: set.mounts_applications,
         applications_digest: None,

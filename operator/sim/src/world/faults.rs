@@ -2,14 +2,17 @@
 //! `run` picks the disturbances at random and applies them with `disturb`.
 
 use clap::ValueEnum as _;
-use serde_json::{from_value, json};
-use sorcha_crds::{Delivery, Pool, Size, SorchaPeerNetwork, SorchaPeerNetworkSpec};
+
+use sorcha_crds::{Delivery, Size};
 use sorcha_operator_plan::names::{self, ANNOTATION_ROTATE};
 
 use super::World;
-use super::nodes::{BROKEN_IMAGE, CRASHING_IMAGE};
 use super::user::edit_manifest;
-use crate::cluster::{BACKUP_LOCATION, Cluster, NETWORK, NodeState};
+use crate::cluster::{Cluster, NETWORK, NodeState};
+use crate::manifests::{
+    BROKEN_IMAGE, CRASHING_IMAGE, choose_applications, choose_backup, choose_other_field, choose_partners,
+    choose_pools, choose_sidecar, correct, make_slip,
+};
 use crate::objects::Propagation;
 use crate::random::RandomSource;
 
@@ -64,6 +67,10 @@ pub(crate) enum Disturbance {
     ChangeApplications,
     ChangeBackup,
     ChangePartners,
+    ChangeSidecar,
+    ChangeOtherField,
+    Slip,
+    Correct,
 }
 
 /// The kinds of disturbances in a run: only a few, so that each pair occurs alone in some run.
@@ -75,54 +82,12 @@ pub(crate) fn choose(random: &mut RandomSource) -> Vec<Disturbance> {
     chosen
 }
 
-/// The manifest that a run begins with.
-pub(crate) fn first_manifest(random: &mut RandomSource) -> SorchaPeerNetwork {
-    let mut spec = SorchaPeerNetworkSpec { replicas: random.within(1..6) as i32, ..Default::default() };
-    spec.tls.delivery = *random.pick(&[None, None, None, Some(Delivery::Enrol), Some(Delivery::Secret)]);
-    spec.storage.retain.on_scale_down = random.happens(0.6);
-    spec.storage.retain.on_delete = random.happens(0.8);
-    if random.happens(0.3) {
-        spec.pools.push(more(random));
-    }
-    for choose in [choose_applications, choose_backup, choose_partners] {
-        if random.happens(0.4) {
-            choose(&mut spec, random);
-        }
-    }
-    let mut manifest = SorchaPeerNetwork::new(NETWORK, spec);
-    manifest.metadata.namespace = Some("default".to_owned());
-    manifest
-}
-
-fn choose_applications(spec: &mut SorchaPeerNetworkSpec, random: &mut RandomSource) {
-    let names = ["shop", "till"].into_iter().filter(|_| random.happens(0.5));
-    let all = names.map(|name| json!({"name": name, "tokenSecret": name, "write": ["orders"]}));
-    spec.applications = from_value(all.collect()).expect("they are applications");
-}
-
-fn choose_backup(spec: &mut SorchaPeerNetworkSpec, random: &mut RandomSource) {
-    let backup = json!({"to": BACKUP_LOCATION, "credentialsSecret": "keys"});
-    spec.backup = random.happens(0.5).then(|| from_value(backup).expect("it is a backup"));
-}
-
-fn choose_partners(spec: &mut SorchaPeerNetworkSpec, random: &mut RandomSource) {
-    let root = random.pick(&["AA", "BB"]).repeat(32);
-    let root = format!("-----BEGIN CERTIFICATE-----\n{root}\n-----END CERTIFICATE-----\n");
-    let partner = json!({"trustDomain": "uk.example", "addresses": ["peer.uk.example:443"], "roots": [root]});
-    spec.partners =
-        Vec::from_iter(random.happens(0.6).then(|| from_value(partner).expect("it is a partner")));
-}
-
-fn more(random: &mut RandomSource) -> Pool {
-    Pool { name: "more".to_owned(), replicas: random.within(0..4) as i32, ..Pool::default() }
-}
-
 /// Applies a disturbance. Returns a follow-up disturbance, if any, which the caller applies a few seconds later.
 pub(crate) fn disturb(world: &mut World, disturbance: Disturbance) -> Option<Disturbance> {
     match disturbance {
         Disturbance::Scale => {
             edit_manifest(world, "a user scales", |spec, random| {
-                spec.replicas = random.within(1..REPLICAS_MAX) as i32;
+                spec.replicas = random.within(i64::from(spec.pools.is_empty())..REPLICAS_MAX) as i32;
             });
         }
         Disturbance::ScaleAndBack => {
@@ -144,14 +109,13 @@ pub(crate) fn disturb(world: &mut World, disturbance: Disturbance) -> Option<Dis
             });
             return Some(Disturbance::Scale).filter(|_| world.random.happens(0.5));
         }
-        Disturbance::ChangePools => edit_manifest(world, "a user changes pools", |spec, random| {
-            let pool = more(random);
-            let had_one = !spec.pools.is_empty();
-            spec.pools.clear();
-            if !had_one || random.happens(0.4) {
-                spec.pools.push(pool);
-            }
-        }),
+        Disturbance::ChangePools => edit_manifest(world, "a user changes pools", choose_pools),
+        Disturbance::ChangeSidecar => {
+            edit_manifest(world, "a user changes an application's image", choose_sidecar)
+        }
+        Disturbance::ChangeOtherField => edit_manifest(world, "a user changes a field", choose_other_field),
+        Disturbance::Slip => edit_manifest(world, "a user slips", make_slip),
+        Disturbance::Correct => edit_manifest(world, "a user corrects the manifest", correct),
         Disturbance::ChangeImage => edit_manifest(world, "a user changes the image", |spec, random| {
             let images = ["sorcha-peer:2", "sorcha-peer:3", BROKEN_IMAGE, CRASHING_IMAGE];
             spec.image = if random.happens(0.2) { None } else { Some((*random.pick(&images)).to_owned()) };

@@ -7,12 +7,9 @@ use sorcha_operator_plan::observed::{FailureReason, ObjectName};
 use super::World;
 use super::peers::{keep_running, stop_peer};
 use crate::cluster::{NETWORK, NodeState};
+use crate::manifests::{BROKEN_IMAGE, CRASHING_IMAGE, MISSING_CLASS};
 use crate::objects::{NodeId, Pod};
 
-/// Image with which no container starts.
-pub(crate) const BROKEN_IMAGE: &str = "sorcha-peer:broken";
-/// Image whose container ends soon after each start.
-pub(crate) const CRASHING_IMAGE: &str = "sorcha-peer:crashing";
 /// How long a crashing container runs after each start.
 const CRASHES_AFTER_MS: i64 = 2_000;
 /// First and longest wait before a kubelet restarts a container that has ended twice.
@@ -63,6 +60,7 @@ fn schedule(world: &mut World, name: &str) {
         return;
     }
     let Some(claim) = world.cluster.claim_of(pod).filter(|claim| !claim.is_deleting) else { return };
+    let has_no_volume = claim.class == MISSING_CLASS;
     let (claim, bound_to) = (claim.name.clone(), claim.node);
     let takes = |id: &NodeId| {
         let node = &world.cluster.nodes[*id];
@@ -70,8 +68,10 @@ fn schedule(world: &mut World, name: &str) {
     };
     let free: Vec<NodeId> = (0..world.cluster.nodes.len()).filter(takes).collect();
     let pod = world.cluster.pods.get_mut(name).expect("it was there");
-    if free.is_empty() {
-        let message = if bound_to.is_some() {
+    if free.is_empty() || has_no_volume {
+        let message = if has_no_volume {
+            "0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims"
+        } else if bound_to.is_some() {
             "0/3 nodes are available: 1 node(s) were unschedulable, 2 node(s) didn't match PersistentVolume's node affinity"
         } else {
             "0/3 nodes are available: 3 node(s) were unschedulable"

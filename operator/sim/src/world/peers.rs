@@ -19,6 +19,8 @@ const JUST_BEGUN_MS: i64 = 5_000;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Process {
     started_ms: i64,
+    /// Peers that have found each other, directly or through others, have the same group.
+    group: Uid,
     /// Since when applications can use it: once it has a certificate, or after a timeout without one.
     pub(crate) serving_since_ms: Option<i64>,
     /// It has a certificate, so other peers link to it and it answers the operator.
@@ -36,7 +38,10 @@ pub(crate) struct Process {
 pub(crate) fn keep_running(world: &mut World, pod: &Pod) -> bool {
     let is_new = !world.peers.contains_key(&pod.uid);
     if is_new {
-        world.peers.insert(pod.uid, Process { started_ms: world.cluster.now_ms, ..Process::default() });
+        let group = world.cluster.new_uid();
+        world
+            .peers
+            .insert(pod.uid, Process { started_ms: world.cluster.now_ms, group, ..Process::default() });
     }
     is_new
 }
@@ -45,14 +50,15 @@ pub(crate) fn keep_running(world: &mut World, pod: &Pod) -> bool {
 pub(crate) fn run_peers(world: &mut World) {
     certify_peers(world);
     accept_transactions(world);
-    let linked = linked_peers(world);
-    if linked.is_empty() {
-        return;
-    }
+    dial_seeds(world);
     if world.faults.is_slow && world.random.happens(0.9) {
         return;
     }
-    for (_, volume) in &linked {
+    let reachable = reachable_peers(world);
+    for (uid, volume) in &reachable {
+        let group = world.peers[uid].group;
+        let linked: Vec<_> =
+            reachable.iter().copied().filter(|(other, _)| world.peers[other].group == group).collect();
         let (_, from) = linked[world.random.below(linked.len())];
         let held = *world.ledger.held(from);
         world.ledger.volume(*volume).held.add(&held);
@@ -75,8 +81,45 @@ fn accept_transactions(world: &mut World) {
     }
 }
 
+/// Joins the group of each peer with the groups of its seeds.
+fn dial_seeds(world: &mut World) {
+    if !is_split(world) {
+        return;
+    }
+    let World { cluster, peers, .. } = world;
+    for pod in cluster.pods.values() {
+        for (seed, pool) in cluster.addresses.resolve_seeds(&pod.pool) {
+            let group_of = |pod: &Pod| {
+                peers
+                    .get(&pod.uid)
+                    .filter(|peer| peer.is_certified && cluster.is_up(pod.node))
+                    .map(|peer| peer.group)
+            };
+            let seed = cluster.pods.get(seed).filter(|seed| seed.pool == *pool);
+            if let Some((own, other)) = group_of(pod).zip(seed.and_then(group_of)) {
+                peers.values_mut().filter(|peer| peer.group == own).for_each(|peer| peer.group = other);
+            }
+        }
+    }
+}
+
+/// Whether some peers that could reach each other have not found each other.
+pub(crate) fn is_split(world: &World) -> bool {
+    reachable_peers(world)
+        .windows(2)
+        .any(|pair| world.peers[&pair[0].0].group != world.peers[&pair[1].0].group)
+}
+
+/// The peers that the peer in this pod is linked to.
+fn linked_peers(world: &World, pod: Uid) -> Vec<(Uid, VolumeId)> {
+    let group = world.peers.get(&pod).map(|process| process.group);
+    let mut peers = reachable_peers(world);
+    peers.retain(|(other, _)| *other != pod && Some(world.peers[other].group) == group);
+    peers
+}
+
 /// Uid and volume of each certified peer that others can reach.
-fn linked_peers(world: &World) -> Vec<(Uid, VolumeId)> {
+fn reachable_peers(world: &World) -> Vec<(Uid, VolumeId)> {
     let reachable = world.cluster.pods.values().filter(|pod| world.cluster.is_up(pod.node));
     let linked = reachable.filter_map(|pod| {
         world.peers.get(&pod.uid).filter(|it| it.is_certified)?;
@@ -138,7 +181,7 @@ fn is_wanted(world: &World, pod: &Pod) -> bool {
 
 /// Number of peers that the peer in this pod is linked to.
 pub(crate) fn links_of(world: &World, pod: Uid) -> usize {
-    linked_peers(world).iter().filter(|(other, _)| *other != pod).count()
+    linked_peers(world, pod).len()
 }
 
 pub(crate) fn has_caught_up(world: &World, pod: Uid) -> bool {
@@ -154,9 +197,9 @@ pub(crate) fn not_handed_over(world: &World, pod: &Pod) -> Transactions {
     let leaving = world.peers.get(&pod.uid).and_then(|process| process.drain.as_deref()).unwrap_or_default();
     let stays = |(other, _): &(Uid, VolumeId)| {
         let name = world.cluster.pods.values().find(|it| it.uid == *other).map(|it| &it.name);
-        *other != pod.uid && name.is_some_and(|name| !leaving.contains(name))
+        name.is_some_and(|name| !leaving.contains(name))
     };
-    let staying = linked_peers(world).into_iter().filter(stays);
+    let staying = linked_peers(world, pod.uid).into_iter().filter(stays);
     let elsewhere = world.ledger.held_by(staying.map(|(_, volume)| volume));
     world.ledger.held(volume).without(&elsewhere)
 }
@@ -166,7 +209,7 @@ pub(crate) fn stop_peer(world: &mut World, pod: &Pod) -> bool {
     let Some(process) = world.peers.get_mut(&pod.uid) else { return true };
     process.is_stopping = true;
     let is_late = pod.ends_ms.is_some_and(|ends| ends <= world.cluster.now_ms);
-    let mut linked = linked_peers(world);
+    let mut linked = reachable_peers(world);
     linked.retain(|(other, _)| *other != pod.uid);
     let own = world.cluster.claim_of(pod).map(|claim| claim.volume);
     let passes_on = !linked.is_empty() && (!world.faults.is_slow || world.random.happens(0.1));

@@ -1,8 +1,10 @@
 //! The simulated user, who edits the manifest and follows the advice in the network's conditions.
 
 use sorcha_crds::{Pool, SorchaPeerNetworkSpec};
+use sorcha_operator_plan::validate;
 
 use super::World;
+use crate::admission::allows_change;
 use crate::cluster::NodeState;
 use crate::random::RandomSource;
 
@@ -15,16 +17,36 @@ pub(crate) fn edit_manifest(
     let Some(manifest) = &world.cluster.manifest else { return };
     let mut resource = manifest.resource.clone();
     change(&mut resource.spec, &mut world.random);
+    // A user leaves out the fields that limit the new numbers of peers.
+    if validate(&resource).is_err() {
+        resource.spec = SorchaPeerNetworkSpec {
+            hold: None,
+            expose: None,
+            expose_applications: None,
+            registers: Vec::new(),
+            ..resource.spec
+        };
+    }
     let spec = &resource.spec;
+    let before = &manifest.resource.spec;
+    if validate(&resource).is_err()
+        || !allows_change(before, spec)
+        || world.injected.refuses_change(before, spec)
+    {
+        return world.note(&format!("{what}, and the API server refuses it"));
+    }
     let pools: Vec<String> =
         spec.pools.iter().map(|pool| format!("{} {}", pool.name, pool.replicas)).collect();
     world.note(&format!("{what}: replicas {}, pools {pools:?}", spec.replicas));
     world.cluster.apply_manifest(resource);
 }
 
-/// Does what the condition `Degraded` advises. True if this changed the manifest temporarily.
+/// Does what the status advises. True if this changed the manifest temporarily.
 pub(crate) fn follow_advice(world: &mut World) -> bool {
     let status = world.cluster.manifest.as_ref().and_then(|manifest| manifest.status.clone());
+    for problem in status.iter().flat_map(|status| &status.problems) {
+        run_command(world, &problem.command);
+    }
     let degraded = status.as_ref().and_then(|status| status.condition("Degraded"));
     let Some(degraded) = degraded.filter(|it| it.status == "True") else { return false };
     let message = &degraded.message;
@@ -66,6 +88,17 @@ pub(crate) fn follow_advice(world: &mut World) -> bool {
         }
     });
     true
+}
+
+/// Runs the command of a problem. A claim that is deleted this way does not count as given up, so a check fails if it held data.
+fn run_command(world: &mut World, command: &str) {
+    let Some((_, claims)) = command.split_once(" delete pvc ") else { return };
+    world.note(&format!("a person runs `{command}`"));
+    for name in claims.split(' ') {
+        if let Some(claim) = world.cluster.claims.get_mut(name) {
+            claim.is_deleting = true;
+        }
+    }
 }
 
 /// The removed pools that a message asks to restore, with their replicas.
