@@ -8,8 +8,12 @@ mod backup;
 mod disturbances;
 mod drill;
 mod lifecycle;
+mod recover;
+mod sidecar;
 mod sites;
+mod slips;
 mod smoke;
+mod upgrade;
 mod volumes;
 
 /// Returns the cluster, or skips the test.
