@@ -101,6 +101,10 @@ impl OrderChecker {
             self.life.accounted_for.add(*origin, number.0, (number.1, number.1));
             let highest = self.life.removed.entry(*origin).or_insert(*number);
             *highest = (*highest).max(*number);
+            // The first of an incarnation may be removed while it waits for a backlog. It then releases its successors, as in `is_due`.
+            if number.1 == 1 && to <= self.life.position {
+                self.life.release = Some((*origin, u64::MAX));
+            }
         }
     }
 
