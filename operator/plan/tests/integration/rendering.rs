@@ -60,5 +60,11 @@ fn scaling_changes_nothing_but_the_number_of_pods() {
     let mut large = planned(&manifest).objects;
     let replicas = |objects: &mut Objects| objects.pools[0].stateful_set["spec"]["replicas"].take();
     assert_eq!((replicas(&mut small), replicas(&mut large)), (5.into(), 1.into()));
+    // A lone peer reads from this file, while it runs, that it has no other peers to miss.
+    large.pools[0].referenced[0]["data"]
+        .as_object_mut()
+        .expect("a ConfigMap")
+        .remove("vacant")
+        .expect("the file");
     assert_eq!(small, large);
 }
