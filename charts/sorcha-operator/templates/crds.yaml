@@ -1,12 +1,12 @@
 {{- /* Written by `cargo xtask generate`: the definition as in crds/generated, for Helm. */}}
 {{- if .Values.crds.install }}
 {{- $installed := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" "sorchapeernetworks.sorcha.org" }}
-{{- $fields := dig "metadata" "annotations" "sorcha.org/spec-fields" "0" $installed | atoi | max 213 }}
+{{- $fields := dig "metadata" "annotations" "sorcha.org/spec-fields" "0" $installed | atoi | max 215 }}
 # Made from crds/src by `sorcha-operator crd`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {{- include "sorcha-operator.metadata" (dict "root" . "name" "sorchapeernetworks.sorcha.org" "component" "definition" "annotations" (dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false" "kustomize.toolkit.fluxcd.io/prune" "disabled" "sorcha.org/spec-fields" (toString $fields))) | nindent 2 }}
-{{- if gt $fields 213 }}
+{{- if gt $fields 215 }}
 spec: {{ toJson $installed.spec }}
 {{- else }}
 spec:
@@ -46,6 +46,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: Whether the network is working or failing
+      jsonPath: .status.health
+      name: Health
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -392,6 +396,20 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: set
+                type: object
+              commonAnnotations:
+                additionalProperties:
+                  maxLength: 1024
+                  type: string
+                description: "Annotations for the same objects as `commonLabels`. A change restarts the peers one at a time. Limits: at most 32 entries. Default: none."
+                maxProperties: 32
+                type: object
+              commonLabels:
+                additionalProperties:
+                  maxLength: 63
+                  type: string
+                description: "Labels for every object of the network, including pods, volume claims and Secrets. A change restarts the peers one at a time. Limits: at most 32 entries. Default: none."
+                maxProperties: 32
                 type: object
               discovery:
                 default:
@@ -1307,7 +1325,7 @@ spec:
                       description: "The volume on which each peer in this pool stores its transactions. Default: a 1Gi volume of the cluster's default StorageClass."
                       properties:
                         className:
-                          description: "The StorageClass of each peer's volume. You cannot change it later. Default: the cluster's default StorageClass."
+                          description: "The StorageClass of each peer's volume. Existing volumes keep their class. Default: the cluster's default StorageClass."
                           maxLength: 253
                           minLength: 1
                           nullable: true
@@ -1330,7 +1348,7 @@ spec:
                           type: object
                         size:
                           default: 1Gi
-                          description: "The size of each peer's volume, in bytes. You can increase the size later, but you cannot decrease it. Limits: 16Mi to 64Ti. Default: 1Gi."
+                          description: "The size of each peer's volume, in bytes. Existing volumes grow to a larger size, but never shrink. Limits: 16Mi to 64Ti. Default: 1Gi."
                           maxLength: 24
                           minimum: 0.0
                           pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
@@ -1340,14 +1358,7 @@ spec:
                             rule: >-
                               isQuantity(string(self)) && [quantity(string(self))].all(size,
                               size.compareTo(quantity('16Mi')) >= 0 && size.compareTo(quantity('64Ti')) <= 0)
-                          - message: "storage.size can grow but not shrink: the data of the peers would not fit any more."
-                            rule: quantity(string(self)).compareTo(quantity(string(oldSelf))) >= 0
                       type: object
-                      x-kubernetes-validations:
-                      - message: "storage.className cannot be changed: volumes keep the class they were made with. Make a new network instead."
-                        rule: >-
-                          has(self.className) == has(oldSelf.className) && (!has(self.className) ||
-                          self.className == oldSelf.className)
                   required:
                   - name
                   type: object
@@ -1637,7 +1648,7 @@ spec:
                 description: "The volume on which each peer in the default pool stores its transactions. Default: a 1Gi volume of the cluster's default StorageClass."
                 properties:
                   className:
-                    description: "The StorageClass of each peer's volume. You cannot change it later. Default: the cluster's default StorageClass."
+                    description: "The StorageClass of each peer's volume. Existing volumes keep their class. Default: the cluster's default StorageClass."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -1660,7 +1671,7 @@ spec:
                     type: object
                   size:
                     default: 1Gi
-                    description: "The size of each peer's volume, in bytes. You can increase the size later, but you cannot decrease it. Limits: 16Mi to 64Ti. Default: 1Gi."
+                    description: "The size of each peer's volume, in bytes. Existing volumes grow to a larger size, but never shrink. Limits: 16Mi to 64Ti. Default: 1Gi."
                     maxLength: 24
                     minimum: 0.0
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
@@ -1670,14 +1681,7 @@ spec:
                       rule: >-
                         isQuantity(string(self)) && [quantity(string(self))].all(size,
                         size.compareTo(quantity('16Mi')) >= 0 && size.compareTo(quantity('64Ti')) <= 0)
-                    - message: "storage.size can grow but not shrink: the data of the peers would not fit any more."
-                      rule: quantity(string(self)).compareTo(quantity(string(oldSelf))) >= 0
                 type: object
-                x-kubernetes-validations:
-                - message: "storage.className cannot be changed: volumes keep the class they were made with. Make a new network instead."
-                  rule: >-
-                    has(self.className) == has(oldSelf.className) && (!has(self.className) ||
-                    self.className == oldSelf.className)
               tls:
                 default:
                   retainAuthority: true

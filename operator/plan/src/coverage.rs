@@ -30,6 +30,8 @@ const IGNORED: [(&str, &str); 19] = [
         "spec.image",
         "is ignored on this machine: the peers run the sorcha-peer program found here, not an image.",
     ),
+    ("spec.commonLabels", "is ignored on this machine: only objects of Kubernetes have labels."),
+    ("spec.commonAnnotations", "is ignored on this machine: only objects of Kubernetes have annotations."),
     ("spec.monitoring", "is ignored on this machine: configure Prometheus yourself to scrape the peers."),
     ("spec.nat.answerStun", "is ignored on this machine: the peers listen on its loopback address only."),
     ("spec.networkPolicy", "is ignored on this machine: the peers listen on its loopback address only."),
@@ -172,6 +174,8 @@ mod tests {
         let expected = [
             "spec.applications",
             "spec.backup",
+            "spec.commonAnnotations",
+            "spec.commonLabels",
             "spec.expose",
             "spec.exposeApplications",
             "spec.image",

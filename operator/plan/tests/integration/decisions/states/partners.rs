@@ -63,7 +63,7 @@ fn the_own_entry_among_the_partners_lists_the_own_root_or_only_retired_ones() {
     assert!(state.network.own_retired_roots().is_empty());
     state.network.spec.partners[0].trust_domain = "sorcha.local".into();
     assert_eq!(state.network.own_retired_roots(), ["old"]);
-    state.shows("Degraded", "`kubectl sorcha partner show net`");
+    state.shows("Degraded", "`kubectl sorcha -n here partner show net`");
     for roots in [vec!["1".to_owned()], Vec::new()] {
         state.network.spec.partners[0].roots = roots;
         state.shows("Degraded", "AsWanted");
