@@ -14,7 +14,7 @@ pub struct Notice {
 }
 
 /// Fields and groups of fields without effect, each with its notice.
-const IGNORED: [(&str, &str); 19] = [
+const IGNORED: [(&str, &str); 21] = [
     (
         "spec.applications",
         "is ignored on this machine: programs call the local API of a peer, without a token and without failover; set SORCHA_API \
