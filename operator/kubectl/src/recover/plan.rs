@@ -67,10 +67,10 @@ impl RecoveryPlanner<'_> {
         let authority = self.plan_secrets(&mut plan)?;
         match &self.files.network {
             Some(manifest) if stored.is_none() => {
-                plan.steps.push(RecoveryStep::CreateNetwork(manifest.clone()))
+                plan.steps.push(RecoveryStep::CreateNetwork(manifest.clone()));
             }
             Some(_) => {
-                plan.notes.push("The network exists, so the manifest in the file is not applied.".to_owned())
+                plan.notes.push("The network exists, so the manifest in the file is not applied.".to_owned());
             }
             None => {}
         }

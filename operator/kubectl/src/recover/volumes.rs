@@ -75,7 +75,7 @@ impl VolumeInventory {
             match self.choose(claim, named, is_recreated && choice == Some(VolumeChoice::Old))? {
                 Some(volume) => plan.rebindings.push(self.rebind(network, volume, labels)),
                 None if self.claim(claim).and_then(volume_of).is_none() => {
-                    plan.empty_claims.push(claim.clone())
+                    plan.empty_claims.push(claim.clone());
                 }
                 None => {}
             }

@@ -19,12 +19,12 @@ const LATE_MS: i64 = 150_000;
 /// How long the backup's writer stays with a peer at least, unless the manifest changes.
 const WRITER_STAYS_MS: i64 = 300_000;
 
-/// For each check, the time since which the status has contradicted the cluster.
+/// For each check, the time since which the status has contradicted the cluster, in milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct WrongConditions {
-    falsely_ready_since_ms: Option<i64>,
-    silent_on_dead_pod_since_ms: Option<i64>,
-    falsely_working_since_ms: Option<i64>,
+    falsely_ready: Option<i64>,
+    silent_on_dead_pod: Option<i64>,
+    falsely_working: Option<i64>,
 }
 
 /// Updates `since_ms` and returns how long something has been wrong.
@@ -152,14 +152,14 @@ pub(crate) fn check_conditions(world: &mut World, operator_began_ms: Option<i64>
     }
     let is_ready = condition(world, "Ready").0 == "True";
     let falsely = is_ready && !is_complete(world);
-    if lasts(&mut world.wrong_conditions.falsely_ready_since_ms, falsely, now_ms) > LATE_MS {
+    if lasts(&mut world.wrong_conditions.falsely_ready, falsely, now_ms) > LATE_MS {
         world.violate(
             "conditionsAreTrue",
             "Ready is True, and not every peer is as the manifest says".to_owned(),
         );
     }
     let is_hidden = is_shown_working(world) && is_complete(world) && is_split(world);
-    if lasts(&mut world.wrong_conditions.falsely_working_since_ms, is_hidden, now_ms)
+    if lasts(&mut world.wrong_conditions.falsely_working, is_hidden, now_ms)
         > PARTITION_DELAY.as_millis() as i64 + LATE_MS
     {
         world.violate(
@@ -170,8 +170,7 @@ pub(crate) fn check_conditions(world: &mut World, operator_began_ms: Option<i64>
     let is_dead = |pod: &Pod| pod.ends_ms.is_some_and(|ends| now_ms - ends > 40_000);
     let silent = world.cluster.pods.values().any(is_dead) && condition(world, "Degraded").0 != "True";
     let is_paused = world.cluster.manifest.as_ref().is_some_and(|manifest| manifest.resource.spec.paused);
-    if lasts(&mut world.wrong_conditions.silent_on_dead_pod_since_ms, silent && !is_paused, now_ms) > LATE_MS
-    {
+    if lasts(&mut world.wrong_conditions.silent_on_dead_pod, silent && !is_paused, now_ms) > LATE_MS {
         world.violate("conditionsAreTrue", "a pod never ends, and Degraded is not True".to_owned());
     }
 }

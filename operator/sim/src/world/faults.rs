@@ -111,7 +111,7 @@ pub(crate) fn disturb(world: &mut World, disturbance: Disturbance) -> Option<Dis
         }
         Disturbance::ChangePools => edit_manifest(world, "a user changes pools", choose_pools),
         Disturbance::ChangeSidecar => {
-            edit_manifest(world, "a user changes an application's image", choose_sidecar)
+            edit_manifest(world, "a user changes an application's image", choose_sidecar);
         }
         Disturbance::ChangeOtherField => edit_manifest(world, "a user changes a field", choose_other_field),
         Disturbance::Slip => edit_manifest(world, "a user slips", make_slip),
