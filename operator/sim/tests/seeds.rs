@@ -22,14 +22,14 @@ fn networks_lose_nothing_and_become_whole() {
 fn each_mistake_that_is_put_back_is_found() {
     // Each search starts at the first seed that is known to find the mistake.
     let expected = [
-        (InjectedBug::SmallSet, 198, "nobodyGoesWithTransactions"),
-        (InjectedBug::NoCertificate, 17, "converges"),
-        (InjectedBug::GuessDelivery, 4, "deliveryStays"),
-        (InjectedBug::WaitForUnused, 36, "unusedPeersGo"),
-        (InjectedBug::NoGetOnClaims, 27, "requestsAreAllowed"),
-        (InjectedBug::NoPoolSeeds, 0, "comesUp"),
-        (InjectedBug::PodIsPeer, 0, "converges"),
-        (InjectedBug::FrozenClass, 0, "converges"),
+        (InjectedBug::SmallSet, 243, "nobodyGoesWithTransactions"),
+        (InjectedBug::NoCertificate, 22, "converges"),
+        (InjectedBug::GuessDelivery, 11, "deliveryStays"),
+        (InjectedBug::WaitForUnused, 38, "unusedPeersGo"),
+        (InjectedBug::NoGetOnClaims, 35, "requestsAreAllowed"),
+        (InjectedBug::NoPoolSeeds, 15, "comesUp"),
+        (InjectedBug::PodIsPeer, 26, "converges"),
+        (InjectedBug::FrozenClass, 16, "converges"),
     ];
     assert_eq!(expected.len(), InjectedBug::value_variants().len());
     for (inject, start, property) in expected {
