@@ -36,7 +36,7 @@ impl PeerStatus {
     /// other peer; in a larger network it must be online and know all the others. False while it drains.
     pub(super) fn is_linked(&self, peers: usize) -> bool {
         let others = peers.saturating_sub(1);
-        let state = PeerState::parse(&self.state.trim_start_matches("STATE_").to_ascii_lowercase());
+        let state = PeerState::parse(self.state.trim_start_matches("STATE_"));
         if state == PeerState::Draining {
             false
         } else if peers < GRID_PEERS_MIN {

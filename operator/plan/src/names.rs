@@ -131,6 +131,11 @@ pub fn claim(network: &str, pool: &str, ordinal: u32) -> String {
     format!("state-{}", peer(network, pool, ordinal))
 }
 
+/// The peer that a volume claim is named after.
+pub(crate) fn peer_of_claim(claim: &str) -> &str {
+    claim.strip_prefix("state-").unwrap_or(claim)
+}
+
 /// A peer's name in a cluster's DNS: `<peer>.<network>-<pool>.<namespace>.svc`, which every pod's search list
 /// completes.
 pub fn host(peer: &str, network: &str, pool_name: &str, namespace: &str) -> String {

@@ -160,13 +160,10 @@ impl<'a> Verification<'a> {
         PeerSnapshot { status, quarantine, .. }: &PeerSnapshot,
     ) -> Option<String> {
         let name = &status.name;
-        let own_prefix = names::peer_uri(&network.spec.tls.trust_domain, &network.network_id, "");
-        let is_revoked = |peer: &str| network.spec.revoked.iter().any(|revoked| revoked.peer == peer);
-        let is_own = |uri: &str| {
-            uri.strip_prefix(&own_prefix).is_some_and(|peer| !is_revoked(peer) && !is_revoked(uri))
-        };
-        if let Some(entry) =
-            quarantine.iter().find(|entry| is_own(&entry.origin) && !self.args.drop_old_roots)
+
+        if let Some(entry) = quarantine
+            .iter()
+            .find(|entry| network.is_own_unrevoked_peer(&entry.origin) && !self.args.drop_old_roots)
         {
             Some(format!("{name} has transactions in quarantine: {}", entry.reason))
         } else if network.peers() > 1 && status.peers_linked == 0 {

@@ -62,7 +62,7 @@ fn is_outdated(claim: &ObservedClaim, pool: &Pool, set: &ObservedPool) -> bool {
 }
 
 fn report_outdated(claims: &[&ObservedClaim]) -> Option<Finding> {
-    let first_peer = claims.first()?.peer();
+    let first_peer = names::peer_of_claim(&claims.first()?.name);
     let names: Vec<&str> = claims.iter().map(|claim| claim.name.as_str()).collect();
     let facts = format!(
         "Volume claims that were never bound still ask for the storage of an earlier manifest: {}.",

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::observed::{ObservedNetwork, ObservedPod};
+use crate::names;
 
 /// What earlier reconciles of a network have shown of its claims. Bounded by the claims and pods of the network.
 #[derive(Debug, Default)]
@@ -34,19 +35,15 @@ impl ClaimHistory {
                 Some(None) => set.is_some_and(|set| claim.ordinal < set.replicas),
                 None => set.is_some_and(|set| claim.unused_at_version.as_ref() == Some(&set.version)),
             };
-            let has_run =
-                self.started.remove(peer_of(&claim.name)) || pod.is_some_and(ObservedPod::may_have_run);
+            let has_run = self.started.remove(names::peer_of_claim(&claim.name))
+                || pod.is_some_and(ObservedPod::may_have_run);
             let is_first_pod = pod.is_some_and(|pod| claim.was_created_with(pod));
             claim.is_unused = (was_unused || claim.is_handed_over || is_first_pod) && !has_run;
             self.claims.insert(key, claim.is_unused);
         }
         // A peer whose claim has just gone did not use the next claim of that name.
         for (claim, _) in before.iter().flat_map(BTreeMap::keys) {
-            self.started.remove(peer_of(claim));
+            self.started.remove(names::peer_of_claim(claim));
         }
     }
-}
-
-fn peer_of(claim: &str) -> &str {
-    claim.strip_prefix("state-").unwrap_or(claim)
 }

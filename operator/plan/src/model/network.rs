@@ -86,6 +86,12 @@ impl Validated {
         names::peer_uri(&self.spec.tls.trust_domain, &self.network_id, peer)
     }
 
+    /// Whether this is the identity of one of the network's own peers, and `spec.revoked` does not list that peer.
+    pub fn is_own_unrevoked_peer(&self, uri: &str) -> bool {
+        let Some(name) = uri.strip_prefix(&self.peer_uri("")) else { return false };
+        self.spec.revoked.iter().all(|revoked| revoked.peer != name && revoked.peer != uri)
+    }
+
     /// The entries of `spec.partners`, without this network's own.
     pub fn partners(&self) -> impl Iterator<Item = &Partner> {
         self.spec.partners.iter().filter(|partner| partner.trust_domain != self.spec.tls.trust_domain)

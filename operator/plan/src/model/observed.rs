@@ -400,11 +400,6 @@ pub struct ObservedClaim {
 }
 
 impl ObservedClaim {
-    /// The name of its peer.
-    pub(crate) fn peer(&self) -> &str {
-        self.name.strip_prefix("state-").unwrap_or(&self.name)
-    }
-
     /// Whether it may hold transactions that no other peer holds.
     pub(crate) fn may_hold_unique_data(&self) -> bool {
         self.capacity.is_some() && !self.is_terminating && !self.is_handed_over

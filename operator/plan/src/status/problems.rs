@@ -128,11 +128,7 @@ fn find_quarantined(
     if observed.authority.root.usable()?.change != RootChange::None {
         return None;
     }
-    let own = network.peer_uri("");
-    let is_revoked = |peer: &str| network.spec.revoked.iter().any(|revoked| revoked.peer == peer);
-    let is_lost = |origin: &&String| {
-        origin.strip_prefix(&own).is_some_and(|peer| !is_revoked(peer) && !is_revoked(origin))
-    };
+    let is_lost = |origin: &&String| network.is_own_unrevoked_peer(origin);
     let keeps = |member: &Member<'_>| member.report()?.quarantined_origins.iter().find(is_lost).cloned();
     let keeping: Vec<_> = members.all.iter().filter_map(|member| Some((member, keeps(member)?))).collect();
     let (first, origin) = keeping.first()?;
