@@ -45,8 +45,8 @@ fn a_problem_is_shown_copied_muted_and_unmuted_by_keyboard() -> anyhow::Result<(
 
     browser.run("navigator.clipboard.writeText = async (text) => { window.copied = text; }")?;
     choose_by_keyboard(&browser, "Copy")?;
-    let command = peer.status()?["problems"][0]["command"].take();
-    browser.until("the command of `status`", NOTICED, &format!("window.copied === {command}"))?;
+    let command = format!("sorcha-peer --api {} cursors parked billing", peer.api());
+    browser.until("a command for this peer", NOTICED, &format!("window.copied === '{command}'"))?;
 
     choose_by_keyboard(&browser, "Mute…")?;
     choose_by_keyboard(&browser, "Mute")?;
