@@ -114,7 +114,7 @@ fn the_printer_columns_show_the_state_of_a_network() -> anyhow::Result<()> {
             Ok(output.lines().map(|line| line.split_whitespace().map(str::to_owned).collect()).collect())
         };
         let short = words(&["get", "spn"])?;
-        anyhow::ensure!(short[0] == ["NAME", "READY", "PEERS", "UP", "LINKED", "AGE"], "{short:?}");
+        anyhow::ensure!(short[0] == ["NAME", "READY", "PEERS", "UP", "LINKED", "AGE", "HEALTH"], "{short:?}");
         anyhow::ensure!(short[1][..5] == ["ledger", "False", "3", "2", "True"], "{short:?}");
         let wide = words(&["get", "sorcha", "-o", "wide"])?;
         anyhow::ensure!(wide[0][5] == "NETWORK" || wide[0][6] == "NETWORK", "{wide:?}");
