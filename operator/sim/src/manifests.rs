@@ -124,6 +124,10 @@ pub(crate) fn make_slip(spec: &mut SorchaPeerNetworkSpec, random: &mut RandomSou
 /// Corrects all slips, and makes the manifest ask for a running network.
 pub(crate) fn correct(spec: &mut SorchaPeerNetworkSpec, random: &mut RandomSource) {
     spec.paused = false;
+    // The status warns that the backup of a peer with `hold` lacks registers.
+    if spec.backup.is_some() {
+        spec.hold = None;
+    }
     if spec.image.as_deref().is_some_and(|image| [BROKEN_IMAGE, CRASHING_IMAGE].contains(&image)) {
         spec.image = Some("sorcha-peer:4".to_owned());
     }
