@@ -19,6 +19,13 @@ fn networks_lose_nothing_and_become_whole() {
 }
 
 #[test]
+fn a_pool_that_is_removed_with_a_broken_image_and_a_long_drain_deadline_can_be_put_right() {
+    let outcome = run(421, None);
+    assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
+    assert!(outcome.events.iter().any(|event| event.contains("brings back peers")));
+}
+
+#[test]
 fn each_mistake_that_is_put_back_is_found() {
     // Each search starts at the first seed that is known to find the mistake.
     let expected = [

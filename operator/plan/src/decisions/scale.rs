@@ -23,6 +23,8 @@ use crate::wording::{count_peers, in_parentheses, without_full_stop};
 const REQUEUE_AFTER: Duration = Duration::from_secs(2);
 /// Maximum number of drain calls in one reconcile; later reconciles handle the rest (a guess).
 const DRAINS_MAX: usize = 64;
+/// Time for a failing pod of a removed pool to recover by itself, in milliseconds (a guess).
+const FAILING_POD_MS: u64 = 2 * 60 * 1000;
 
 /// Returns the replicas that each pool's StatefulSet should have now; 0 for a removed pool that can be deleted.
 pub(crate) fn decide(
@@ -122,7 +124,7 @@ fn drain(decision: &mut Decision, network: &Validated, observed: &ObservedNetwor
         if let Some(peer) = member.address().filter(|_| member.report().is_some()) {
             decision.steps.push(Step::Drain { peer, leaving: leaving.clone(), leave: true });
         }
-        let why = why_stuck(member, observed, network.drain_deadline_ms);
+        let why = why_stuck(member, observed, choose_deadline_ms(network, member));
         stuck.extend(why.map(|why| (*member, why)));
     }
     let peers = count_peers(draining.len());
@@ -163,6 +165,16 @@ fn remove(member: &Member<'_>) -> Option<Step> {
     let pod = member.pod.filter(|pod| pod.is_orphan && !pod.is_terminating)?;
     let why = format!("Peer {} has left: the manifest no longer has its pool.", member.name);
     Some(Step::RemovePod { pod: pod.name.clone(), uid: pod.uid.clone(), why })
+}
+
+/// A corrected manifest does not reach the pods of a removed pool, so the user is told early if one of them cannot start.
+fn choose_deadline_ms(network: &Validated, member: &Member<'_>) -> u64 {
+    let is_failing = member.pod.is_some_and(|pod| pod.trouble.is_some());
+    if is_failing && network.pool(member.pool).is_none() {
+        network.drain_deadline_ms.min(FAILING_POD_MS)
+    } else {
+        network.drain_deadline_ms
+    }
 }
 
 /// Why a peer does not finish its drain. `None` before the deadline, and for a peer whose StatefulSet is about to create its pod.
