@@ -127,6 +127,7 @@ fn deliver(network: &ScriptedNetwork, subscriptions: &mut [Subscription]) {
                 }
                 FeedStep::Deliver(overdue) => items.extend(overdue),
                 FeedStep::CaughtUp(_) => {}
+                FeedStep::LookBack(_) => feed.look_back(&[]),
                 FeedStep::Wait(_) => break,
             }
         }

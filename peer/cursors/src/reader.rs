@@ -236,6 +236,7 @@ impl Reader {
         Some(match self.feed.next_step(head, now) {
             FeedStep::CaughtUp(position) => ReaderOutput::Deliver(Event::CaughtUp(position)),
             FeedStep::Wait(until) => ReaderOutput::Wait(until),
+            FeedStep::LookBack(window) => ReaderOutput::Read(LogRead::Window(window)),
             FeedStep::Read(position) => {
                 self.unread = (position + 1, head);
                 // Far behind the end of the log, a subscription with a filter has the store's index find its transactions.
@@ -262,6 +263,10 @@ impl Reader {
                     Some(ErasureFeed::after(window.iter().rfind(|stored| stored.position <= start)));
                 self.feed.read_start_window(window.iter().map(to_arrival), now.wall);
             }
+            // Without a step that waits for its transaction, the feed has asked for these.
+            LogData::Transactions(window) if self.steps.is_empty() => {
+                self.feed.look_back(&window.iter().map(to_arrival).collect::<Vec<_>>());
+            }
             found => {
                 self.cache.extend(self.find_uncached().into_iter().map(|position| (position, None)));
                 self.cache.extend(found.into_transactions().into_iter().map(|it| (it.position, Some(it))));
@@ -273,6 +278,7 @@ impl Reader {
         let mut items = items.into_iter();
         while let Some(item) = items.next() {
             match item {
+                LogItem::Transaction(stored) if self.feed.postpones(stored.envelope.header()) => break,
                 LogItem::Transaction(stored) => self.accept_transaction(now, stored, items.as_slice()),
                 LogItem::Removed { from, to } => self.accept_removed((from, to), store),
                 LogItem::Unassigned { from, to } => {

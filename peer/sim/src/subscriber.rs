@@ -93,6 +93,11 @@ fn arrivals(store: &Store, after: u64, limit: usize) -> Vec<Result<Arrival<'_>, 
     found
 }
 
+fn read_window(store: &Store, StartWindow { position, before, after }: StartWindow) -> Vec<Arrival<'_>> {
+    let from = position.saturating_sub(before as u64);
+    arrivals(store, from, (position - from) as usize + after).into_iter().flatten().collect()
+}
+
 impl Subscriber {
     /// Starts a subscription at the cursor stored on the disk.
     pub(crate) fn begin(
@@ -104,10 +109,7 @@ impl Subscriber {
         let (state, held) = (store.cursor.clone(), store.log.len() as u64);
         let feed = Feed::new(state.clone(), held);
         let mut feed = if store.is_partial { feed.by_register() } else { feed };
-        let StartWindow { position, before, after } = feed.start_window();
-        let from = position.saturating_sub(before as u64);
-        let around = arrivals(store, from, (position - from) as usize + after);
-        feed.read_start_window(around.into_iter().flatten(), now.wall);
+        feed.read_start_window(read_window(store, feed.start_window()).into_iter(), now.wall);
         Self {
             feed,
             progress: Progress::new(state.clone(), AckMode::Cumulative),
@@ -141,6 +143,7 @@ impl Subscriber {
             match self.feed.next_step(store.log.len() as u64, time) {
                 FeedStep::CaughtUp(_) => self.pending_events.push(SubscriberEvent::CaughtUp(self.begun.1)),
                 FeedStep::Read(after) => self.read(after, store, now),
+                FeedStep::LookBack(window) => self.feed.look_back(&read_window(store, window)),
                 FeedStep::Deliver(_) if ignores_order => {}
                 FeedStep::Deliver(items) => self.deliver(items, store),
                 FeedStep::Wait(until) => {
@@ -155,6 +158,7 @@ impl Subscriber {
         let batch = arrivals(store, after, BATCH);
         for (at, found) in batch.iter().enumerate() {
             match found {
+                Ok(arrived) if self.feed.postpones(arrived.header) => break,
                 Ok(arrived) => {
                     let following = batch[at + 1..].iter().flatten().map(|arrived| arrived.header);
                     let mut items = self.feed.accept(*arrived, following, now);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use sorcha_peer_core::delivery::PREDECESSOR_WAIT;
-use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_open::Start;
@@ -198,4 +198,19 @@ async fn more_than_a_batch_that_a_late_transaction_held_back_is_delivered_once_a
     let mut reader = Reader::open(&peer, SubscribeOpen::default()).await;
     assert_eq!(reader.some(601).await, (1..=601).map(|sequence| sequence.to_string()).collect::<Vec<_>>());
     assert_eq!(reader.next().await, "end of what was held");
+}
+
+#[tokio::test]
+async fn numbers_that_overtook_a_long_backlog_before_the_subscription_began_are_no_gap() {
+    let peer = TestPeer::start().await;
+    let an_hour_ago = WallTime::from_unix_ms(wall_now().as_unix_ms() - 3_600_000);
+    peer.arrive_from(("a", 1, 2_501), wall_now(), "new").await;
+    peer.arrive_from(("a", 1, 2_503), wall_now(), "new").await;
+    join_all((1..=2_500).map(|sequence| peer.arrive_from(("a", 1, sequence), an_hour_ago, "old"))).await;
+    let latest = SubscribeOpen { start: Start::Latest.into(), ..SubscribeOpen::default() };
+    let mut reader = Reader::open(&peer, latest).await;
+    assert_eq!(reader.next().await, "end of what was held");
+    peer.arrive_from(("a", 1, 2_504), wall_now(), "new").await;
+    peer.arrive_from(("a", 1, 2_502), wall_now(), "new").await;
+    assert_eq!(reader.some(2).await, ["2502", "2504"]);
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::cursor::{CursorState, Run};
+use super::look_back::{LookBack, WindowSummary};
 use super::order::{FeedItem, PREDECESSOR_WAIT, READ_AHEAD_MAX, Series, StreamOrder};
 use super::skipped::{SequenceRun, SkippedNumbers};
 use crate::config::INCARNATION_SPREAD_MS;
@@ -60,6 +61,8 @@ pub enum FeedStep {
     CaughtUp(u64),
     /// Read the transaction after this position, and pass it to [`Feed::accept`].
     Read(u64),
+    /// Read these transactions, and pass them to [`Feed::look_back`].
+    LookBack(StartWindow),
     /// Deliver these.
     Deliver(Vec<FeedItem>),
     /// Wait until a transaction arrives, or until this time.
@@ -79,6 +82,7 @@ pub struct Feed {
     read_to: u64,
     /// Arrival of the earliest transaction in the start window. An origin that started later is seen from its first sequence on.
     window_begin: WallTime,
+    look_back: Option<LookBack>,
     /// The positions of the stretch that is being read, and its numbers that `order` has not got yet, by origin and first number.
     stretch: Run,
     skipped: BTreeMap<(PeerId, u64, u64), SequenceRun>,
@@ -109,15 +113,34 @@ impl Feed {
     /// Learns which sequence each origin has reached, and where origins that follow begin.
     pub fn read_start_window<'a>(&mut self, window: impl Iterator<Item = Arrival<'a>>, now: WallTime) {
         let mut earliest = None;
+        let mut before_start = Vec::new();
         for stored in window {
             earliest.get_or_insert(stored.received);
             if stored.position <= self.read_to {
                 self.order.mark_delivered(stored.header, stored.position);
+                before_start.push(stored);
             } else {
                 self.order.note_upcoming(stored.header);
             }
         }
         self.window_begin = if self.read_to == 0 { WallTime::default() } else { earliest.unwrap_or(now) };
+        self.look_back = summarize(&before_start).and_then(LookBack::before);
+    }
+
+    /// Whether this transaction has to be read again later, because its predecessor may lie before the start window. The caller then
+    /// drops the rest of its batch, and asks for the next step.
+    pub fn postpones(&mut self, header: &Header) -> bool {
+        let Some(look_back) = &mut self.look_back else { return false };
+        look_back.is_needed |= self.order.lacks_predecessor(header);
+        look_back.is_needed
+    }
+
+    /// Takes the transactions that [`FeedStep::LookBack`] has asked for.
+    pub fn look_back(&mut self, window: &[Arrival<'_>]) {
+        for stored in window {
+            self.order.note_before_start(stored.header);
+        }
+        self.look_back = self.look_back.and_then(|look_back| look_back.continue_before(summarize(window)?));
     }
 
     /// Prolongs the waits for the origins in [`awaited_origins`](crate::peer::Views::awaited_origins). Call it before each step.
@@ -127,6 +150,15 @@ impl Feed {
 
     /// The next step, given that the store holds transactions up to `head`.
     pub fn next_step(&mut self, head: u64, now: Time) -> FeedStep {
+        if let Some(LookBack { position, is_needed, .. }) = self.look_back
+            && (is_needed || self.order.lowest_waiting().is_some())
+        {
+            return FeedStep::LookBack(StartWindow {
+                position,
+                before: START_WINDOW_BEFORE as usize,
+                after: 0,
+            });
+        }
         let is_waiting = self.order.lowest_waiting().is_some_and(|lowest| lowest <= self.held_at_start);
         if !self.is_caught_up && self.read_to >= self.held_at_start && !is_waiting {
             self.is_caught_up = true;
@@ -234,6 +266,16 @@ impl Feed {
     pub fn unacknowledged_in(&self, run: Run) -> Vec<Run> {
         self.state.lacks(run)
     }
+}
+
+fn summarize(window: &[Arrival<'_>]) -> Option<WindowSummary> {
+    let first = window.first()?;
+    let backlog = window.iter().filter(|stored| is_reconciled(stored.header, stored.received));
+    Some(WindowSummary {
+        first_position: first.position,
+        first_received: first.received,
+        backlog_published: backlog.map(|stored| stored.header.published).min(),
+    })
 }
 
 #[cfg(test)]
@@ -417,6 +459,7 @@ mod tests {
                 }
                 FeedStep::Deliver(more) => items.extend(more),
                 FeedStep::CaughtUp(_) => {}
+                FeedStep::LookBack(_) => panic!("nothing lies before the start"),
                 FeedStep::Wait(Some(until)) => now.time = until,
                 FeedStep::Wait(None) => break,
             }

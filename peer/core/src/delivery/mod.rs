@@ -7,6 +7,7 @@
 mod cursor;
 mod feed;
 mod log;
+mod look_back;
 mod order;
 mod positions;
 mod progress;

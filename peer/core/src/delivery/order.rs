@@ -21,9 +21,10 @@
 //! The next sequence of a stream is unknown before its first transaction, and after positions that retention has removed. The stream
 //! then begins with the lowest sequence at hand.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::cursor::Run;
 use super::skipped::SequenceRun;
 use crate::envelope::Header;
 use crate::register::RegisterId;
@@ -132,6 +133,8 @@ struct StreamQueue {
     /// Position from which `next` was learned; 0 if it is unknown.
     learned_at: u64,
     waiting: BTreeMap<Number, Waiting>,
+    /// Numbers that overtook a backlog before the subscription started. They are neither delivered nor missing.
+    before_start: BTreeSet<Number>,
     /// The last position that continued the stream while later transactions waited, and until when those wait for the next one.
     advanced_at: u64,
     advances_until: Time,
@@ -142,6 +145,17 @@ struct StreamQueue {
 }
 
 impl StreamQueue {
+    /// The sequences of its incarnation that a transaction has to wait for.
+    fn missing_before(&self, (incarnation, sequence): Number) -> impl Iterator<Item = Run> {
+        let mut next =
+            if incarnation == self.incarnation { self.next.min(sequence) } else { sequence.min(1) };
+        let arrived = self.before_start.range((incarnation, next)..(incarnation, sequence));
+        arrived.map(|number| number.1).chain([sequence]).filter_map(move |end| {
+            let from = std::mem::replace(&mut next, end.saturating_add(1));
+            (from < end).then(|| (from, end - 1))
+        })
+    }
+
     /// Continues with the lowest of the sequences at hand. Returns the gap before it, if the previous sequence is known.
     fn continue_at_lowest(
         &mut self,
@@ -164,15 +178,15 @@ impl StreamQueue {
     /// Moves the waiting transactions that follow without a gap to `items`. Returns how many.
     fn release(&mut self, items: &mut Vec<FeedItem>) -> usize {
         let mut count = 0;
-        while let Some(first) = self.waiting.first_entry() {
-            let (incarnation, sequence) = *first.key();
+        while let Some((&(incarnation, sequence), first)) = self.waiting.first_key_value() {
             let is_next = (incarnation, sequence) <= (self.incarnation, self.next)
-                || incarnation > self.incarnation && sequence == 1 && !first.get().has_overtaken;
+                || !first.has_overtaken && self.missing_before((incarnation, sequence)).next().is_none();
             if !is_next {
                 break;
             }
             let late = (incarnation, sequence) < (self.incarnation, self.next);
-            let Waiting { position, skipped_to, .. } = first.remove();
+            let Waiting { position, skipped_to, .. } = *first;
+            self.waiting.pop_first();
             if skipped_to.is_none() {
                 items.push(FeedItem::Transaction { position, late });
             }
@@ -223,6 +237,24 @@ impl StreamOrder {
             self.waiting -= queue.release(&mut items);
         }
         items
+    }
+
+    /// Whether a transaction of a known stream would have to wait.
+    pub(super) fn lacks_predecessor(&self, header: &Header) -> bool {
+        let Some((stream, number)) = locate(header, self.is_by_register) else { return false };
+        self.streams.get(&stream).is_some_and(|queue| {
+            number.0 >= queue.incarnation && queue.missing_before(number).next().is_some()
+        })
+    }
+
+    /// Records a transaction that lies long before the start of the subscription.
+    pub(super) fn note_before_start(&mut self, header: &Header) {
+        if let Some((stream, number)) = locate(header, self.is_by_register)
+            && let Some(queue) = self.streams.get_mut(&stream)
+            && number >= (queue.incarnation, queue.next)
+        {
+            queue.before_start.insert(number);
+        }
     }
 
     /// Lets a stream of which nothing is known continue after a number that was acknowledged at another peer.
@@ -465,13 +497,12 @@ impl StreamOrder {
     fn skip_missing(&mut self, stream: Stream, items: &mut Vec<FeedItem>) {
         let Some(queue) = self.streams.get_mut(&stream) else { return };
         let Some((incarnation, sequence)) = queue.waiting.keys().next().copied() else { return };
-        let from = if incarnation == queue.incarnation { queue.next } else { 1 };
-        if from < sequence {
+        for (from, to) in queue.missing_before((incarnation, sequence)) {
             items.push(FeedItem::Gap {
                 origin: stream.0,
                 incarnation,
                 from,
-                to: sequence - 1,
+                to,
                 register: queue.register.clone(),
             });
         }

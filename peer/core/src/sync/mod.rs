@@ -296,7 +296,6 @@ impl Reconciliation {
             // The sweep goes on by itself.
         } else if has_brought || side.is_download() && round.received == 0 {
             // A download that has brought nothing may have kept a sweep from beginning.
-
             self.schedule.enqueue(round.peer, round.is_private());
         } else if side == Side::Own && round.has_timed_out() && round.is_private() {
             self.enqueue_co_members(links, ctx);
