@@ -5,6 +5,7 @@ pub mod body;
 pub mod browser;
 pub mod checks;
 pub mod completions;
+pub mod confirm;
 pub mod console;
 pub mod environment;
 pub mod escape;

@@ -13,8 +13,7 @@ mod survey;
 mod verify;
 mod volumes;
 
-use std::io::IsTerminal as _;
-
+use sorcha_cli::confirm::require_consent;
 use sorcha_cli::{Console, Failure, escape};
 
 pub(super) use self::args::RecoverArgs;
@@ -73,7 +72,7 @@ async fn plan_and_execute(
         )?);
     }
     if !steps.is_empty() && !args.yes {
-        confirm(console)?;
+        require_consent(console)?;
         plan = make_plan(cluster, args, files).await?;
         if describe_steps(&plan) != steps || !plan.unconfirmed_roots.is_empty() {
             return Err(Failure::Refused(
@@ -114,22 +113,4 @@ fn describe_steps(plan: &RecoveryPlan) -> Vec<String> {
     let awaited = awaited
         .map(|root| format!("Add the root {root} to retiredRoots in spec.partners, if a peer has kept it."));
     plan.steps.iter().map(ToString::to_string).chain(awaited).collect()
-}
-
-fn confirm(console: &mut Console<'_>) -> Result<(), Failure> {
-    if !std::io::stdin().is_terminal() {
-        return Err(Failure::Refused(
-            "nothing was changed, because there is no terminal to ask on: add --yes".to_owned(),
-        ));
-    }
-    console.out.flush()?;
-    console.err.write_all(b"Continue? [y/N] ")?;
-    console.err.flush()?;
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(Failure::failed)?;
-    if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
-        Ok(())
-    } else {
-        Err(Failure::Refused("nothing was changed".to_owned()))
-    }
 }
