@@ -6,6 +6,7 @@ pub mod browser;
 pub mod checks;
 pub mod completions;
 pub mod confirm;
+pub mod consistency;
 pub mod console;
 pub mod environment;
 pub mod escape;

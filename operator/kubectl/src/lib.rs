@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Cli::command().debug_assert();
+        assert_eq!(sorcha_cli::consistency::find_mistakes(Cli::command()), [""; 0]);
     }
 
     #[test]

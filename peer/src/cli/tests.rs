@@ -355,7 +355,8 @@ async fn completions_are_printed_for_every_shell() {
 
 #[test]
 fn the_command_line_is_consistent() {
-    <super::Cli as clap::CommandFactory>::command().debug_assert();
+    let program = <super::Cli as clap::CommandFactory>::command();
+    assert_eq!(sorcha_cli::consistency::find_mistakes(program), [""; 0]);
 }
 
 #[tokio::test]

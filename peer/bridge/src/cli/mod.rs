@@ -227,3 +227,13 @@ async fn call(command: RemoteCommand, format: Format, console: &mut Console<'_>)
         format => console.value(format, &result),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        assert_eq!(sorcha_cli::consistency::find_mistakes(Cli::command()), [""; 0]);
+    }
+}
