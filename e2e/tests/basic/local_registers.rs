@@ -66,3 +66,33 @@ fn only_the_members_of_the_manifest_get_a_register() -> anyhow::Result<()> {
     assert_eq!(network.events("started").len(), 4, "no peer has restarted");
     Ok(())
 }
+
+#[test]
+fn the_advice_after_the_loss_of_the_authority_works_without_kubectl() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    std::fs::write(directory.path().join("network.yaml"), manifest("trade-office-*"))?;
+    let mut network = Network::start_in(directory)?;
+    await_members(&network, 3)?;
+    let state = network.path().join("state/trade");
+    let root = wait::until("a peer keeps a copy of the root", SOON, || {
+        let mut files = std::fs::read_dir(state.join("trade-office-0/state/kept-roots")).ok()?.flatten();
+        let file = files.find(|file| file.path().extension().is_some_and(|extension| extension == "crt"))?;
+        std::fs::read_to_string(file.path()).ok()
+    })?;
+    network.restart(|_| Ok(std::fs::remove_dir_all(state.join("ca"))?))?;
+
+    for name in ["registers", "problems"] {
+        let advice = wait::until(&format!("an event `{name}` with the advice"), SOON, || {
+            network
+                .events(name)
+                .iter()
+                .map(ToString::to_string)
+                .find(|event| event.contains("former authority"))
+        })?;
+        assert!(advice.contains("retiredRoots") && !advice.contains("kubectl"), "{advice}");
+    }
+    let own = serde_json::json!({ "trustDomain": "sorcha.local", "retiredRoots": [root] });
+    let corrected = format!("{}  partners: [{own}]\n", manifest("trade-office-0, trade-office-1"));
+    std::fs::write(network.manifest_file(), corrected)?;
+    await_members(&network, 2)
+}

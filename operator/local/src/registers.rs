@@ -37,8 +37,9 @@ pub(super) async fn keep_declared(
         if let Some((network, peers)) = current {
             let RegistersOutcome { state, changes } = match source.identity() {
                 Ok(identity) => {
-                    let outcome =
+                    let mut outcome =
                         declarer.reconcile(&network, &identity, &peers, RestoreStage::Settled).await;
+                    outcome.state.is_local = true;
                     source.set_registers(identity.bundle_pem.clone(), outcome.state.clone());
                     outcome
                 }

@@ -77,6 +77,8 @@ pub struct RegistersState {
     pub problems: Vec<(RegisterProblem, String)>,
     /// A declaration is still signed under an earlier root certificate, so the rotation must not retire that root yet.
     pub awaits_signature: bool,
+    /// The network runs in local mode, where a next step cannot use `kubectl`.
+    pub is_local: bool,
 }
 
 /// What is wrong with a register, the gravest first.
@@ -114,7 +116,7 @@ impl RegisterProblem {
     }
 
     /// Adds the next step to the facts of such a problem.
-    pub(crate) fn to_finding(self, facts: &str) -> Finding {
+    pub(crate) fn to_finding(self, facts: &str, is_local: bool) -> Finding {
         let advise = |step: &str| Finding::degraded(self.reason().clone(), facts, step);
         match self {
             Self::Refused => {
@@ -122,10 +124,17 @@ impl RegisterProblem {
             }
             Self::Conflict => advise("Remove the peer from that register, or choose another name."),
             Self::UnknownAuthority => {
-                let step = NextStep::run(
-                    "If it is the network's former authority, name its root",
-                    Command::plugin(["recover"]),
-                );
+                let step = if is_local {
+                    NextStep::from(
+                        "If it is the network's former authority, add an entry with the network's own trustDomain to spec.partners, and \
+                         put the former root in its retiredRoots. Each peer has a copy in its folder kept-roots.",
+                    )
+                } else {
+                    NextStep::run(
+                        "If it is the network's former authority, name its root",
+                        Command::plugin(["recover"]),
+                    )
+                };
                 Finding::degraded(self.reason().clone(), facts, step)
                     .with_last_resort("Otherwise declare a register of another name.")
             }
@@ -171,7 +180,8 @@ impl RegistersState {
         problems.sort();
         problems.dedup();
         let shown = problems.iter().take(PROBLEMS_SHOWN_MAX);
-        let shown: Vec<String> = shown.map(|(problem, facts)| problem.to_finding(facts).message()).collect();
+        let shown: Vec<String> =
+            shown.map(|(problem, facts)| problem.to_finding(facts, self.is_local).message()).collect();
         match problems.len() - shown.len() {
             0 if shown.is_empty() => "Every register is declared as the manifest asks.".to_owned(),
             0 => shown.join(" "),

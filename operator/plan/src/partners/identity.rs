@@ -9,7 +9,7 @@ use crate::model::reason::Reason;
 const STEP: &str = "Follow \"One manifest in two clusters\" in docs/operating/partners.md.";
 
 const LAST_RESORT: &str = "If this manifest is applied in two clusters, recreate the network in one of them with another \
-                     spec.tls.trustDomain and the same spec.networkId, and join the two with `kubectl sorcha partner`.";
+                     spec.tls.trustDomain and the same spec.networkId, and join the two as partners.";
 
 /// The strongest sign, as a finding. `own_roots`: this network's current and retired roots as PEM; empty if they are unknown.
 /// `show_command`: the command that prints this network's entry for its partners.

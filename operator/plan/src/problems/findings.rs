@@ -12,7 +12,7 @@ pub const SLOW_CHANGE: Duration = Duration::from_secs(15 * 60);
 /// The problem of the registers in the manifest, and how long it must last before it is shown.
 pub fn describe_registers(state: &RegistersState) -> Option<(Problem, Duration)> {
     let (gravest, facts) = state.problems.iter().min()?;
-    let problem = gravest.to_finding(facts).to_problem()?;
+    let problem = gravest.to_finding(facts, state.is_local).to_problem()?;
     Some((problem, if *gravest == RegisterProblem::Pending { SLOW_CHANGE } else { Duration::ZERO }))
 }
 

@@ -15,7 +15,7 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
         }
         if partner.roots.is_empty() && partner.retired_roots.is_empty() {
             let message = format!(
-                "{} has no root: use the entry that `kubectl sorcha partner show` prints there.",
+                "{} has no root: use the entry that `kubectl sorcha partner show` prints there, or partner.yaml in local mode.",
                 partner.trust_domain
             );
             problems.push(Problem::new(format!("spec.partners[{index}].roots"), message));
