@@ -1,4 +1,4 @@
-# Runs .ci/run, which holds all checks. This file only provides the machine.
+# Runs .ci/run, which holds all checks for Linux, and tries the kubectl plugin on macOS.
 name: CI
 
 on:
@@ -109,3 +109,22 @@ jobs:
           micromamba --version
           cargo xtask cluster check
           .ci/run
+
+  # Only the kubectl plugin is meant to run on macOS.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install the plugin
+        run: |
+          rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+          cargo install --locked --path operator --bin kubectl-sorcha --profile light
+      - name: Try the plugin without a cluster
+        run: |
+          kubectl-sorcha --version
+          kubectl-sorcha reference | diff - docs/reference/kubectl.md

@@ -4,8 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr, UnixListener};
+use std::os::unix::net::UnixListener;
 
 /// The ports that this process has reserved.
 #[derive(Debug, Default)]
@@ -37,8 +36,18 @@ impl PortReservations {
     }
 }
 
+#[cfg(target_os = "linux")]
 fn reserve(port: u16) -> io::Result<UnixListener> {
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net::SocketAddr;
+
     UnixListener::bind_addr(&SocketAddr::from_abstract_name(format!("sorcha-port-{port}"))?)
+}
+
+/// Only Linux has abstract sockets. This crate must compile on macOS too, because the package of `kubectl-sorcha` depends on it.
+#[cfg(not(target_os = "linux"))]
+fn reserve(_port: u16) -> io::Result<UnixListener> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ const NEVER: [(&[&str], &[&[&str]]); 11] = [
             "sorcha-problems",
             "sorcha-rate-limit",
             "sorcha-registers",
+            "sorcha-require-make",
             "sorcha-peer-core",
             "sorcha-peer-cursors",
             "sorcha-operator-plan",
