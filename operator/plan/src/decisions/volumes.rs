@@ -40,7 +40,7 @@ pub(crate) fn decide(network: &Validated, observed: &ObservedNetwork, members: &
             let is_overdue = observed.now_unix_ms - claim.created_unix_ms > SCHEDULING_MS;
             is_overdue && final_set.is_some_and(|set| is_outdated(claim, pool, set))
         });
-        decision.findings.extend(report_outdated(&outdated));
+        decision.findings.extend(report_outdated(&observed.namespace, &outdated));
         decision.findings.extend(bound.into_iter().chain(waiting).filter_map(report_trouble));
     }
     decision
@@ -61,15 +61,16 @@ fn is_outdated(claim: &ObservedClaim, pool: &Pool, set: &ObservedPool) -> bool {
         && (has_other_class || thousandths(&claim.requested) != thousandths(&pool.storage.size.0))
 }
 
-fn report_outdated(claims: &[&ObservedClaim]) -> Option<Finding> {
+fn report_outdated(namespace: &str, claims: &[&ObservedClaim]) -> Option<Finding> {
     let first_peer = names::peer_of_claim(&claims.first()?.name);
     let names: Vec<&str> = claims.iter().map(|claim| claim.name.as_str()).collect();
     let facts = format!(
         "Volume claims that were never bound still ask for the storage of an earlier manifest: {}.",
         first_and_count(&names)
     );
-    let command =
-        Command::kubectl(["delete", "pvc"].into_iter().chain(names.into_iter().take(CLAIMS_NAMED_MAX)));
+    // A condition shows the command as it is. In another namespace, the same names may belong to claims with data.
+    let delete = ["-n", namespace, "delete", "pvc"];
+    let command = Command::kubectl(delete.into_iter().chain(names.into_iter().take(CLAIMS_NAMED_MAX)));
     let step = NextStep::run("They hold no data. Delete them, and Kubernetes creates them again", command);
     Some(Finding::degraded(Reason::VolumeNotBound, facts, step).with_subject(first_peer))
 }

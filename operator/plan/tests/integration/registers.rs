@@ -242,8 +242,8 @@ fn members_are_planned_peers_named_outsiders_and_known_peers_of_partners() {
         let planned = plan(&spec, PeerStage::Planned, [first.clone(), empty(), RegistersAnswer::Silent]);
         assert_eq!(members(&planned.to_sign[0].declaration), count, "{member}");
         assert_eq!(planned.to_sign[0].recipients, [uri(0)], "{member}");
-        let warnings = ["matches no known peer", "has only one member"];
-        assert_eq!(warnings.map(|it| planned.state.message().contains(it)), [count == 1; 2], "{member}");
+        let warnings = ["matches no known peer", "Correct that entry", "has only one member"];
+        assert_eq!(warnings.map(|it| planned.state.message().contains(it)), [count == 1; 3], "{member}");
     }
 }
 

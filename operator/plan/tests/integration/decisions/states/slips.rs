@@ -11,7 +11,7 @@ fn only_an_empty_claim_that_was_never_bound_is_to_be_deleted() {
     bound.shows("Degraded", "False");
     bound.shows("Warnings", "VolumesDiffer");
     let unbound = bound.claim(0, |claim| claim.capacity = None);
-    unbound.shows("Degraded", "kubectl delete pvc state-net-peers-0");
+    unbound.shows("Degraded", "kubectl -n here delete pvc state-net-peers-0");
     unbound.claim(0, |claim| claim.has_source = true).shows("Degraded", "False");
     unbound.claim(0, |claim| claim.class = Some("fast".into())).shows("Degraded", "False");
 
