@@ -163,15 +163,14 @@ impl fmt::Display for Command {
     }
 }
 
-/// Parses each command that a sentence has in backticks, and words it again as `adapt` returns it. `adapt` also gets the words that follow
-/// the command.
-pub fn adapt_quoted_commands(sentence: &str, adapt: impl Fn(Command, &str) -> Command) -> String {
+/// Parses each command that a sentence has in backticks, and words it again as `adapt` returns it. Next steps cross the APIs as sentences.
+pub fn adapt_quoted_commands(sentence: &str, adapt: impl Fn(Command) -> Command) -> String {
     let mut parts: Vec<String> = sentence.split('`').map(str::to_owned).collect();
     for pair in parts[1..].chunks_mut(2) {
-        if let [quoted, following] = pair
+        if let [quoted, _following] = pair
             && let Some(command) = Command::parse(quoted)
         {
-            *quoted = adapt(command, following).to_string();
+            *quoted = adapt(command).to_string();
         }
     }
     parts.join("`")

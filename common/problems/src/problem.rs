@@ -108,7 +108,7 @@ impl Problem {
 
     /// Adapts the command, and those that the sentence of the step has in backticks.
     pub fn adapt_commands(&mut self, adapt: impl Fn(Command) -> Command) {
-        self.next_step = adapt_quoted_commands(&self.next_step, |command, _| adapt(command));
+        self.next_step = adapt_quoted_commands(&self.next_step, &adapt);
         self.command = self.command.take().map(adapt);
     }
 
@@ -117,7 +117,7 @@ impl Problem {
         let select = |command: Command| {
             if command.program() == Program::Peer { command.with_options(options) } else { command }
         };
-        self.next_step = adapt_quoted_commands(&self.next_step, |command, _| {
+        self.next_step = adapt_quoted_commands(&self.next_step, |command| {
             let is_own = OWN_SUBCOMMANDS.into_iter().any(|name| command.has_subcommand(&[name]));
             if is_own { select(command) } else { command }
         });

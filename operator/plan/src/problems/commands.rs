@@ -38,7 +38,7 @@ impl CommandStyle {
         }
         // The commands in the next step of a ban run on each peer that has set it.
         let quoted_peer = if problem.is(Code::PeerBanned) { ANY_PEER } else { peer };
-        let next_step = adapt_quoted_commands(&problem.next_step, |command, _| {
+        let next_step = adapt_quoted_commands(&problem.next_step, |command| {
             if command.program() == Program::Peer { self.run_on_peer(quoted_peer, command) } else { command }
         });
         let command = problem.command.map(|command| self.direct(command.on(peer)));

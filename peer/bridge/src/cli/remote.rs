@@ -62,12 +62,10 @@ impl BridgeAddress {
         command.with_options(&options)
     }
 
-    /// Adapts the commands in a message of the bridge, except those that are to be run "at" another installation.
+    /// Adapts the commands in a message of the bridge. A message names a command for another installation by its subcommand alone, so
+    /// that the command does not get this bridge's address.
     pub(super) fn adapt_text(&self, text: &str) -> String {
-        adapt_quoted_commands(text, |command, following| {
-            let runs_elsewhere = following.starts_with(" at ") || following.starts_with(" there");
-            if runs_elsewhere { command } else { self.adapt_command(command) }
-        })
+        adapt_quoted_commands(text, |command| self.adapt_command(command))
     }
 
     fn load_config(&self) -> Result<Config, Failure> {
@@ -201,7 +199,7 @@ mod tests {
             bridge.adapt_text("run `sorcha-bridge save 1 >> a`"),
             "run `sorcha-bridge save 1 --address berlin:81 >> a`"
         );
-        for text in ["", "run `sorcha-bridge status` at paris", "run `sorcha-peer status`"] {
+        for text in ["", "run the bridge's `status` at paris", "run `sorcha-peer status`"] {
             assert_eq!(bridge.adapt_text(text), text);
         }
     }

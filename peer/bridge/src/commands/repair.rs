@@ -87,7 +87,7 @@ pub(crate) async fn recover(
             return Err(Refusal::conflict(format!("register {id} has all dockets that it has published")));
         }
         None if request.keep => {
-            let advice = "Run `sorcha-bridge save` at each copy that has others, and then `recopy`";
+            let advice = "Run the bridge's `save` at each copy that has others, and then `recopy`";
             (Repair::Keep, format!("the dockets of this home count from now on. {advice}"))
         }
         None if is_forked && bridge.services.register(id).await?.is_some() => {
@@ -203,7 +203,7 @@ pub(crate) async fn recopy(supervisor: &Supervisor, id: &str) -> Result<String, 
         .is_some_and(|(_, head)| !head.problem.is_empty())
     {
         return Err(Refusal::conflict(
-            "the register's home has a problem, and may need this copy to recover: run `sorcha-bridge status` at the home first",
+            "the register's home has a problem, and may need this copy to recover: run the bridge's `status` at the home first",
         ));
     }
     let reminder = if register.observed.lock().saved_record.is_some() {

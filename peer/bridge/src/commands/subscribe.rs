@@ -101,7 +101,7 @@ fn choose_home(
         ([offer], _) => Ok((offer.home.clone(), offer.channel())),
         ([], Some(home)) if is_listed_as_public(bridge, id) => Ok((home, Channel::open(id))),
         ([], _) if homes.is_empty() => Err(Refusal::not_found(format!(
-            "no peer offers register {id} to this installation: run `sorcha-bridge share` at its home, and see `sorcha-bridge available`"
+            "no peer offers register {id} to this installation: run the bridge's `share` at its home, and see `sorcha-bridge available`"
         ))),
         ([], Some(_)) => {
             Err(stated(id, &format!("`subscribe` with another home, but is offered by {homes}")))

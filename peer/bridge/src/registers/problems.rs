@@ -136,7 +136,7 @@ pub(super) fn copy_at_fault(id: &str, fork: Fork, cause: Cause, copy: &str) -> F
         describe_fork(fork, cause, &format!("the copy at {copy}")),
     )
     .with_peer(copy)
-    .with_step(format!("This home needs no repair. Follow `sorcha-bridge status` at {copy}."))
+    .with_step(format!("This home needs no repair. Follow the bridge's `status` at {copy}."))
 }
 
 /// At a copy that differs from its home.
@@ -153,7 +153,7 @@ pub(super) fn copy_forked(id: &str, fork: Fork, cause: Cause, home: &str, stage:
         ),
         RepairStage::Unsaved => finding.with_save("Save the dockets that only this copy has, and then read the status again:", id),
         RepairStage::AwaitsHome => {
-            finding.with_step(format!("The dockets are saved. Keep this copy, and follow `sorcha-bridge status` at {home}."))
+            finding.with_step(format!("The dockets are saved. Keep this copy, and follow the bridge's `status` at {home}."))
         }
         RepairStage::Saved => finding.with_command(
             "The dockets are saved. To keep the home's side, copy the register again, and then repeat the saved actions in Sorcha:",
@@ -175,7 +175,7 @@ pub(super) fn home_behind(id: &str, height: u64, copy: &str, copy_height: u64) -
 pub(super) fn copy_ahead(id: &str, height: u64, home: &str, home_height: u64) -> Finding {
     let text = format!("this copy has {height} dockets, and its home {home} only {home_height}");
     Finding::new("CopyAhead", Severity::Error, id, text)
-        .with_step(format!("Keep this copy, and follow `sorcha-bridge status` at {home}."))
+        .with_step(format!("Keep this copy, and follow the bridge's `status` at {home}."))
 }
 
 /// At each of two homes. `rival_height`: the number of dockets at the other one.
@@ -201,10 +201,10 @@ pub(super) fn two_homes(
             &["share", id, "--with", rival],
         ),
         Succession::Successor { is_shared: true } => {
-            finding.with_step(format!("Keep this home, which is the later one, and follow `sorcha-bridge status` at {rival}."))
+            finding.with_step(format!("Keep this home, which is the later one, and follow the bridge's `status` at {rival}."))
         }
         Succession::Replaced { is_offered: false } => {
-            finding.with_step(format!("{claim} follow `sorcha-bridge status` at {rival}, which must first share the register with this peer."))
+            finding.with_step(format!("{claim} follow the bridge's `status` at {rival}, which must first share the register with this peer."))
         }
         Succession::Replaced { is_offered: true } => finding.with_command(
             format!("{claim} make this installation a copy, which deletes nothing, and then read the status again:"),
@@ -214,7 +214,7 @@ pub(super) fn two_homes(
             "{claim} remove the register from the settings `share` and `registers`, add {id}={rival} to `subscribe`, and restart the bridge."
         )),
         Succession::Unknown => finding.with_step(format!(
-            "Decide which home stays, and run `sorcha-bridge subscribe {id} --from HOME` at the other: see {TWO_HOMES_SECTION}."
+            "Decide which home stays, and run the bridge's `subscribe {id} --from HOME` at the other: see {TWO_HOMES_SECTION}."
         )),
     }
 }
@@ -224,7 +224,7 @@ pub(super) fn home_disputed(id: &str, home: &str) -> Finding {
     let text =
         format!("the register has two homes, {home} and another, so this copy may have to give up dockets");
     Finding::new("TwoHomes", Severity::Warning, id, text)
-        .with_step(format!("Follow `sorcha-bridge status` at {home}."))
+        .with_step(format!("Follow the bridge's `status` at {home}."))
 }
 
 /// At a copy whose home has stopped sharing, while another installation offers the register.
