@@ -19,6 +19,30 @@ use tokio::runtime::Runtime;
 /// The tests' field manager for server-side apply.
 const MANAGER: &str = "tests";
 
+/// A minimal CRD for a kind of another operator. It accepts any fields.
+pub fn define_foreign_kind(kind: &str, group: &str) -> Value {
+    let singular = kind.to_ascii_lowercase();
+    let plural = format!("{singular}s");
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {
+            "name": format!("{plural}.{group}"),
+            // Groups below k8s.io need this.
+            "annotations": { "api-approved.kubernetes.io": "unapproved, for tests" },
+        },
+        "spec": {
+            "group": group, "scope": "Namespaced",
+            "names": { "kind": kind, "plural": plural, "singular": singular },
+            "versions": [{
+                "name": "v1", "served": true, "storage": true, "subresources": { "status": {} },
+                "schema": { "openAPIV3Schema": {
+                    "type": "object", "x-kubernetes-preserve-unknown-fields": true,
+                }},
+            }],
+        },
+    })
+}
+
 /// The runtime that everything asynchronous in the tests shares. Each network namespace has its own, because a thread opens sockets in the
 /// namespace of the thread that has started it.
 pub fn runtime() -> &'static Runtime {

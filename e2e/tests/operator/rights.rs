@@ -52,26 +52,8 @@ fn given(space: &Space<'_>) -> anyhow::Result<BTreeSet<Right>> {
 
 /// Installs a minimal CRD for a kind of another operator.
 pub(crate) fn install(world: &World, kind: &str, group: &str) -> anyhow::Result<()> {
-    let singular = kind.to_ascii_lowercase();
-    let plural = format!("{singular}s");
-    let definition = json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {
-            "name": format!("{plural}.{group}"),
-            // Groups below k8s.io need this.
-            "annotations": { "api-approved.kubernetes.io": "unapproved, for tests" },
-        },
-        "spec": {
-            "group": group, "scope": "Namespaced",
-            "names": { "kind": kind, "plural": plural, "singular": singular },
-            "versions": [{
-                "name": "v1", "served": true, "storage": true, "subresources": { "status": {} },
-                "schema": { "openAPIV3Schema": {
-                    "type": "object", "x-kubernetes-preserve-unknown-fields": true,
-                }},
-            }],
-        },
-    });
+    let plural = format!("{}s", kind.to_ascii_lowercase());
+    let definition = sorcha_e2e::rest::define_foreign_kind(kind, group);
     world.rest.create(&path("customresourcedefinitions", "", ""), &definition)?.ok()?;
     wait::until(&format!("{plural} are served"), SOON, || {
         world.rest.list(&path(&plural, "", "")).ok().map(drop)

@@ -1,9 +1,10 @@
-//! Runs the commands of docs/start/kubernetes.md as they stand there, from `helm install` to a Deployment's first transaction.
+//! Runs the commands of docs/start/kubernetes.md and of the README as they stand there, from `helm install` to a first transaction.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::cluster::{Cluster, OPERATOR_NAMESPACE, clone};
+use sorcha_e2e::rest::define_foreign_kind;
 use sorcha_e2e::{figure, wait};
 
 use crate::{cluster_or_skip, node_or_skip};
@@ -56,9 +57,53 @@ fn the_guide_leads_from_helm_install_to_a_first_transaction() -> anyhow::Result<
     let cluster = node_or_skip!(test);
     let commands = commands()?;
     ensure!(commands.first().is_some_and(|first| first.starts_with("helm install")), "{commands:?}");
+    run_without_operator(cluster, || follow(test, cluster, &commands))
+}
+
+#[test]
+fn the_readme_leads_from_helm_install_to_prometheus() -> anyhow::Result<()> {
+    let cluster = node_or_skip!("the_readme_leads_from_helm_install_to_prometheus");
+    for kind in ["PodMonitor", "PrometheusRule"] {
+        cluster.kubectl_with(&["apply"], &define_foreign_kind(kind, "monitoring.coreos.com"))?.ok()?;
+    }
+    let outcome = run_without_operator(cluster, || follow_readme(cluster));
+    let remove = "kubectl delete secrets,pvc --selector app.kubernetes.io/instance=ledger && \
+                  kubectl delete crd podmonitors.monitoring.coreos.com prometheusrules.monitoring.coreos.com";
+    let removed = cluster.shell(&std::env::temp_dir(), remove)?.ok();
+    outcome.and(removed.map(drop))
+}
+
+fn follow_readme(cluster: &Cluster) -> anyhow::Result<()> {
+    let readme = std::fs::read_to_string(clone("README.md"))?;
+    let section = readme.split("\n## ").find(|section| section.starts_with("Run it on Kubernetes"));
+    let section = section.context("the README has no section on Kubernetes")?;
+    let manifest = section.split("```").nth(1).and_then(|block| block.strip_prefix("yaml\n"));
+    let directory = tempfile::tempdir()?;
+    std::os::unix::fs::symlink(clone("charts"), directory.path().join("charts"))?;
+    std::fs::write(directory.path().join("ledger.yaml"), manifest.context("the README has no manifest")?)?;
+
+    let quoted_lines = section.lines().filter_map(|line| line.trim().strip_prefix('`')?.strip_suffix('`'));
+    let mut printed = String::new();
+    for command in quoted_lines.filter(|line| !line.starts_with('`')) {
+        printed += &cluster.shell(directory.path(), command)?.ok().context(command.to_owned())?.text();
+    }
+    ensure!(printed.contains("hello"), "`tail` did not print the transaction: {printed}");
+    wait::until("the operator and the peers are monitored", Duration::from_secs(60), || {
+        let listed = cluster.json(&["get", "podmonitors,prometheusrules", "--all-namespaces"]).ok()?;
+        let items = listed["items"].as_array()?;
+        let exists = |kind: &str, namespace: &str| {
+            items.iter().any(|item| item["kind"] == kind && item["metadata"]["namespace"] == namespace)
+        };
+        let is_monitored = exists("PodMonitor", OPERATOR_NAMESPACE) && exists("PodMonitor", "default");
+        (is_monitored && exists("PrometheusRule", OPERATOR_NAMESPACE)).then_some(())
+    })
+}
+
+/// Runs `steps` on a node without the operator. The steps install the release `sorcha-operator`.
+fn run_without_operator(cluster: &Cluster, steps: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
     cluster.uninstall("sorcha")?;
     cluster.kubectl(&["delete", "namespace", OPERATOR_NAMESPACE, "shop", "--ignore-not-found"])?.ok()?;
-    let outcome = follow(test, cluster, &commands);
+    let outcome = steps();
     // Later tests need their own release, whatever the outcome.
     cluster.uninstall("sorcha-operator")?;
     cluster.upgrade(&[])?;
