@@ -1,4 +1,4 @@
-# The load of docs/internals/benchmarks.md#beside-gossipsub, without heartbeats: nothing fails, and bodies are smaller than their overhead.
+# The load of `cargo xtask bench rivals`, without heartbeats: nothing fails, and bodies are smaller than their overhead.
 name: 256 B, 2 a second
 peers: [50]
 delayMs: [20]
