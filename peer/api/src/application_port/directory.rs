@@ -100,5 +100,5 @@ pub fn check_certificate(directory: &Path) -> Result<(), String> {
 pub fn check_applications(directory: &Path, own_uri: &str) -> Result<(), String> {
     let list = ApplicationList::read(&directory.join(APPLICATIONS_FILE))?;
     serving_peers(&list, own_uri)?;
-    list.keys_error().cloned().map_or(Ok(()), Err)
+    list.check_complete()
 }

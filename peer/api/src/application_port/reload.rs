@@ -156,6 +156,9 @@ impl Reloader {
         if let Some(error) = list.keys_error() {
             tracing::warn!(directory = %self.directory.display(), %error, "the keys of the cluster cannot be read: service accounts are refused");
         }
+        for error in &list.faults {
+            tracing::warn!(directory = %self.directory.display(), %error, "the list of applications has a mistake");
+        }
         tracing::info!(
             applications = list.entries.len(),
             failover = serving.is_some(),

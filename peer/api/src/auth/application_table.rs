@@ -17,6 +17,8 @@ use crate::auth::service_accounts::{AccountVerifier, VerifiedToken};
 pub(crate) struct ApplicationTable {
     /// While the file is not valid all are refused, so that a mistake never leaves a withdrawn right in force.
     is_valid: bool,
+    /// The file has entries or token files that could not be read, to which an unknown token may belong.
+    is_incomplete: bool,
     by_name: HashMap<String, (Arc<Application>, Arc<Quota>)>,
     /// Tokens are found by their digests, whose comparison tells a guesser nothing.
     names: HashMap<Credential, String>,
@@ -58,7 +60,7 @@ impl ApplicationTable {
         });
         next.failover_key =
             list.failover.as_ref().map(|it| hmac::Key::new(hmac::HMAC_SHA256, it.key.as_bytes()));
-        Self { is_valid: true, ..next }
+        Self { is_valid: true, is_incomplete: !list.faults.is_empty(), ..next }
     }
 
     /// Makes the idempotency keys of the applications count at all these peers.
@@ -75,6 +77,20 @@ impl ApplicationTable {
         if !self.is_valid {
             return Err(TokenRefusal::NotConfigured);
         }
+        self.identify(token, turn).await.map_err(|refusal| match refusal {
+            // Clients retry this refusal, also at other peers, whose files may be complete.
+            TokenRefusal::Unknown | TokenRefusal::UnknownAccount(_) if self.is_incomplete => {
+                TokenRefusal::NotConfigured
+            }
+            refusal => refusal,
+        })
+    }
+
+    async fn identify(
+        &self,
+        token: &str,
+        turn: &tokio::sync::Mutex<()>,
+    ) -> Result<Authenticated, TokenRefusal> {
         let digest = Sha256::digest(token).into();
         if let Some(found) = self.find(&Credential::Token(digest)) {
             return Ok(found);

@@ -67,6 +67,9 @@ impl ApplicationsFile {
                 if let Some(error) = list.keys_error() {
                     tracing::warn!(%file, %error, "the keys of the cluster cannot be read: service accounts are refused");
                 }
+                for error in &list.faults {
+                    tracing::warn!(%file, %error, "listen.applicationsFile has a mistake");
+                }
                 last.successor(list, None)
             }
             Err(error) => {
@@ -80,6 +83,8 @@ impl ApplicationsFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::auth::applications;
+    use crate::auth::refusal::TokenRefusal;
 
     #[tokio::test]
     async fn a_change_of_the_file_counts_at_once_and_a_broken_file_refuses_all() {
@@ -97,5 +102,24 @@ mod tests {
         assert_eq!(find("secret").await.expect("listed").application.read, ["orders"]);
         std::fs::write(&path, "applications: [").expect("written");
         assert!(find("secret").await.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_mistake_in_one_entry_refuses_only_that_application_or_token() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = directory.path().join("applications.yaml");
+        std::fs::write(directory.path().join("old.token"), "old").expect("written");
+        let list = "applications:\n- {name: till, tokenFile: till.token}\n- {name: web, token: web, wirte: [a]}\n\
+                    - {name: shop, tokenFile: [old.token, new.token]}";
+        std::fs::write(&path, list).expect("written");
+        let table = ApplicationsFile::new(path.clone(), &AdminLog::default()).table().await;
+        let turn = Mutex::new(());
+        assert_eq!(table.authenticate("old", &turn).await.expect("accepted").application.name, "shop");
+        assert_eq!(table.authenticate("web", &turn).await.err(), Some(TokenRefusal::NotConfigured));
+
+        let warnings = applications::warnings(&path, &|_| true).expect("the file counts");
+        assert_eq!(warnings.len(), 3, "{warnings:?}");
+        assert!(warnings[0].contains("is refused: line 2: tokenFile of application 'till'"), "{warnings:?}");
+        assert_eq!(applications::check(&path).as_ref(), Err(&warnings[0]));
     }
 }

@@ -26,7 +26,7 @@ pub(crate) enum TokenRefusal {
     Unsigned,
     /// It is valid, and no application has its account.
     UnknownAccount(ServiceAccount),
-    /// The list of applications, or the keys of the cluster, cannot be read.
+    /// The list of applications, a part of it, or the keys of the cluster cannot be read.
     NotConfigured,
 }
 

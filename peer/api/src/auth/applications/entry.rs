@@ -114,14 +114,20 @@ pub fn check_name(name: &str) -> Result<(), String> {
 }
 
 /// Relative paths begin at `directory`. The error begins with the line at fault.
-pub(super) fn parse_entry(entry: &YamlNode, directory: &Path) -> Result<ApplicationEntry, String> {
+///
+/// If only some of the entry's token files are unusable, the entry counts, and their errors are added to `faults`.
+pub(super) fn parse_entry(
+    entry: &YamlNode,
+    directory: &Path,
+    faults: &mut Vec<String>,
+) -> Result<ApplicationEntry, String> {
     let fields = Fields::of(entry, "an application", &KEYS)?;
     let registers =
         |name: &str| fields.get(name).map_or(Ok(Vec::new()), |(key, node)| registers_of(key, node));
     let (line, name) = fields.text("name")?.unwrap_or((entry.line, ""));
     let name = clean_value(&plain_letters(name)).to_owned();
     check_name(&name).map_err(|error| format!("line {line}: {error}"))?;
-    let credentials = parse_credentials(fields, entry.line, &name, directory)?;
+    let credentials = parse_credentials(fields, entry.line, &name, directory, faults)?;
     let application = Application {
         name,
         read: registers("read")?,
@@ -137,16 +143,13 @@ fn parse_credentials(
     entry_line: u64,
     name: &str,
     directory: &Path,
+    faults: &mut Vec<String>,
 ) -> Result<HashSet<Credential>, String> {
-    let digest_file = |&(line, written): &(u64, &str)| {
-        let token = read_text_file(&resolve_path(directory, written));
-        digest_token(line, name, &token.map_err(|error| format!("line {line}: {error}"))?)
-    };
     let (tokens, files, digests) =
         (fields.texts("token")?, fields.texts("tokenFile")?, fields.texts("tokenSha256")?);
     match (tokens.len(), files.len(), digests.len(), fields.get("serviceAccount")) {
         (1.., 0, 0, None) => tokens.iter().map(|&(line, token)| digest_token(line, name, token)).collect(),
-        (0, 1.., 0, None) => files.iter().map(digest_file).collect(),
+        (0, 1.., 0, None) => digest_files(&files, name, directory, faults),
         (0, 0, 1.., None) => digests.iter().map(|&(line, digits)| parse_digest(line, digits)).collect(),
         (0, 0, 0, Some((key, node))) => {
             Ok(HashSet::from([Credential::ServiceAccount(parse_account(key, node)?)]))
@@ -155,6 +158,30 @@ fn parse_credentials(
             "line {entry_line}: application '{name}' needs either tokenFile or token or tokenSha256 or serviceAccount"
         )),
     }
+}
+
+/// `files` has the line and the path of each token file. Fails only if none of them is usable.
+fn digest_files(
+    files: &[(u64, &str)],
+    application: &str,
+    directory: &Path,
+    faults: &mut Vec<String>,
+) -> Result<HashSet<Credential>, String> {
+    let mut credentials = HashSet::new();
+    let mut errors = Vec::new();
+    for &(line, written) in files {
+        let token = read_text_file(&resolve_path(directory, written))
+            .map_err(|error| format!("line {line}: tokenFile of application '{application}': {error}"));
+        match token.and_then(|token| digest_token(line, application, &token)) {
+            Ok(credential) => credentials.extend([credential]),
+            Err(error) => errors.push(error),
+        }
+    }
+    if credentials.is_empty() {
+        return Err(errors.join("; "));
+    }
+    faults.extend(errors.iter().map(|error| format!("one token is refused: {error}")));
+    Ok(credentials)
 }
 
 fn digest_token(line: u64, application: &str, token: &str) -> Result<Credential, String> {

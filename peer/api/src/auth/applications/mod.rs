@@ -27,6 +27,8 @@ pub(crate) struct ApplicationList {
     pub(crate) entries: Vec<ApplicationEntry>,
     pub(crate) accounts: Option<AccountSettings>,
     pub(crate) failover: Option<FailoverSettings>,
+    /// Why single applications or tokens are refused although the rest of the file counts.
+    pub(crate) faults: Vec<String>,
     /// The file has a list under `applications`. An empty list is deliberate, and an empty file may not be.
     has_list: bool,
 }
@@ -41,6 +43,11 @@ impl ApplicationList {
     /// Why service accounts are refused although the rest of the file counts.
     pub(crate) fn keys_error(&self) -> Option<&String> {
         self.accounts.as_ref()?.keys.as_ref().err()
+    }
+
+    /// Fails with the first mistake that refuses a part of the callers.
+    pub(crate) fn check_complete(&self) -> Result<(), String> {
+        self.faults.first().or(self.keys_error()).cloned().map_or(Ok(()), Err)
     }
 
     /// Relative paths begin at `directory`. A file with comments alone lists nothing.
@@ -63,6 +70,7 @@ impl ApplicationList {
             failover: failover
                 .map(|(key, node)| sections::parse_failover(key, node, directory))
                 .transpose()?,
+            faults: Vec::new(),
             has_list: fields.get("applications").is_some(),
         };
         let entries = match fields.get("applications") {
@@ -72,7 +80,13 @@ impl ApplicationList {
         };
         let (mut names, mut credentials) = (HashSet::new(), HashSet::new());
         for node in entries {
-            let new = entry::parse_entry(node, directory)?;
+            let new = match entry::parse_entry(node, directory, &mut list.faults) {
+                Ok(new) => new,
+                Err(error) => {
+                    list.faults.push(format!("one application is refused: {error}"));
+                    continue;
+                }
+            };
             let is_unique = names.insert(new.application.name.clone())
                 && new.credentials.iter().all(|credential| credentials.insert(credential.clone()));
             list.check_addition(&new, is_unique).map_err(|error| format!("line {}: {error}", node.line))?;
@@ -111,7 +125,7 @@ impl ApplicationList {
 
 /// Reads the file and the files that it names, and returns the first mistake. Blocks the thread.
 pub fn check(path: &Path) -> Result<(), String> {
-    ApplicationList::read(path)?.keys_error().cloned().map_or(Ok(()), Err)
+    ApplicationList::read(path)?.check_complete()
 }
 
 /// What is probably a mistake in a valid file. `is_known` tells whether a private register exists. Blocks the thread.
@@ -122,7 +136,8 @@ pub fn warnings(path: &Path, is_known: &dyn Fn(&str) -> bool) -> Result<Vec<Stri
         return Ok(vec![warning.to_owned()]);
     }
     let of_keys = list.keys_error().map(|error| format!("service accounts are refused: {error}"));
-    Ok(list.entries.iter().flat_map(|entry| entry.application.warnings(is_known)).chain(of_keys).collect())
+    let of_permissions = list.entries.iter().flat_map(|entry| entry.application.warnings(is_known));
+    Ok(list.faults.iter().cloned().chain(of_permissions).chain(of_keys).collect())
 }
 
 /// Parses the YAML of such a file. The parser's own message may quote a token, and this error does not.
@@ -210,7 +225,8 @@ mod tests {
             ("[]\nfailover: {keyFile: good.key, peers: [a]}", "NAME: HOST:PORT"),
         ] {
             let text = format!("applications: {entries}");
-            let error = ApplicationList::parse(&text, directory.path()).expect_err(entries);
+            let parsed = ApplicationList::parse(&text, directory.path());
+            let error = parsed.and_then(|list| list.check_complete()).expect_err(entries);
             assert!(error.contains(expected) && !error.contains("secret"), "{error}");
         }
     }
