@@ -64,12 +64,14 @@ impl WatchedFiles {
             all.extend(first.map(|warning| classify(format!("{}: {warning}", path.display()))));
         };
         if let Some(path) = &self.local_applications {
-            let refusal = |error: String| vec![format!("all applications are refused: {error}")];
-            add(
-                path,
-                ConfigWarning::private,
-                applications::warnings(path, &is_known).unwrap_or_else(refusal),
-            );
+            match applications::warnings(path, &is_known) {
+                Ok(warnings) => add(path, ConfigWarning::private, warnings),
+                Err(error) => add(
+                    path,
+                    ConfigWarning::invalid_applications,
+                    vec![format!("all applications are refused: {error}")],
+                ),
+            }
         }
         if let Some(path) = &self.port_applications {
             // The port itself reports a file that is not valid.

@@ -39,8 +39,6 @@ pub(super) struct Facts {
     pub(super) authority: Option<Range<u64>>,
     /// Why the certificate files cannot be loaded again.
     pub(super) reload_error: Option<String>,
-    /// The port for applications has no valid list of them.
-    pub(super) refuses_applications: bool,
     /// The peer hears none of the other peers that serve its applications.
     pub(super) serves_alone: bool,
     pub(super) disk: Option<DiskSpace>,

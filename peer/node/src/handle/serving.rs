@@ -74,7 +74,7 @@ impl PortState {
     pub fn warnings(&self) -> impl Iterator<Item = ConfigWarning> {
         let differing = self.differing.iter().map(|peer| describe_difference(peer));
         let public = self.certificate_fault.iter().cloned().chain(differing).map(ConfigWarning::public);
-        self.list_fault.iter().cloned().map(ConfigWarning::private).chain(public)
+        self.list_fault.iter().cloned().map(ConfigWarning::invalid_applications).chain(public)
     }
 }
 

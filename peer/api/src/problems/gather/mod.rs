@@ -60,7 +60,6 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
     memory.reload_fails_since =
         reload_error.is_some().then(|| memory.reload_fails_since.unwrap_or_else(Instant::now));
     let keeps_failing = memory.reload_fails_since.is_some_and(|since| since.elapsed() >= RELOAD_GRACE);
-    let refuses_applications = node.serving().port.borrow().list_fault.is_some();
     let mut config_warnings = api.readiness.config_warnings();
     config_warnings.extend(node.serving().port.borrow().warnings());
     Ok(Facts {
@@ -79,7 +78,6 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
             .map(|it| it.not_before.as_unix_ms()..it.not_after.as_unix_ms()),
         authority: tls.and_then(|tls| read_root_validity(&tls.current())),
         reload_error: reload_error.filter(|_| keeps_failing),
-        refuses_applications,
         serves_alone: api.cursors.is_alone(),
         disk,
         load: memory.load.sample(api),

@@ -79,7 +79,7 @@ fn faulty_config(facts: &Facts) -> Option<Problem> {
         return Some(problem.with_step("Correct the files. The peer loads them without a restart."));
     }
     let warnings = &facts.config_warnings;
-    let first = warnings.first()?;
+    let first = warnings.iter().find(|warning| warning.refuses_applications).or(warnings.first())?;
     let amount = match warnings.len() {
         1 => "a fault".to_owned(),
         faults => format!("{}, the first of which is", count(faults as u64, "fault")),
@@ -88,7 +88,7 @@ fn faulty_config(facts: &Facts) -> Option<Problem> {
     Some(
         Problem::new(Code::ConfigFaulty, name, message)
             .with_step("Correct it. If you change the configuration file itself, restart the peer.")
-            .error_if(facts.refuses_applications)
+            .error_if(first.refuses_applications)
             .private_if(facts.has_private_registers() || first.is_private),
     )
 }

@@ -302,6 +302,15 @@ fn assert_step_says(mishap: Change, expected: &str) {
 }
 
 #[test]
+fn refusing_all_applications_is_an_error_that_no_warning_hides() {
+    let mut facts = healthy();
+    facts.config_warnings =
+        vec![ConfigWarning::public("doubtful".into()), ConfigWarning::invalid_applications("refused".into())];
+    let problem = find_problems(&facts).remove(0);
+    assert!(problem.severity == Severity::Error && problem.message.ends_with("refused."), "{problem:#?}");
+}
+
+#[test]
 fn a_waiting_retry_names_the_readers_that_receive_it() {
     let retry: Change = |facts| {
         billing(facts).parked = 3;
