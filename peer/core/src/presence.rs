@@ -149,6 +149,7 @@ mod tests {
             incarnation: 1,
             addresses: Vec::new(),
             site: String::new(),
+            zone: String::new(),
             software: String::new(),
             is_partial: false,
             link: None,

@@ -324,6 +324,8 @@ pub struct PeerView {
     pub addresses: Vec<Address>,
     /// The configured label for its location.
     pub site: String,
+    /// The configured label for its availability zone.
+    pub zone: String,
     /// Program and version.
     pub software: String,
     /// Whether it holds only some of the open registers.

@@ -97,6 +97,20 @@ pub(super) struct NetworkFacts {
     pub(super) dial_error: Option<String>,
     /// That attempt failed because the other peer does not trust the certificate of this one.
     pub(super) is_certificate_refused: bool,
+    /// For each of the settings `site` and `zone`, a peer that spells this peer's value differently.
+    pub(super) other_spellings: Vec<OtherSpelling>,
+}
+
+/// A peer whose site or zone differs from this peer's only in letter case, spaces or punctuation.
+#[derive(Debug, Clone)]
+pub(super) struct OtherSpelling {
+    /// `site` or `zone`.
+    pub(super) setting: &'static str,
+    /// The value in lower case, without spaces and punctuation.
+    pub(super) plain: String,
+    pub(super) own: String,
+    pub(super) other: String,
+    pub(super) peer_uri: String,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -141,12 +141,17 @@ impl TestPeer {
 
     /// Starts another peer in the site `attic`, and waits until it is linked to this one.
     pub async fn add_linked_peer(&self, name: &str) -> RunningNode {
-        self.start_peer_beside(&self.running, name).await
+        self.add_linked_peer_in(name, "attic").await
     }
 
-    async fn start_peer_beside(&self, other: &RunningNode, name: &str) -> RunningNode {
+    /// As [`Self::add_linked_peer`], in this site.
+    pub async fn add_linked_peer_in(&self, name: &str, site: &str) -> RunningNode {
+        self.start_peer_beside(&self.running, name, site).await
+    }
+
+    async fn start_peer_beside(&self, other: &RunningNode, name: &str, site: &str) -> RunningNode {
         let before = other.parts.node.status().await.expect("it runs");
-        let settings = format!("site: attic\nbootstrap: {{addresses: ['{}']}}", other.parts.peer_address);
+        let settings = format!("site: {site}\nbootstrap: {{addresses: ['{}']}}", other.parts.peer_address);
         let (parts, main_loop) =
             self.network.assemble(name, &settings, Store::open, |_| axum::Router::new()).await;
         let peer = RunningNode::start(parts, main_loop, TEST_TIMEOUT);
@@ -161,7 +166,7 @@ impl TestPeer {
     /// Has a peer that this one has revoked publish a transaction, which reaches this peer's quarantine through a third one.
     pub async fn quarantine_one(&self) -> TxId {
         let holder = self.add_linked_peer("holder").await;
-        let stolen = self.start_peer_beside(&holder, "stolen").await;
+        let stolen = self.start_peer_beside(&holder, "stolen", "attic").await;
         let accepted = stolen.parts.node.submit("r".to_owned(), "x".into(), String::new()).await;
         self.running.until("the quarantine", |status| status.quarantined == 1).await;
         accepted.expect("accepted").id

@@ -424,6 +424,7 @@ impl Connector {
                 incarnation: record.incarnation,
                 addresses: record.addresses.clone(),
                 site: record.site.clone(),
+                zone: record.zone.clone(),
                 software: record.software.clone(),
                 is_partial: record.is_partial,
                 link: session.map(|session| session.view(now, ctx.config.heartbeat_interval)),

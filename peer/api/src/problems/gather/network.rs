@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::error::ApiError;
 use crate::manage::members::count;
-use crate::problems::facts::{AwayPeer, NetworkFacts};
+use crate::problems::facts::{AwayPeer, NetworkFacts, OtherSpelling};
 use crate::state::LocalApi;
 use crate::store_reads::read_store;
 
@@ -67,6 +67,33 @@ async fn count_lacking(api: &LocalApi, mut away: Vec<AwayPeer>) -> Result<Vec<Aw
     .await
 }
 
+/// `None` if the two values are equal, or name different places.
+fn compare_spelling(setting: &'static str, own: &str, other: &str, peer_uri: &str) -> Option<OtherSpelling> {
+    if own == other {
+        return None;
+    }
+    let plain = simplify_label(own);
+    (!plain.is_empty() && plain == simplify_label(other)).then(|| OtherSpelling {
+        setting,
+        plain,
+        own: own.to_owned(),
+        other: other.to_owned(),
+        peer_uri: peer_uri.to_owned(),
+    })
+}
+
+/// The letters and digits in lower case. Numbers stay apart, because `hall-1-12` and `hall-11-2` are two places.
+fn simplify_label(label: &str) -> String {
+    let mut plain = String::new();
+    for word in label.to_lowercase().split(|letter: char| !letter.is_alphanumeric()) {
+        if plain.ends_with(char::is_numeric) && word.starts_with(char::is_numeric) {
+            plain.push('-');
+        }
+        plain.push_str(word);
+    }
+    plain
+}
+
 /// What the core knows about other peers at one moment.
 struct Survey<'a> {
     api: &'a LocalApi,
@@ -101,7 +128,17 @@ impl Survey<'_> {
                 .as_deref()
                 .is_some_and(ConnectionError::describes_refusal_by_remote),
             dial_error,
+            other_spellings: self.list_other_spellings(),
         }
+    }
+
+    fn list_other_spellings(&self) -> Vec<OtherSpelling> {
+        let own = self.api.node.identity();
+        let site =
+            self.peers.iter().find_map(|peer| compare_spelling("site", &own.site, &peer.site, &peer.uri));
+        let zone =
+            self.peers.iter().find_map(|peer| compare_spelling("zone", &own.zone, &peer.zone, &peer.uri));
+        site.into_iter().chain(zone).collect()
     }
 
     /// Whether a known peer should have a working link to this one, and has none. In a large network, or between two peers behind NATs, a
@@ -173,5 +210,25 @@ impl Survey<'_> {
         }
         let refusing = self.status.bootstrap.iter().filter(|it| it.last_error.contains(BAN_NOTICE));
         refusing.map(|it| it.address.to_string()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_case_spaces_and_punctuation_make_another_spelling() {
+        for (own, other, expected) in [
+            ("berlin", "Berlin", true),
+            ("new-york", "New York ", true),
+            ("shop1", "shop_1", true),
+            ("berlin", "berlin", false),
+            ("shop-1", "shop-2", false),
+            ("hall-1-12", "hall-11-2", false),
+            ("", "-", false),
+        ] {
+            assert_eq!(compare_spelling("site", own, other, "").is_some(), expected, "{own} and {other}");
+        }
     }
 }

@@ -52,6 +52,14 @@ async fn a_forgotten_peer_is_away_until_it_returns_unless_it_has_left_or_is_revo
 }
 
 #[tokio::test]
+async fn two_spellings_of_one_site_are_a_problem() {
+    let peer = TestPeer::start().await;
+    let _paris = peer.add_linked_peer_in("paris", "Desk").await;
+    let problems = wait_for(&peer, Code::ConfigFaulty, &["site-desk"]).await;
+    assert!(problems[0].message.contains("'desk' and paris has 'Desk', so ack=site"), "{problems:?}");
+}
+
+#[tokio::test]
 async fn a_quarantined_transaction_is_a_problem() {
     let peer = TestPeer::start().await;
     peer.quarantine_one().await;

@@ -4,7 +4,7 @@ use sorcha_problems::wording::{count, sentence, span};
 use sorcha_problems::{Code, Command, Problem, Program};
 use sorcha_proto::v1::status::State;
 
-use crate::problems::facts::Facts;
+use crate::problems::facts::{Facts, OtherSpelling};
 
 /// As in the alert `SorchaPeerClockFarOff`.
 const CLOCK_FAR_OFF_MS: u64 = 240_000;
@@ -15,7 +15,8 @@ const OPEN_FILES_PERCENT_MAX: u64 = 80;
 
 pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     let found = [drained(facts), duplicate_identity(facts), overloaded(facts), faulty_config(facts)];
-    found.into_iter().flatten().chain(wrong_clocks(facts)).collect()
+    let misspelt = facts.network.other_spellings.iter().map(|spelling| misspelt_location(facts, spelling));
+    found.into_iter().flatten().chain(misspelt).chain(wrong_clocks(facts)).collect()
 }
 
 /// The problem of a peer whose facts cannot be gathered, because its main loop does not answer.
@@ -91,6 +92,20 @@ fn faulty_config(facts: &Facts) -> Option<Problem> {
             .error_if(first.refuses_applications)
             .private_if(facts.has_private_registers() || first.is_private),
     )
+}
+
+/// The subject is the same at all peers of the location, so that the network's list shows one problem.
+fn misspelt_location(facts: &Facts, spelling: &OtherSpelling) -> Problem {
+    let OtherSpelling { setting, plain, own, other, peer_uri } = spelling;
+    let message = format!(
+        "{} has the {setting} '{own}' and {} has '{other}', so ack={setting} counts them as two {setting}s.",
+        facts.status.name,
+        facts.peer_name(peer_uri)
+    );
+    Problem::new(Code::ConfigFaulty, format!("{setting}-{plain}"), message)
+        .with_step(format!("If they are in one place, spell `{setting}` the same for both, and restart the peer that you changed."))
+        // This peer may know the other one only as a member of a private register.
+        .private_if(facts.has_private_registers())
 }
 
 fn synchronise_clock() -> Command {
