@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use sorcha_pki::SigningKey;
+use sorcha_pki::authority::LEAF_VALIDITY;
 
 use crate::change::{Change, SignedChange};
 use crate::error::{IssueError, RosterError};
 use crate::issuer_entry::{IssuerEntry, RootDigest};
-use crate::member_list::{ListEntry, MemberCertificate, MemberList};
+use crate::member_list::{ListEntry, MEMBERS_MAX, MemberCertificate, MemberList};
 use crate::roster::Roster;
 use crate::statements::CHANGES_MAX;
 
@@ -82,7 +83,7 @@ impl Draft {
 
     /// Returns the roster with everything signed.
     pub(crate) fn sign(self, key: &SigningKey, now: Timestamp) -> Result<Roster, IssueError> {
-        let Self { mut roster, issuer, entries, changes } = self;
+        let Self { mut roster, issuer, mut entries, changes } = self;
         let signer = (issuer.digest, key);
         let mut statements = roster.statements().clone();
         for (name, listed_generation, change) in changes {
@@ -94,6 +95,11 @@ impl Draft {
                 statements.add_change(&Arc::new(signed));
             }
         }
+        if entries.len() > MEMBERS_MAX {
+            // The changes above may have signed a removal that stood only in a list.
+            roster.replace_statements(statements.clone())?;
+            drop_old_removals(&mut entries, &roster, now);
+        }
         let before = statements.lists.get(&issuer.digest);
         if before.map_or(!entries.is_empty(), |list| list.entries != entries) {
             // The clock keeps the version above that of a list that was lost with the issuer's disk.
@@ -103,5 +109,30 @@ impl Draft {
         }
         roster.replace_statements(statements)?;
         Ok(roster)
+    }
+}
+
+/// Whether a removed name stays out without an entry in a list. Signed changes keep the removal. A peer of format 1 reads only lists, so no
+/// list may still admit the name, and the name's certificates must have expired.
+pub(crate) fn needs_no_entry(roster: &Roster, name: &str, now: Timestamp) -> bool {
+    let Some(history) = roster.histories().get(name) else { return false };
+    history.current().is_none()
+        && history.decisive_removal().is_some()
+        && history
+            .removals_in_force()
+            .all(|removal| removal.is_signed && now.duration_since(removal.since) > LEAF_VALIDITY)
+        && roster.entries(name).all(|entry| entry.certificate.is_none())
+}
+
+/// Shortens a list to `MEMBERS_MAX` if it can, the oldest removals first.
+fn drop_old_removals(entries: &mut BTreeMap<String, ListEntry>, roster: &Roster, now: Timestamp) {
+    let mut removals: Vec<(Timestamp, String)> = entries
+        .iter()
+        .filter(|(name, entry)| entry.certificate.is_none() && needs_no_entry(roster, name, now))
+        .map(|(name, entry)| (entry.since, name.clone()))
+        .collect();
+    removals.sort();
+    for (_, name) in removals.iter().take(entries.len().saturating_sub(MEMBERS_MAX)) {
+        entries.remove(name);
     }
 }

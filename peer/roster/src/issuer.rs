@@ -13,12 +13,12 @@ use sorcha_pki::{Authority, IssueRequest, PublicKey, SigningKey, SpiffeId, certi
 use sorcha_proto::v1;
 
 use crate::change::{Admission, Change, ChangeKind};
-use crate::draft::Draft;
+use crate::draft::{Draft, needs_no_entry};
 use crate::error::{IssueError, unreadable};
 use crate::history::{History, KnownAdmission};
 use crate::invitation::{InvitationId, IssuedInvitation};
 use crate::issuer_entry::{IssuerEntry, RootDigest};
-use crate::member_list::MemberCertificate;
+use crate::member_list::{MEMBERS_MAX, MemberCertificate};
 use crate::network_key::NetworkKey;
 use crate::roster::Roster;
 
@@ -272,7 +272,8 @@ impl Issuer {
                     draft.state(name, unsigned.to_change());
                 }
                 let is_listed = top.is_some_and(|(_, is_removal, _)| is_removal);
-                if !is_listed && draft.may_list(name, &removal.to_change()) {
+                let is_dropped = roster.histories().len() > MEMBERS_MAX && needs_no_entry(roster, name, now);
+                if !is_listed && !is_dropped && draft.may_list(name, &removal.to_change()) {
                     draft.list(name, removal.to_change(), None);
                 }
             } else if top.is_some_and(|(_, is_removal, _)| !is_removal) {

@@ -12,8 +12,8 @@ use sorcha_proto::v1;
 use crate::error::{IssueError, RosterError, read_time, unreadable};
 use crate::issuer_entry::{Issuers, RootDigest, is_active};
 
-/// Most members in the list of one issuer, including removed ones. Guess: larger networks have an operator.
-const MEMBERS_MAX: usize = 500;
+/// Most names in the list of one issuer; a full list drops old removals. Guess: larger networks have an operator.
+pub(crate) const MEMBERS_MAX: usize = 500;
 /// Prefix of the signed bytes.
 const MEMBER_LIST: &[u8] = b"MemberList\0";
 

@@ -149,6 +149,30 @@ fn a_list_has_at_most_500_members() {
 }
 
 #[test]
+fn old_removals_make_room_in_a_full_list_and_stay_in_force() {
+    let network = Mixed::new();
+    let names: Vec<String> = (0..500).map(|index| format!("peer-{index}")).collect();
+    let entries: Vec<_> = names.iter().map(|name| (name.as_str(), 1, None)).collect();
+    let before = network.listed(0, &[("peer-0", 0, Some(&key()))]);
+    let mut roster = network.listed(1, &entries);
+    let paris = Issuer::new(network.paris).unwrap();
+    paris.renew(&mut roster, NETWORK, day(2)).unwrap();
+    paris
+        .admit(&mut roster, &uri("shop"), &key(), day(30))
+        .expect_err("their certificates may still be valid");
+    paris.admit(&mut roster, &uri("shop"), &key(), day(32)).unwrap();
+
+    let admitted = roster.clone();
+    paris.renew(&mut roster, NETWORK, day(32)).unwrap();
+    network.office.renew(&mut roster, NETWORK, day(32)).unwrap();
+    assert!(roster == admitted, "no issuer lists the removal again");
+    let roster = merged(&roster, &before);
+    assert_eq!(roster.last_removal("peer-0"), Some(day(1)));
+    assert_eq!(keys(&roster).into_keys().collect::<Vec<_>>(), ["shop"]);
+    assert_eq!(keys_in_format_1(&roster), keys(&roster));
+}
+
+#[test]
 fn a_generation_counts_the_seconds_since_2025_and_a_renewal_keeps_it() {
     let network = Mixed::new();
     let (mut roster, seconds) = (network.empty.clone(), 699 * 86_400);
