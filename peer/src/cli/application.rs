@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure};
 use sorcha_peer_api::application_port::directory::APPLICATIONS_FILE;
 use sorcha_peer_api::auth::applications;
@@ -59,6 +60,8 @@ pub(super) struct InitArgs {
     /// Name of the first application, which may read and write all registers until you edit applications.yaml [default: app]
     #[arg(long, value_name = "NAME", value_parser = parse_application)]
     application: Option<String>,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 /// `application add-token` and `application retire-token`.
@@ -117,14 +120,17 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let hosts = certificate_hosts(args, &peers)?;
     let root = load_root(directory, &secrets)?;
     let certificate = root.issue(&hosts, Timestamp::now()).map_err(Failure::usage)?;
-    if has_certificate_of_another_root(directory, &root) {
-        writeln!(
-            console.err,
-            "{}: warning: the CA in {} did not issue the previous certificate, so applications may reject the new one. If you did not mean \
-             to change the CA, run this command again with --secrets and the directory of the current CA",
-            console.program,
+    let doubt = has_certificate_of_another_root(directory, &root).then(|| {
+        format!(
+            "the CA in {} did not issue the previous certificate, so applications may reject the new one. If you did not mean to change \
+             the CA, run this command again with --secrets and the directory of the current CA",
             secrets.display()
-        )?;
+        )
+    });
+    let effect =
+        Effect::new(format!("write a certificate for {} to {}", hosts.join(", "), directory.display()));
+    if args.confirm.confirm(console, &effect.with_doubts(doubt))?.is_dry_run() {
+        return Ok(());
     }
 
     let write = |directory: &Path, name: &str, content: &str, mode| {
@@ -327,6 +333,7 @@ mod tests {
             host: Vec::new(),
             secrets: None,
             application: None,
+            confirm: ConfirmArgs::default(),
         };
         let (mut out, mut err) = (Vec::new(), Vec::new());
         init(&args, &mut Console::plain("sorcha-peer", &mut out, &mut err)).map_err(|it| it.to_string())?;

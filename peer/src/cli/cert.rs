@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use jiff::{SignedDuration, Timestamp};
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::escape::{self, shell_word};
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_config::Config;
@@ -91,6 +92,8 @@ pub(super) struct IssueArgs {
     /// IP addresses to include in the certificate, for clients that verify them
     #[arg(long, value_name = "ADDRESS")]
     ip: Vec<IpAddr>,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 pub(super) async fn cert(
@@ -167,6 +170,13 @@ fn issue(args: &IssueArgs, console: &mut Console<'_>) -> Result<(), Failure> {
         ..defaults
     };
     let issued = authority.issue(&request).map_err(Failure::usage)?;
+    let doubt = roots::is_replaced(&args.out, &authority)
+        .then(|| format!("{}: give the new CA with --ca", roots::describe_replacement(&args.ca, &args.out)));
+    let effect =
+        Effect::new(format!("issue a certificate for {} from the CA in {}", args.uri, args.ca.display()));
+    if args.confirm.confirm(console, &effect.with_doubts(doubt))?.is_dry_run() {
+        return Ok(());
+    }
     roots::write_certificate(&args.out, &issued, &authority, console)?;
     let until = request.not_after.min(authority.not_after());
     let out = args.out.display();

@@ -1,6 +1,7 @@
 //! The command line as a whole: arguments in, output and exit code out, against a real local API or none.
 
 mod history;
+mod setup;
 mod status;
 mod targets;
 

@@ -4,9 +4,10 @@
 use std::path::Path;
 
 use sorcha_cli::{Console, Failure};
+use sorcha_pki::applications::is_issued_by;
 use sorcha_pki::authority::certificate_to_pem;
 use sorcha_pki::files::{self, CERTIFICATE_FILE, KEY_FILE, RETIRED_FILE, TRUST_FILE};
-use sorcha_pki::{Authority, IssuedCertificate, TrustBundle, certificates_from_pem};
+use sorcha_pki::{Authority, IssuedCertificate, TrustBundle, certificates_from_pem, describe};
 use sorcha_text::file::decode_text_leniently;
 
 /// The copy of a `ca.crt` that a peer could not use.
@@ -30,8 +31,33 @@ pub(super) fn write_certificate(
         .map_err(Failure::failed)
 }
 
+/// Whether a peer's directory shows that another CA has replaced this one: its root is retired, or the certificate is from a newer CA.
+pub(super) fn is_replaced(directory: &Path, authority: &Authority) -> bool {
+    is_retired(directory, authority) || has_newer_issuer(directory, authority).unwrap_or(false)
+}
+
+/// `None` if a file is missing or damaged. An expired certificate counts too.
+fn has_newer_issuer(directory: &Path, authority: &Authority) -> Option<bool> {
+    let chain = certificates_from_pem(&files::read(&directory.join(CERTIFICATE_FILE)).ok()?).ok()?;
+    let certificate = chain.first()?;
+    let bundle = TrustBundle::from_pem(&files::read(&directory.join(TRUST_FILE)).ok()?).ok()?;
+    let issuer = bundle.roots().find(|root| {
+        root.trust_domain() == authority.trust_domain() && is_issued_by(certificate, root.der())
+    })?;
+    Some(describe(issuer.der()).ok()?.not_before > describe(authority.certificate()).ok()?.not_before)
+}
+
+/// The doubt about issuing from the CA in `ca`, if [`is_replaced`] holds for `directory`.
+pub(super) fn describe_replacement(ca: &Path, directory: &Path) -> String {
+    format!(
+        "the certificate files in {} show that a newer CA has replaced the CA in {}, so peers may refuse its certificates",
+        directory.display(),
+        ca.display()
+    )
+}
+
 /// Whether the directory's `retired.crt` has the authority's root.
-pub(super) fn is_retired(directory: &Path, authority: &Authority) -> bool {
+fn is_retired(directory: &Path, authority: &Authority) -> bool {
     let retired = files::read_optional(&directory.join(RETIRED_FILE)).unwrap_or_default();
     certificates_from_pem(&retired)
         .is_ok_and(|roots| roots.iter().any(|root| root == authority.certificate()))
