@@ -1,32 +1,32 @@
-//! `application`: makes the directory of the port for applications, and replaces its certificate and tokens, for peers without an operator.
+//! `application`: makes the directory of the port for applications, adds applications, and replaces its certificate and tokens, for peers without an operator.
 //!
 //! All serving peers get the same directory. The root's key and the first token go to a second one, which stays off the peers.
 
+mod add;
 mod list;
+mod secrets;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use sha2::{Digest as _, Sha256};
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure};
 use sorcha_peer_api::application_port::directory::APPLICATIONS_FILE;
 use sorcha_peer_api::auth::applications;
 use sorcha_peer_core::failover::ServingPeers;
-use sorcha_peer_system::random;
 use sorcha_pki::applications::{ApplicationRoot, is_issued_by};
 use sorcha_pki::files::{self, AUTHORITY_KEY_FILE, CERTIFICATE_FILE, KEY_FILE, TRUST_FILE};
 use sorcha_pki::{certificates_from_pem, describe};
-use sorcha_text::{clean_token, parse_host_port, read_text_file};
+use sorcha_text::{parse_host_port, read_text_file};
 
 use self::list::{FAILOVER_KEY_FILE, Peers, add_peers, read_token_hashes, set_token_hashes};
+use self::secrets::{SECRET_MODE, default_secrets, hash_token, random_text};
 
 /// The port of a serving peer that is named without one.
 const PORT_DEFAULT: u16 = 7453;
 const APPLICATION_DEFAULT: &str = "app";
-const SECRET_MODE: u32 = 0o600;
 const PUBLIC_MODE: u32 = 0o644;
 
 /// What `application` does.
@@ -35,6 +35,8 @@ pub(super) enum ApplicationCommand {
     /// Create the files that the port for applications needs: a CA, a certificate and a list of applications. Run the command again to
     /// renew the certificate or to add a peer
     Init(InitArgs),
+    /// Add an application with a new token and its permissions
+    Add(add::AddArgs),
     /// Give an application a second token, so that you can replace the first without an outage. Both tokens work until you run
     /// `retire-token`
     AddToken(TokenArgs),
@@ -93,6 +95,7 @@ fn parse_application(name: &str) -> Result<String, String> {
 pub(super) fn application(command: &ApplicationCommand, console: &mut Console<'_>) -> Result<(), Failure> {
     match command {
         ApplicationCommand::Init(args) => init(args, console),
+        ApplicationCommand::Add(args) => add::add_application(args, console),
         ApplicationCommand::AddToken(args) => add_token(args, console),
         ApplicationCommand::RetireToken(args) => retire_token(args, console),
     }
@@ -111,7 +114,7 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
         (false, Some(name)) => {
             let list = list_path.display();
             return Err(Failure::Usage(format!(
-                "{list} exists: add application '{name}' to it with an editor"
+                "{list} exists: add application '{name}' to it with `sorcha-peer application add`"
             )));
         }
     };
@@ -253,29 +256,10 @@ fn retire_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failu
     )?)
 }
 
-fn hash_token(token: &str) -> String {
-    hex::encode(Sha256::digest(clean_token(token)))
-}
-
-/// Beside the directory, so that a copy of that has no key of the root.
-fn default_secrets(directory: &Path) -> Result<PathBuf, Failure> {
-    let named =
-        if directory.file_name().is_some() { directory.to_owned() } else { directory.canonicalize()? };
-    let mut name = named.file_name().unwrap_or_default().to_owned();
-    name.push("-secrets");
-    Ok(named.with_file_name(name))
-}
-
-/// 256 bits as hexadecimal digits.
-fn random_text() -> String {
-    hex::encode(random::bytes::<32>())
-}
-
 fn first_list(application: &str, token: &str) -> String {
     let digest = hash_token(token);
     format!(
-        "# The same at all serving peers; changes count within a second. For a further application, make a token and its hash:\n\
-         #   head -c 32 /dev/urandom | base64 | tr -d '\\n' | tee NAME.token | sha256sum\n\
+        "# The same at all serving peers; changes count within a second. `sorcha-peer application add` adds an application.\n\
          applications:\n- name: \"{application}\"\n  tokenSha256: \"{digest}\"\n  write: [\"*\"]\n  read: [\"*\"]\n"
     )
 }

@@ -88,6 +88,7 @@ pub(super) const HELP: Help = Help {
             "Serve applications on other machines",
             "application init apps --serving-peer office=office.example.org",
         ),
+        ("Add an application with its token", "application add apps --application till --write orders"),
         ("Check a file before you restart the peer", "config check peer.yaml"),
         ("Preview a removal", "remove laptop --dry-run"),
         ("Undo a removal", "readmit laptop"),

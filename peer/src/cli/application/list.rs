@@ -47,6 +47,64 @@ pub(super) fn add_peers(list: &str, added: &[(String, String)]) -> Result<(Strin
     Ok((changed, peers))
 }
 
+/// The list with a further application as its last entry. Each of `fields` is a line of YAML.
+pub(super) fn add_entry(list: &str, application: &str, fields: &[String]) -> Result<String, String> {
+    let documents = parse_yaml(list)?;
+    let mut names = list_names(&documents);
+    if names.contains(&application) {
+        return Err(format!(
+            "it already lists application '{application}': choose another name, or replace its token with `application add-token`"
+        ));
+    }
+    let sections = documents.first().map_or(&[][..], fields_of);
+    let position = sections.iter().position(|(key, _)| key.name == "applications");
+    let mut lines: Vec<String> = list.lines().map(str::to_owned).collect();
+    let count = lines.len();
+    let line_index = |position: usize| {
+        sections.get(position).map(|(key, _)| count.min(key.line.saturating_sub(1) as usize))
+    };
+    let start = position.and_then(line_index).unwrap_or(count);
+    let next = position.and_then(|position| line_index(position + 1)).unwrap_or(count).max(start);
+    // Comments at the end of the section introduce the next one.
+    let is_content = |line: &String| line.trim_start().chars().next().is_some_and(|first| first != '#');
+    let end = lines[start..next].iter().rposition(is_content).map_or(start, |last| start + last + 1);
+    let first_item = lines[start..end].iter().find(|line| line.trim_start().starts_with('-'));
+    let indent = " ".repeat(first_item.map_or(0, |line| line.len() - line.trim_start().len()));
+    let mut entry = format!("{indent}- name: \"{application}\"");
+    for field in fields {
+        let _ = write!(entry, "\n{indent}  {field}");
+    }
+    if names.is_empty() {
+        lines.splice(start..end, ["applications:".to_owned(), entry]);
+    } else {
+        lines.insert(end, entry);
+    }
+    let changed = lines.join("\n") + "\n";
+    names.push(application);
+    // A file in JSON or on one line cannot be changed by lines.
+    let is_as_wanted = read_yaml(&changed).is_ok_and(|after| {
+        let count = after.first().map_or(0, |file| fields_of(file).len());
+        list_names(&after) == names && count == sections.len() + usize::from(position.is_none())
+    });
+    if is_as_wanted {
+        Ok(changed)
+    } else {
+        Err("this command extends only a list whose entries begin with '- ' on their own lines: change the layout".to_owned())
+    }
+}
+
+/// The name of each entry; empty for an entry without one.
+fn list_names(documents: &[YamlNode]) -> Vec<&str> {
+    let section = documents.first().and_then(|file| find_field(file, "applications"));
+    let entries = section
+        .into_iter()
+        .flat_map(|(_, node)| items_of(node))
+        .filter(|entry| entry.value != YamlValue::Null);
+    entries
+        .map(|entry| find_field(entry, "name").and_then(|(_, name)| text_of(name)).unwrap_or_default())
+        .collect()
+}
+
 /// The line of an application's key `tokenSha256`, and its hashes in the order of the file.
 pub(super) fn read_token_hashes(list: &str, application: &str) -> Result<(u64, Vec<String>), String> {
     let documents = parse_yaml(list)?;
@@ -127,6 +185,29 @@ mod tests {
             ("applications: []", "no application 'b'"),
         ] {
             let error = set_token_hashes(list, "b", &hashes).expect_err(list);
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_entry_is_added_in_the_layout_of_the_list() {
+        let fields = ["token: t".to_owned()];
+        for (list, expected) in [
+            ("# none\n", "# none\napplications:\n- name: \"b\"\n  token: t\n"),
+            ("applications: []\nfailover: {}", "applications:\n- name: \"b\"\n  token: t\nfailover: {}\n"),
+            (
+                "applications:\n  - name: a # mine\n\n# peers\nfailover: {}\n",
+                "applications:\n  - name: a # mine\n  - name: \"b\"\n    token: t\n\n# peers\nfailover: {}\n",
+            ),
+        ] {
+            assert_eq!(add_entry(list, "b", &fields).as_deref(), Ok(expected));
+        }
+        for (list, expected) in [
+            ("applications: [{name: a}]", "change the layout"),
+            ("{applications: [], failover: {}}", "change the layout"),
+            ("applications: [{name: b}]", "already lists"),
+        ] {
+            let error = add_entry(list, "b", &fields).expect_err(list);
             assert!(error.contains(expected), "{error}");
         }
     }

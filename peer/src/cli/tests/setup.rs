@@ -1,6 +1,8 @@
-//! The commands that write a peer's files: certificates, and the replacement of a peer.
+//! The commands that write a peer's files: certificates, applications, and the replacement of a peer.
 
 use jiff::{SignedDuration, Timestamp};
+use sha2::{Digest as _, Sha256};
+use sorcha_peer_api::auth::applications;
 use sorcha_pki::{Authority, files};
 
 use super::offline;
@@ -26,4 +28,25 @@ async fn a_renewal_does_not_go_back_to_a_replaced_ca_unnoticed() {
     offline(&[&network[..], &["b", "--dry-run"]].concat(), 0, doubt).await;
     assert!(!directory.path().join("certs/b").exists());
     offline(&[&issue[..], &[&old]].concat(), 0, doubt).await;
+}
+
+#[tokio::test]
+async fn one_command_adds_an_application_with_its_token() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let [apps, list, token] = ["apps", "apps/applications.yaml", "apps-secrets/till.token"].map(path);
+    let read = |path: &str| std::fs::read_to_string(path).expect("written");
+    offline(&["application", "init", &apps, "--serving-peer", "a=a.test"], 0, "wrote").await;
+    let add = ["application", "add", &apps, "--application", "till", "--write", "orders,news-*"];
+    offline(&add[..5], 2, "--read").await;
+    offline(&[&add[..], &["--dry-run"]].concat(), 0, "would let application 'till' submit to orders, news-*")
+        .await;
+    offline(&add, 0, &token).await;
+    offline(&add, 2, "already lists").await;
+
+    let hash = hex::encode(Sha256::digest(read(&token).trim()));
+    let entry =
+        format!("- name: \"till\"\n  tokenSha256: \"{hash}\"\n  write: [\"orders\",\"news-*\"]\nfailover:");
+    assert!(read(&list).contains(&entry), "{}", read(&list));
+    applications::check(list.as_ref()).expect("a peer reads it");
 }
