@@ -79,6 +79,7 @@ pub(super) const HELP: Help = Help {
         ("Create a network that other machines dial by name", "init acme --advertise office.example.org"),
         ("List the unused invitations", "invite --list"),
         ("Join with the line that `invite` has printed", "join sorcha-invite-1.CgZzcGlm..."),
+        ("Join again, and keep this machine's transactions", "join --replace sorcha-invite-1.CgZzcGlm..."),
         ("Run a peer in the foreground", "run --config peer.yaml"),
         ("Run a temporary peer that commands find without --api", "dev --port 7451"),
         ("Share a private register with two peers", "register create payroll --members berlin,paris"),

@@ -157,6 +157,58 @@ fn status(host: &Host, format: &str) -> Option<ProgramOutput> {
 }
 
 #[test]
+fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()> {
+    if let Some(reason) = lab::lacks(&[]) {
+        skip!("machines::replace", reason);
+    }
+    let lab = Lab::new()?;
+    let (office_host, shop_host) = (lab.public.host()?, lab.public.host()?);
+    let public = office_host.ipv4.to_string();
+    let office = Member::start(&office_host, &["init", "acme", "--name", "office", "--advertise", &public])?;
+    let office_config = office.directory.path().join("peer.yaml");
+    let invite = |arguments: &[&str]| -> anyhow::Result<String> {
+        let mut command = peer_on(&office_host, &["invite", "--config"]);
+        Ok(programs::run(command.arg(&office_config).args(arguments))?.ok()?.text().trim().to_owned())
+    };
+    let shop = tempfile::tempdir()?;
+    let at_shop = |arguments: &[&str]| {
+        let mut command = peer_on(&shop_host, arguments);
+        programs::run(
+            command
+                .args(["--no-start", "--config", "peer.yaml", "--state", "state"])
+                .current_dir(shop.path()),
+        )
+    };
+    let [config, data, roster] =
+        ["peer.yaml", "state/data", "state/members/roster"].map(|name| shop.path().join(name));
+    let read_files = || [&config, &data, &roster].map(|path| std::fs::read(path).ok());
+
+    // `init` in place of `join` gives the right names in another network.
+    at_shop(&["init", "acme", "--name", "shop", "--advertise", "127.0.0.1"])?.ok()?;
+    std::fs::write(&data, "first")?;
+    let before = read_files();
+    let cancelled = invite(&["shop"])?;
+    invite(&["--cancel", "shop"])?;
+    ensure!(at_shop(&["join", &cancelled])?.err.contains("add --replace"));
+    at_shop(&["join", &cancelled, "--replace", "--dry-run"])?.ok()?;
+    ensure!(at_shop(&["join", &cancelled, "--replace"])?.code == Some(4));
+    ensure!(read_files() == before, "a failed replacement brings the earlier peer back");
+
+    let joined = at_shop(&["join", &invite(&["shop"])?, "--replace"])?.ok()?;
+    let folder =
+        joined.err.lines().find_map(|line| line.split_once("keys are kept in ")?.1.strip_suffix('.'));
+    let folder = Path::new(folder.with_context(|| joined.err.clone())?);
+    ensure!(std::fs::read_to_string(folder.join("data"))? == "first" && !data.exists());
+
+    std::fs::write(&data, "second")?;
+    std::fs::write(&config, std::fs::read_to_string(&config)? + "site: berlin # mine\n")?;
+    let before = read_files();
+    at_shop(&["join", &invite(&["shop"])?, "--replace"])?.ok()?;
+    ensure!(read_files()[..2] == before[..2], "the same peer keeps its settings and data");
+    Ok(())
+}
+
+#[test]
 fn the_status_shows_failing_addresses_of_the_invitation_only_without_a_link() -> anyhow::Result<()> {
     const OFFICE_LAN: &str = "192.168.77.2:7450";
     if let Some(reason) = lab::lacks(&[]) {

@@ -72,8 +72,8 @@ pub(crate) async fn restore(
     restored.print(ask.output(), console)?;
     if is_other_network && restored.damage.is_empty() && !restored.refusals.is_empty() {
         return Err(Failure::Refused(format!(
-            "the backup belongs to another network, because each `init` creates a new one. To bring the backed-up network back, stop \
-             this peer, move its configuration file and its state directory away, and run `{recover}`"
+            "the backup belongs to another network, because each `init` creates a new one. To bring the backed-up network back, run \
+             `{recover}` with --replace"
         )));
     }
     if args.include_expired && ask.output() == Format::Table {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use jiff::Timestamp;
+use sorcha_cli::confirm::{ConfirmArgs, Decision, Effect};
 use sorcha_cli::{Console, Failure};
 use sorcha_config::ConfigFile;
 use sorcha_config::proxy::Proxy;
@@ -12,9 +13,10 @@ use sorcha_peer_node::members::{self, MemberFiles};
 use sorcha_pki::SpiffeId;
 use sorcha_roster::{Invitation, RecoveryCode, Roster};
 
+use super::replacement::{NewIdentity, Replacement, Rollback};
 use super::service::{STATE_DEFAULT, Service};
 use super::{addresses, admin_log, environment, occupied_state, owner, public_files};
-use crate::cli::config_file::{FILE_DEFAULT, host_name, proxy_of_environment};
+use crate::cli::config_file::{self, FILE_DEFAULT, host_name, proxy_of_environment};
 
 /// Shorter than the default, so that a disconnected member shows as away within 5 s. Networks without an operator have few links to ping.
 const HEARTBEAT_INTERVAL: &str = "2s";
@@ -34,13 +36,54 @@ pub(super) struct NewPeerArgs {
     /// Write the files, but do not start the peer
     #[arg(long)]
     pub(super) no_start: bool,
+    /// Replace the peer of this machine. If its name and its network stay the same, it keeps its transactions and settings. Otherwise, its
+    /// files are moved aside
+    #[arg(long)]
+    replace: bool,
 }
 
 impl NewPeerArgs {
     /// The files of the membership in the state directory. They may not exist yet.
     pub(super) fn member_files(&self, uri: &SpiffeId) -> Result<MemberFiles, Failure> {
-        let state = std::path::absolute(&self.state)?;
+        let state = self.find_state()?;
         Ok(MemberFiles::new(&state, &state.join("tls"), uri.clone()))
+    }
+
+    /// The absolute path of the state directory. Without `--state`, a replacement uses that of the present peer.
+    fn find_state(&self) -> Result<PathBuf, Failure> {
+        let inherits = self.replace && self.state == Path::new(STATE_DEFAULT);
+        let present = if inherits { config_file::peek(&self.config) } else { None };
+        Ok(std::path::absolute(present.as_ref().map_or(&self.state, |config| &config.state_directory))?)
+    }
+
+    /// Fails if the machine has a peer that is not to be replaced. Changes nothing.
+    fn plan_replacement(&self, new: NewIdentity<'_>) -> Result<Option<Replacement>, Failure> {
+        let state = self.find_state()?;
+        if self.replace {
+            return Replacement::plan(&self.config, &state, &self.advertise, new).map(Some);
+        }
+        if self.config.exists() {
+            return Err(Failure::Refused(format!(
+                "{} exists: this machine has a peer already. To replace it, add --replace",
+                self.config.display()
+            )));
+        }
+        occupied_state::check_vacant(&state, new.uri).map(|()| None)
+    }
+
+    /// Shows what `action` does to this machine, and asks before it displaces another peer.
+    fn confirm(
+        &self,
+        flags: ConfirmArgs,
+        new: NewIdentity<'_>,
+        action: &str,
+        console: &mut Console<'_>,
+    ) -> Result<Decision, Failure> {
+        match self.plan_replacement(new)? {
+            Some(replacement) => flags.confirm(console, &replacement.describe(action)),
+            None if flags.dry_run => flags.confirm(console, &Effect::new(action)),
+            None => Ok(Decision::Proceed),
+        }
     }
 }
 
@@ -54,6 +97,8 @@ pub(in crate::cli) struct InitArgs {
     name: Option<String>,
     #[command(flatten)]
     peer: NewPeerArgs,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 /// `join`.
@@ -63,6 +108,8 @@ pub(in crate::cli) struct JoinArgs {
     invitation: String,
     #[command(flatten)]
     peer: NewPeerArgs,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 /// A peer that `init`, `join` or `recover` is creating.
@@ -74,6 +121,9 @@ pub(super) struct NewPeer<'a> {
     proxy: Option<Proxy>,
     /// The service that can run it.
     service: Option<Service>,
+    /// The configuration of the peer that this one replaces stays as it is.
+    keeps_config: bool,
+    rollback: Rollback,
     pub(super) files: MemberFiles,
 }
 
@@ -81,19 +131,13 @@ impl<'a> NewPeer<'a> {
     /// Checks the machine and prepares the directories, before a network is created or an invitation is used up.
     fn prepare(
         args: &'a NewPeerArgs,
-        uri: &SpiffeId,
+        new: NewIdentity<'_>,
         proxy: Option<Proxy>,
         console: &mut Console<'_>,
     ) -> Result<Self, Failure> {
-        if args.config.exists() {
-            let config = args.config.display();
-            return Err(Failure::Refused(format!(
-                "{config} exists: this machine has a peer already. To replace it, stop it and move that file and {} away",
-                args.state.display()
-            )));
-        }
-        let state = std::path::absolute(&args.state)?;
-        occupied_state::check_vacant(&state, uri)?;
+        let state = args.find_state()?;
+        let replacement = args.plan_replacement(new)?;
+        let rollback = replacement.as_ref().map(Replacement::make_way).transpose()?.unwrap_or_default();
         public_files::create_parents(&args.config)?;
         public_files::create_parents(&state)?;
         let service = Service::of_config(&args.config);
@@ -106,18 +150,25 @@ impl<'a> NewPeer<'a> {
             _ => {}
         }
         let advertise = addresses::without_undialable(&args.advertise, console)?;
-        Ok(Self { args, state, advertise, proxy, service, files: args.member_files(uri)? })
+        let kept = replacement.and_then(|replacement| replacement.kept_config);
+        let keeps_config = kept.is_some();
+        let (tls, proxy) = match kept {
+            Some(config) => (config.tls_directory, config.proxy),
+            None => (state.join("tls"), proxy),
+        };
+        let files = MemberFiles::new(&state, &tls, new.uri.clone());
+        Ok(Self { args, state, advertise, proxy, service, keeps_config, rollback, files })
     }
 
     /// Prepares the first machine of a network. The command dials no peer, so an invalid proxy does not stop it.
     pub(super) fn prepare_first(
         args: &'a NewPeerArgs,
-        uri: &SpiffeId,
+        new: NewIdentity<'_>,
         console: &mut Console<'_>,
     ) -> Result<Self, Failure> {
-        let proxy = proxy_of_environment(uri)
+        let proxy = proxy_of_environment(new.uri)
             .or_else(|failure| writeln!(console.err, "The proxy is ignored: {failure}").map(|()| None))?;
-        Self::prepare(args, uri, proxy, console)
+        Self::prepare(args, new, proxy, console)
     }
 
     /// Says whether other machines can reach this one.
@@ -133,6 +184,13 @@ impl<'a> NewPeer<'a> {
         bootstrap: &[String],
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
+        if self.keeps_config {
+            for address in bootstrap.iter().rev() {
+                self.files.add_address(address)?;
+            }
+            owner::give_to_owner(&self.state)?;
+            return self.rollback.cancel(console);
+        }
         let config: &Path = &self.args.config;
         let mut file = ConfigFile::default()
             .with("networkId", uri.network())
@@ -157,7 +215,8 @@ impl<'a> NewPeer<'a> {
             Service::allow_state(&self.state)?;
         }
         let text = format!("# `sorcha-peer config reference` explains all settings.\n{}", file.to_yaml());
-        public_files::write(config, &text)
+        public_files::write(config, &text)?;
+        self.rollback.cancel(console)
     }
 
     /// Adds the command to the new peer's log of administrative actions.
@@ -203,7 +262,12 @@ pub(in crate::cli) async fn init(
     let network = args.network.to_ascii_lowercase();
     let name = args.name.clone().unwrap_or_else(name_of_host).to_ascii_lowercase();
     let uri = SpiffeId::new(&network, &network, &name).map_err(Failure::usage)?;
-    let peer = NewPeer::prepare_first(&args.peer, &uri, console)?;
+    let new = NewIdentity { uri: &uri, network_key: None };
+    let action = format!("create the network {network}, with this machine as {name}");
+    if args.peer.confirm(args.confirm, new, &action, console)?.is_dry_run() {
+        return Ok(None);
+    }
+    let peer = NewPeer::prepare_first(&args.peer, new, console)?;
     let files = &peer.files;
     let now = Timestamp::now();
     let code =
@@ -252,7 +316,13 @@ pub(in crate::cli) async fn join(
     };
     let invitation: Invitation = text.parse().map_err(Failure::usage)?;
     let uri = &invitation.uri;
-    let peer = NewPeer::prepare(&args.peer, uri, proxy_of_environment(uri)?, console)?;
+    let proxy = proxy_of_environment(uri)?;
+    let new = NewIdentity { uri, network_key: Some(&invitation.network_key) };
+    let action = format!("join the network {} as {}", uri.network(), uri.peer());
+    if args.peer.confirm(args.confirm, new, &action, console)?.is_dry_run() {
+        return Ok(None);
+    }
+    let peer = NewPeer::prepare(&args.peer, new, proxy, console)?;
     let joining = members::join(&invitation, &peer.files, peer.proxy.as_ref(), addresses::default_listen());
     sorcha_cli::progress::shown("joining", joining).await.map_err(|error| match error {
         members::JoinNetworkError::Unreachable(_) => Failure::Unreachable(error.to_string()),

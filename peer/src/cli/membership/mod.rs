@@ -17,6 +17,7 @@ mod public_files;
 mod readmit;
 mod recover;
 mod remove;
+mod replacement;
 mod roles;
 mod running_peer;
 mod service;

@@ -14,27 +14,22 @@ pub(super) fn check_vacant(state: &Path, uri: &SpiffeId) -> Result<(), Failure> 
     let configured =
         config_file::peek(Path::new(FILE_DEFAULT)).filter(|config| config.state_directory == state);
     let resident = read_identity(state).or_else(|| configured.as_ref()?.uri().parse().ok());
-    let replacement = if resident.as_ref().is_some_and(|resident| resident != uri) {
-        "stop it and move that directory away".to_owned()
-    } else if configured.is_some() {
-        format!("stop it and move {FILE_DEFAULT} away")
-    } else if sorcha_peer_store::is_in_use(state) {
-        "stop it first".to_owned()
-    } else {
+    let is_taken = resident.as_ref().is_some_and(|resident| resident != uri) || configured.is_some();
+    if !is_taken && !sorcha_peer_store::is_in_use(state) {
         return Ok(());
-    };
+    }
     let resident = match resident {
         Some(uri) => format!("the peer {} of the network {}", uri.peer(), uri.network()),
         None => "a running peer".to_owned(),
     };
     Err(Failure::Refused(format!(
         "nothing was changed, because {} belongs to {resident}. For a second peer, choose another directory with --state. To replace that \
-         peer, {replacement}",
+         peer, add --replace",
         state.display()
     )))
 }
 
-fn read_identity(state: &Path) -> Option<SpiffeId> {
+pub(super) fn read_identity(state: &Path) -> Option<SpiffeId> {
     let pem = files::read(&state.join("tls").join(CERTIFICATE_FILE)).ok()?;
     leaf_identity_of(certificates_from_pem(&pem).ok()?.first()?).ok()
 }

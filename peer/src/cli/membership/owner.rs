@@ -11,7 +11,7 @@ use sorcha_cli::Failure;
 use crate::cli::account::Account;
 
 /// Prefix of the directory in which `packaging/postrm` keeps the files of a purged peer for root.
-const PURGED_PREFIX: &str = "purged-";
+pub(super) const PURGED_PREFIX: &str = "purged-";
 
 /// Replaces this process by the peer, run as the owner of its state directory, if root has created that for another user.
 pub(super) fn run_as_owner(state: &Path, config: &Path) -> Result<(), Failure> {

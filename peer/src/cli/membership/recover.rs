@@ -17,6 +17,7 @@ use sorcha_text::parse_fingerprint;
 use super::create::{NewPeer, NewPeerArgs};
 use super::issuers::{CodeArgs, check_clock};
 use super::lost_network::LostNetwork;
+use super::replacement::NewIdentity;
 
 /// Stands in the roster for the unknown holder of a root from `--trust-root`. No peer can have this name.
 const UNKNOWN_ISSUER: &str = "an earlier issuer";
@@ -82,7 +83,8 @@ pub(in crate::cli) async fn recover(
     plan.check_confirmed(args.yes)?;
     check_clock(&plan.lost.roster, Timestamp::now())?;
 
-    let peer = NewPeer::prepare_first(&args.peer, &uri, console)?;
+    let new = NewIdentity { uri: &uri, network_key: Some(plan.lost.roster.network_key()) };
+    let peer = NewPeer::prepare_first(&args.peer, new, console)?;
     plan.write_membership(&peer.files, &key)?;
     peer.write(&uri, &[], console)?;
     peer.record("network.recovered", format!("recovered the network from a backup as {name}"), console);

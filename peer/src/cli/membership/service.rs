@@ -104,6 +104,29 @@ impl Service {
         Ok(())
     }
 
+    /// Stops the service, and returns whether it was running.
+    pub(super) fn stop() -> Result<bool, Failure> {
+        let succeeds = |verb: &str| {
+            Command::new("systemctl")
+                .args([verb, "--quiet", UNIT])
+                .status()
+                .is_ok_and(|status| status.success())
+        };
+        let was_running = succeeds("is-active");
+        if succeeds("stop") {
+            Ok(was_running)
+        } else {
+            Err(Failure::Failed(format!(
+                "nothing was changed, because {UNIT} cannot be stopped: run this command with sudo"
+            )))
+        }
+    }
+
+    /// Undoes [`Self::stop`]. `systemctl` prints its own error.
+    pub(super) fn start_again() {
+        let _failed = Command::new("systemctl").args(["start", UNIT]).status();
+    }
+
     /// Starts the service, now and at every boot.
     pub(super) fn start(console: &mut Console<'_>) -> Result<(), Failure> {
         let started = Command::new("systemctl").args(["enable", "--now", "--quiet", UNIT]).status();

@@ -1,4 +1,4 @@
-//! The commands that write a peer's files: certificates, applications, and the replacement of a peer.
+//! The commands that write a peer's files: those for certificates and for applications.
 
 use jiff::{SignedDuration, Timestamp};
 use sha2::{Digest as _, Sha256};
