@@ -177,8 +177,12 @@ impl Keeper {
         route_to(server.or(next).unwrap_or(self.me))
     }
 
-    /// The error for a subscription that has lost its claim. It says where the client continues.
+    /// The error for a subscription that has lost its claim. It says where the client continues, unless another keeper has deleted the
+    /// cursor: a client that continued would create it again, and process everything a second time.
     pub(crate) fn explain_lost_claim(&mut self, cx: &Context<'_>, name: &str) -> CursorError {
+        if cx.store.replica(name).is_some_and(|replica| replica.identity.is_deleted()) {
+            return CursorError::TakenOver(name.into());
+        }
         self.check_serves(cx, name).err().unwrap_or_else(|| CursorError::ClaimEnded(name.into()))
     }
 }
