@@ -70,6 +70,24 @@ impl ConfirmArgs {
         }
     }
 
+    /// As [`Self::confirm`], for an effect that took requests to work out. If they failed, a dry run fails too. A real run goes on,
+    /// because the server checks the change itself, and an older server may lack those requests.
+    pub fn confirm_if_known(
+        self,
+        console: &mut Console<'_>,
+        effect: Result<Effect, Failure>,
+    ) -> Result<Decision, Failure> {
+        match effect {
+            Ok(effect) => self.confirm(console, &effect),
+            Err(failure) if self.dry_run => Err(failure),
+            Err(Failure::TimedOut(reason)) => {
+                let doubt = format!("the effect of this command is unknown, because {reason}");
+                self.confirm(console, &Effect::new("make the change anyway").with_doubts([doubt]))
+            }
+            Err(_) => Ok(Decision::Proceed),
+        }
+    }
+
     fn decide(
         self,
         console: &mut Console<'_>,

@@ -235,14 +235,25 @@ impl<'a> Console<'a> {
 
     /// Prints one record of a stream in a line. If a terminal is too narrow for that, the detail goes below the summary.
     pub fn record(&mut self, summary: &str, detail: &str) -> Result<(), Failure> {
+        let text = self.fit_record(summary, detail);
+        self.print(&(text + "\n"))
+    }
+
+    /// As [`Self::record`], for data instead of a message. A word that is wider than the terminal is broken, because it is no command.
+    pub fn data_record(&mut self, summary: &str, data: &str) -> Result<(), Failure> {
+        let text = self.fit_record(summary, data);
+        let text = wrap::break_anywhere(&text, self.out_width.unwrap_or(usize::MAX));
+        self.print(&(text + "\n"))
+    }
+
+    fn fit_record(&self, summary: &str, detail: &str) -> String {
         let line = format!("{summary}  {detail}");
-        let text = match self.out_width.filter(|width| console::measure_text_width(&line) > *width) {
+        match self.out_width.filter(|width| console::measure_text_width(&line) > *width) {
             Some(width) => {
                 [wrap::hang("", summary, width), wrap::hang(wrap::INDENT, detail, width)].join("\n")
             }
             None => line,
-        };
-        self.print(&(text + "\n"))
+        }
     }
 
     /// Prints rows in aligned columns. A pipe gets one line for each row, however wide.

@@ -27,6 +27,11 @@ pub fn second(unix_ms: u64) -> String {
     }
 }
 
+/// `1 transaction`, `2 transactions`. The noun must form its plural with `s`.
+pub fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 /// `812 B`, `1.5 KiB`, `10.0 MiB`.
 pub fn bytes(bytes: u64) -> String {
     let units = ["KiB", "MiB", "GiB", "TiB"];

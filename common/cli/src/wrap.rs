@@ -35,6 +35,27 @@ pub(crate) fn hang(prefix: &str, text: &str, width: usize) -> String {
     std::iter::once(first).chain(further).collect::<Vec<_>>().join("\n")
 }
 
+/// Breaks the lines that are still too wide at any character, and continues them with an indentation. Lines with colours stay whole.
+pub(crate) fn break_anywhere(text: &str, width: usize) -> String {
+    let mut lines = Vec::new();
+    for line in text.split('\n') {
+        if measure(line) <= width || line.contains('\x1b') {
+            lines.push(line.to_owned());
+            continue;
+        }
+        let mut part = INDENT.to_owned();
+        for letter in line.trim_start().chars() {
+            if part.len() > INDENT.len() && measure(&part) + measure(letter.encode_utf8(&mut [0; 4])) > width
+            {
+                lines.push(std::mem::replace(&mut part, INDENT.to_owned()));
+            }
+            part.push(letter);
+        }
+        lines.push(part);
+    }
+    lines.join("\n")
+}
+
 /// The line for a command below an indented sentence.
 pub(crate) fn indent_command(command: &str, width: usize) -> String {
     fill(&[INDENT, GAP].concat(), &[Word { spaces_before: "", text: command, is_command: true }], width)
@@ -151,6 +172,11 @@ mod tests {
     #[test]
     fn colours_take_no_room_and_wide_characters_take_two_columns() {
         assert_eq!(fit("\x1b[31mab\x1b[0m cd 漢字 e", 5), "\x1b[31mab\x1b[0m cd\n漢字\ne");
+    }
+
+    #[test]
+    fn data_is_broken_within_a_word() {
+        assert_eq!(break_anywhere("short\nabcdef漢字ghi", 9), "short\n    abcde\n    f漢字\n    ghi");
     }
 
     #[test]
