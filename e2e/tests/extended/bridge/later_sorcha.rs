@@ -70,6 +70,12 @@ fn a_copy_in_a_later_sorcha_is_copied_again_and_purged() -> anyhow::Result<()> {
     skip_without_redis!();
     let [home, copy] = &start_later_sites()?;
     let registers = &copy.installation.registers;
+    for command in
+        [&["recopy", REGISTER, "--dry-run"][..], &["unsubscribe", REGISTER, "--purge", "--dry-run"]]
+    {
+        let effect = copy.bridge.cli(command)?;
+        ensure!(effect.contains("delete") && registers.with_store(|store| store.deletions) == 0, "{effect}");
+    }
     copy.bridge.cli(&["recopy", REGISTER])?;
     ensure!(registers.with_store(|store| store.deletions) == 1);
     home.seal(REGISTER, 1);

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use sorcha_cli::completions::{self, Shell};
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_config::Mode;
 
@@ -82,6 +83,8 @@ enum RemoteCommand {
         target: Target,
         #[command(flatten)]
         members: Members,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Remove members from a shared register, or stop sharing it
     Unshare {
@@ -90,6 +93,8 @@ enum RemoteCommand {
         /// Members to remove. If omitted, the register is no longer shared at all
         #[arg(value_name = "PEER", value_delimiter = ',')]
         peers: Vec<String>,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Copy a register from its home, the installation that writes and shares the register
     Subscribe {
@@ -109,6 +114,8 @@ enum RemoteCommand {
         /// Also delete the local copy. If the copy has dockets that the register's home lacks, export those dockets with `save` first
         #[arg(long)]
         purge: bool,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Recover a register's missing dockets after you restore Sorcha from a backup. Run this command at the register's home
     Recover {
@@ -120,12 +127,19 @@ enum RemoteCommand {
         /// Keep the register as it is now, and abandon the lost dockets
         #[arg(long, conflicts_with = "from")]
         keep: bool,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Print the dockets that only this installation has, as JSON Lines. If the bridge cannot identify those dockets, it prints all dockets
     Save(Target),
     /// Delete the local copy of a register and copy it again. If the copy has dockets that the register's home lacks, export those dockets
     /// with `save` first
-    Recopy(Target),
+    Recopy {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -207,21 +221,26 @@ async fn call(command: RemoteCommand, format: Format, console: &mut Console<'_>)
         RemoteCommand::Status(bridge) => return tables::show_status(&bridge, format, console).await,
         RemoteCommand::Available(bridge) => return tables::show_available(&bridge, format, console).await,
         RemoteCommand::Save(target) => return target.save(console).await,
-        RemoteCommand::Share { target, members: Members { with, readers, public } } => {
-            target.run("share", &ShareRequest { with, readers, public }).await?
+        RemoteCommand::Share { target, members: Members { with, readers, public }, confirm } => {
+            target.confirm_and_run("share", &ShareRequest { with, readers, public }, confirm, console).await?
         }
-        RemoteCommand::Unshare { target, peers } => target.run("unshare", &UnshareRequest { peers }).await?,
+        RemoteCommand::Unshare { target, peers, confirm } => {
+            target.confirm_and_run("unshare", &UnshareRequest { peers }, confirm, console).await?
+        }
         RemoteCommand::Subscribe { target, from, organisation } => {
-            target.run("subscribe", &SubscribeRequest { from, organisation }).await?
+            Some(target.run("subscribe", &SubscribeRequest { from, organisation }).await?)
         }
-        RemoteCommand::Unsubscribe { target, purge } => {
-            target.run("unsubscribe", &UnsubscribeRequest { purge }).await?
+        RemoteCommand::Unsubscribe { target, purge, confirm } => {
+            target.confirm_and_run("unsubscribe", &UnsubscribeRequest { purge }, confirm, console).await?
         }
-        RemoteCommand::Recover { target, from, keep } => {
-            target.run("recover", &RecoverRequest { from, keep }).await?
+        RemoteCommand::Recover { target, from, keep, confirm } => {
+            target.confirm_and_run("recover", &RecoverRequest { from, keep }, confirm, console).await?
         }
-        RemoteCommand::Recopy(target) => target.run("recopy", &()).await?,
+        RemoteCommand::Recopy { target, confirm } => {
+            target.confirm_and_run("recopy", &(), confirm, console).await?
+        }
     };
+    let Some(result) = result else { return Ok(()) };
     match format {
         Format::Table => Ok(writeln!(console.out, "{}", sorcha_cli::escape::lines(&result.message))?),
         format => console.value(format, &result),

@@ -8,10 +8,12 @@ use clap::Args;
 use http::{HeaderValue, Method, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure};
 use sorcha_config::Mode;
 use sorcha_problems::{Command, Program, adapt_quoted_commands};
 
+use crate::commands::preview::Preview;
 use crate::commands::repair::{SaveRequest, SavedPage};
 use crate::config::{self, Config};
 use crate::installation::http_client::{HttpClient, HttpError, JSON};
@@ -128,6 +130,22 @@ impl Target {
         let mut result: CommandResult = self.post(command, request).await?;
         result.message = self.bridge.adapt_text(&result.message);
         Ok(result)
+    }
+
+    /// As [`Self::run`], after showing the command's effect. Returns `None` for a dry run.
+    pub(super) async fn confirm_and_run(
+        &self,
+        command: &str,
+        request: &impl Serialize,
+        confirm: ConfirmArgs,
+        console: &mut Console<'_>,
+    ) -> Result<Option<CommandResult>, Failure> {
+        let preview = self.post::<Preview>(&format!("{command}/preview"), request).await;
+        let effect = preview.map(|preview| Effect::new(preview.action).with_doubts(preview.doubts));
+        if confirm.confirm_if_known(console, effect)?.is_dry_run() {
+            return Ok(None);
+        }
+        self.run(command, request).await.map(Some)
     }
 
     pub(super) async fn save(&self, console: &mut Console<'_>) -> Result<(), Failure> {

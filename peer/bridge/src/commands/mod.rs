@@ -1,6 +1,7 @@
 //! Carries out the commands that users send to a running bridge, from its command line or from Sorcha's tools. The caller must
 //! check the user's permissions first.
 
+pub(crate) mod preview;
 pub(crate) mod refusal;
 pub(crate) mod repair;
 pub(crate) mod share;

@@ -159,7 +159,7 @@ pub(crate) async fn save(bridge: &Bridge, id: &str, request: SaveRequest) -> Res
     Ok(SavedPage { dockets, next: None })
 }
 
-async fn read_record(bridge: &Bridge, id: &str) -> Result<Register, Refusal> {
+pub(super) async fn read_record(bridge: &Bridge, id: &str) -> Result<Register, Refusal> {
     let missing = || Refusal::not_found(format!("this installation does not have the register {id}"));
     bridge.services.register(id).await?.ok_or_else(missing)
 }

@@ -72,7 +72,7 @@ pub(crate) async fn share(
     Ok(message + &rivals.map(warn).collect::<String>())
 }
 
-async fn check_shareable(bridge: &Bridge, id: &str) -> Result<(), Refusal> {
+pub(super) async fn check_shareable(bridge: &Bridge, id: &str) -> Result<(), Refusal> {
     if id == SYSTEM_REGISTER {
         return Err(Refusal::conflict("the system register cannot be shared: each installation has its own"));
     }
@@ -96,7 +96,7 @@ async fn check_shareable(bridge: &Bridge, id: &str) -> Result<(), Refusal> {
     check_room(bridge, id, Role::Home)
 }
 
-fn check_not_stated(bridge: &Bridge, id: &str) -> Result<(), Refusal> {
+pub(super) fn check_not_stated(bridge: &Bridge, id: &str) -> Result<(), Refusal> {
     let is_stated = bridge.config.sharing.members().any(|member| member.id == id);
     if is_stated { Err(stated(id, "`share`")) } else { Ok(()) }
 }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use sorcha_web::{File, HTML, SCRIPT};
 
 use super::access::demand_administrator;
+use crate::commands::preview::{self, Preview};
 use crate::commands::refusal::Refusal;
 use crate::commands::target::resolve_register;
 use crate::commands::{repair, share, subscribe};
@@ -20,7 +21,7 @@ use crate::registers::offers::Offer;
 use crate::registers::status::RegisterStatus;
 use crate::tasks::supervisor::Supervisor;
 
-/// Where the state of all registers is. A command is posted to `/ID/COMMAND` below it.
+/// Where the state of all registers is. A command is posted to `/ID/COMMAND` below it, and to `/ID/COMMAND/preview` for only its effect.
 pub(crate) const REGISTERS_PATH: &str = "/bridge/registers";
 pub(crate) const AVAILABLE_PATH: &str = "/bridge/available";
 pub(crate) const INSTALLATION_PATH: &str = "/bridge/installation";
@@ -55,6 +56,7 @@ pub(super) fn routes() -> Router<Arc<Supervisor>> {
     Router::new()
         .route(REGISTERS_PATH, get(list_registers))
         .route(&format!("{REGISTERS_PATH}/{{id}}/{{command}}"), post(run_command))
+        .route(&format!("{REGISTERS_PATH}/{{id}}/{{command}}/preview"), post(preview_command))
         .route(AVAILABLE_PATH, get(available))
         .route(INSTALLATION_PATH, get(describe_installation))
         .route("/bridge/", get(async || file("")))
@@ -104,6 +106,26 @@ async fn run_command(
         _ => return Err(Refusal::not_found("the bridge has no such command")),
     };
     Ok(Json(CommandResult { id, message }).into_response())
+}
+
+async fn preview_command(
+    State(supervisor): Shared,
+    Path((id, command)): Path<(String, String)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<Preview>, Refusal> {
+    let bridge = &supervisor.bridge;
+    demand_administrator(bridge, &headers).await?;
+    bridge.await_plan().await;
+    let id = resolve_register(bridge, &id)?;
+    Ok(Json(match command.as_str() {
+        "share" => preview::share(bridge, &id, &parse(&body)?).await?,
+        "unshare" => preview::unshare(bridge, &id, &parse(&body)?)?,
+        "unsubscribe" => preview::unsubscribe(bridge, &id, parse::<UnsubscribeRequest>(&body)?.purge).await?,
+        "recover" => preview::recover(bridge, &id, &parse(&body)?).await?,
+        "recopy" => preview::recopy(bridge, &id).await?,
+        _ => return Err(Refusal::not_found("the bridge has no preview of this command")),
+    }))
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
