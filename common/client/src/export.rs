@@ -1,19 +1,27 @@
-//! The commands `outbox export` and `outbox import`, which carry one transaction from a peer that cannot reach others to another peer.
+//! The commands `outbox export` and `outbox import`, which carry transactions from a peer that cannot reach others to another peer.
 //!
-//! The file has the transaction as JSON in its first line, and then the body. The field `envelope` is a `TransactionBatch` without the
+//! Each file has one transaction as JSON in its first line, and then the body. The field `envelope` is a `TransactionBatch` without the
 //! body, in hexadecimal digits.
 
 use std::io::{Read as _, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
-use sorcha_cli::{Console, Failure, Format, escape};
+use sorcha_cli::{Console, Failure, Format, escape, text};
 use sorcha_proto::BACKUP_MESSAGE_BYTES_MAX;
-use sorcha_proto::v1::{self, ExportTransactionRequest, GetTransactionRequest};
+use sorcha_proto::v1::{self, ExportTransactionRequest, GetTransactionRequest, ListOutboxRequest};
 
 use crate::client::Client;
+
+/// The extension of the files in an exported directory.
+const EXTENSION: &str = "tx";
+/// The longest list of the outbox that is read. A peer sends at most 9 MB.
+const LIST_BYTES_MAX: usize = 16 << 20;
+/// The longest list of a peer before 0.4.0.
+const RELEASED_LIMIT: u32 = 1_000;
 
 #[derive(Serialize)]
 struct FirstLine {
@@ -72,24 +80,135 @@ pub(crate) async fn export(
     file.write_all(&content).and_then(|()| file.sync_all()).map_err(failed)
 }
 
+/// The ids in the outbox, as many as the peer lists.
+pub(crate) async fn list_outbox_ids(client: &Client) -> Result<v1::Outbox, Failure> {
+    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
+    client.transfer(node.list_outbox(ListOutboxRequest { limit: RELEASED_LIMIT, all_ids: true })).await
+}
+
+/// Writes a file for each transaction in the outbox. The disk may be failing, so one unreadable transaction does not stop the export.
+pub(crate) async fn export_all(
+    client: &Client,
+    directory: &Path,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let shown = directory.display();
+    let failed = |error: std::io::Error| Failure::Failed(format!("{shown} cannot be written: {error}"));
+    let outbox = list_outbox_ids(client).await?;
+    // The bodies may be private.
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed)?;
+    let mut exported = 0;
+    for entry in &outbox.entries {
+        match export_into(client, &entry.id, directory, console).await {
+            Ok(()) => exported += 1,
+            Err(failure @ Failure::TimedOut(_)) => return Err(failure),
+            Err(failure) => console.warn(&format!("{} is not exported: {failure}", hex::encode(&entry.id))),
+        }
+    }
+    std::fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
+    if exported >= outbox.transactions {
+        return Ok(writeln!(console.out, "exported {} to {shown}", text::count(exported, "transaction"))?);
+    }
+    let advice = if exported < outbox.entries.len() as u64 {
+        "see the warnings above"
+    } else {
+        "the peer lists no more, so copy the rest with `sorcha-peer backup write`"
+    };
+    Err(Failure::Failed(format!(
+        "{shown} has only {exported} of {} transactions: {advice}",
+        outbox.transactions
+    )))
+}
+
+/// Does nothing if the file exists. The names sort in the order in which the transactions were published.
+async fn export_into(
+    client: &Client,
+    id: &Bytes,
+    directory: &Path,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let request = GetTransactionRequest { id: id.clone(), header_only: true };
+    let v1::Transaction { incarnation, sequence, .. } =
+        client.answer(client.node().get_transaction(request)).await?;
+    let path = directory.join(format!("{incarnation:015}-{sequence:012}-{}.{EXTENSION}", hex::encode(id)));
+    if path.exists() {
+        return Ok(());
+    }
+    // An interrupted export must not leave a part of a file under its final name.
+    let partial = path.with_extension("partial");
+    let _absent = std::fs::remove_file(&partial);
+    export(client, id.clone(), &partial, console).await?;
+    std::fs::rename(&partial, &path)
+        .map_err(|error| Failure::Failed(format!("{} cannot be written: {error}", path.display())))
+}
+
 pub(crate) async fn import(
     client: &Client,
-    files: &[PathBuf],
+    paths: &[PathBuf],
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    for path in files {
-        let (id, batch) =
-            read_export(path).map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
-        let result = client.transfer(client.backup().restore_transactions(batch)).await?;
-        if let Some(refusal) = result.refusals.first() {
-            return Err(Failure::Refused(format!("{} is refused: {}", path.display(), refusal.reason)));
-        }
-        if format == Format::Table {
-            writeln!(console.out, "{}", escape::text(&id))?;
+    for path in paths {
+        if path.is_dir() {
+            import_directory(client, path, format, console).await?;
         } else {
-            console.stream_value(format, &Imported { id, duplicate: result.present > 0 })?;
+            import_file(client, path, format, console).await?;
         }
+    }
+    Ok(())
+}
+
+/// A file that is refused, such as an unsigned one, does not hold up the others.
+async fn import_directory(
+    client: &Client,
+    directory: &Path,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let shown = directory.display();
+    let mut files: Vec<PathBuf> = std::fs::read_dir(directory)
+        .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect())
+        .map_err(|error| Failure::Usage(format!("{shown}: {error}")))?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension == EXTENSION));
+    files.sort_unstable();
+    if files.is_empty() {
+        console.warn(&format!("{shown} has no files of `outbox export --all`"));
+    }
+    let mut refused = 0;
+    for file in &files {
+        match import_file(client, file, format, console).await {
+            Err(Failure::Usage(reason) | Failure::Refused(reason)) => {
+                console.warn(&reason);
+                refused += 1;
+            }
+            other => other?,
+        }
+    }
+    if refused == 0 {
+        return Ok(());
+    }
+    Err(Failure::Refused(format!(
+        "{refused} of {} files in {shown} are not imported: see the warnings above",
+        files.len()
+    )))
+}
+
+async fn import_file(
+    client: &Client,
+    path: &Path,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let (id, batch) =
+        read_export(path).map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
+    let result = client.transfer(client.backup().restore_transactions(batch)).await?;
+    if let Some(refusal) = result.refusals.first() {
+        return Err(Failure::Refused(format!("{} is refused: {}", path.display(), refusal.reason)));
+    }
+    if format == Format::Table {
+        writeln!(console.out, "{}", escape::text(&id))?;
+    } else {
+        console.stream_value(format, &Imported { id, duplicate: result.present > 0 })?;
     }
     Ok(())
 }

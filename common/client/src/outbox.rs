@@ -6,15 +6,18 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::{Args, Subcommand};
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::text::{self, duration};
 use sorcha_cli::{Cell, Console, Failure, Format, Tone};
 use sorcha_proto::v1::{
-    GetHoldersRequest, ListOutboxRequest, ListQuarantineRequest, OutboxEntry, OutboxIds, QuarantineEntry,
+    GetHoldersRequest, GetTransactionRequest, ListOutboxRequest, ListQuarantineRequest, OutboxEntry,
+    OutboxIds, QuarantineEntry,
 };
 
-use crate::client::Ask;
-use crate::export::{export, import};
+use crate::client::{Ask, Client};
+use crate::export::{export, export_all, import, list_outbox_ids};
 use crate::ids::TypedId;
 use crate::print_list;
 
@@ -33,16 +36,22 @@ pub enum OutboxVerb {
         /// repeatedly]
         ids: Vec<String>,
     },
-    /// Write a transaction to a file. The first line contains the header as JSON, and the body follows
+    /// Write a transaction to a file, or the whole outbox to a directory. The first line of a file contains the header as JSON, and the
+    /// body follows
     Export {
         /// Id of the transaction, or at least its first 8 digits
-        id: String,
+        #[arg(required_unless_present = "all")]
+        id: Option<String>,
         /// File to create, or - for standard output. An existing file is not overwritten
-        file: PathBuf,
+        #[arg(required_unless_present = "all")]
+        file: Option<PathBuf>,
+        /// Export every transaction of the outbox to this directory. If you repeat the command, it adds the missing files
+        #[arg(long, value_name = "DIR", conflicts_with_all = ["id", "file"])]
+        all: Option<PathBuf>,
     },
     /// Import exported transactions into this peer. Each transaction keeps its id and its original publisher
     Import {
-        /// Files written by `outbox export`, or - for standard input
+        /// Files or directories written by `outbox export`, or - for standard input
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
@@ -52,6 +61,8 @@ pub enum OutboxVerb {
         /// Ids of the transactions, or at least the first 8 digits of each
         #[arg(required = true)]
         ids: Vec<String>,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
 }
 
@@ -73,8 +84,8 @@ pub struct HoldersArgs {
 pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>) -> Result<(), Failure> {
     // Reports invalid arguments before it connects.
     let typed = match verb {
-        OutboxVerb::Retry { ids } | OutboxVerb::Discard { ids } => ids.as_slice(),
-        OutboxVerb::Export { id, .. } => std::slice::from_ref(id),
+        OutboxVerb::Retry { ids } | OutboxVerb::Discard { ids, .. } => ids.as_slice(),
+        OutboxVerb::Export { id, .. } => id.as_slice(),
         OutboxVerb::List { .. } | OutboxVerb::Import { .. } => &[],
     };
     let typed: Vec<TypedId> = typed.iter().map(|id| TypedId::parse(id)).collect::<Result<_, _>>()?;
@@ -85,14 +96,28 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
     }
     let outbox = match verb {
         OutboxVerb::List { limit } => {
-            client.answer(client.node().list_outbox(ListOutboxRequest { limit: *limit })).await?
+            let request = ListOutboxRequest { limit: *limit, all_ids: false };
+            client.answer(client.node().list_outbox(request)).await?
         }
         OutboxVerb::Retry { .. } => client.answer(client.node().retry_outbox(named)).await?,
-        OutboxVerb::Discard { .. } => client.answer(client.node().discard_outbox(named)).await?,
+        OutboxVerb::Discard { confirm, .. } => {
+            if confirm.dry_run {
+                check_in_outbox(&client, &named.ids).await?;
+            }
+            let effect =
+                describe_discard(&client, &named.ids, &console.verb(&ask.options(), "get ID FILE")).await;
+            if confirm.confirm_if_known(console, effect)?.is_dry_run() {
+                return Ok(());
+            }
+            client.answer(client.node().discard_outbox(named)).await?
+        }
+        OutboxVerb::Export { all: Some(directory), .. } => {
+            return export_all(&client, directory, console).await;
+        }
         OutboxVerb::Import { files } => return import(&client, files, ask.output(), console).await,
         OutboxVerb::Export { file, .. } => {
             let id = named.ids.into_iter().next().unwrap_or_default();
-            return export(&client, id, file, console).await;
+            return export(&client, id, &file.clone().unwrap_or_default(), console).await;
         }
     };
     if ask.output() != Format::Table {
@@ -121,6 +146,40 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
         0 => Ok(()),
         more => Ok(writeln!(console.out, "and {more} more, of earlier starts or beyond --limit")?),
     }
+}
+
+/// Fails as a discard would, if the peer's list is complete.
+async fn check_in_outbox(client: &Client, ids: &[Bytes]) -> Result<(), Failure> {
+    let outbox = list_outbox_ids(client).await?;
+    let is_complete = outbox.entries.len() as u64 >= outbox.transactions;
+    match ids.iter().find(|id| is_complete && outbox.entries.iter().all(|entry| entry.id != **id)) {
+        Some(id) => Err(Failure::Refused(format!("transaction {} is not in the outbox", hex::encode(id)))),
+        None => Ok(()),
+    }
+}
+
+/// `save_command` saves the body of a transaction.
+async fn describe_discard(client: &Client, ids: &[Bytes], save_command: &str) -> Result<Effect, Failure> {
+    let mut doubts = Vec::new();
+    for id in ids {
+        let request = GetTransactionRequest { id: id.clone(), header_only: true };
+        let transaction = client.answer(client.node().get_transaction(request)).await?;
+        // Only a transaction that has returned to the outbox has no position.
+        if transaction.private && transaction.position == 0 {
+            doubts.push(format!(
+                "{} may be the only copy, and is deleted because this peer no longer writes to {}: save it first with {save_command}",
+                hex::encode(id),
+                transaction.register
+            ));
+        }
+    }
+    let fate = match doubts.len() {
+        0 => "keep this peer's copy".to_owned(),
+        deleted => format!("delete {deleted} of them"),
+    };
+    let discarded = text::count(ids.len() as u64, "transaction");
+    Ok(Effect::new(format!("stop sending {discarded} that no other peer has confirmed, and {fate}"))
+        .with_doubts(doubts))
 }
 
 /// `holders`.

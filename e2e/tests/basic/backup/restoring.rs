@@ -177,6 +177,25 @@ fn an_exported_transaction_keeps_its_id_and_origin_at_the_peer_that_imports_it()
 }
 
 #[test]
+fn the_whole_outbox_is_carried_to_another_peer_in_one_directory() -> anyhow::Result<()> {
+    // More than `outbox list` can show.
+    const COUNT: usize = 1_001;
+    let isolated = &Solo::prepare("isolated")?;
+    let other = &isolated.beside("other")?;
+    let _running = [isolated.start()?, other.start()?];
+    load::submit_many(&isolated.api(), "news", COUNT, 10)?;
+    let directory = isolated.path().join("unsent").display().to_string();
+    for _ in 0..2 {
+        let exported = isolated.cli(&["outbox", "export", "--all", &directory])?.ok()?.text();
+        ensure!(exported.starts_with("exported 1001 transactions"), "{exported}");
+    }
+    std::fs::write(isolated.path().join("unsent/0-damaged.tx"), "not an export")?;
+    let imported = other.cli(&["outbox", "import", &directory])?;
+    ensure!(imported.code == Some(4) && imported.err.contains("1 of 1002 files"), "{}", imported.err);
+    await_count(other, COUNT)
+}
+
+#[test]
 fn a_backup_whose_first_run_has_not_ended_is_not_whole() -> anyhow::Result<()> {
     let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
     let _running = peer.start()?;

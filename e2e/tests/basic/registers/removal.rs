@@ -96,6 +96,11 @@ fn ensure_returned_until_added(peers: [&Solo; 3], first: &str, late: &[String]) 
     for id in late {
         let exported = writer.cli(&["outbox", "export", id, "-"])?.ok()?.out;
         ensure!(exported.ends_with(b"too late") || exported.ends_with(&noise(2, 100_000)), "export of {id}");
+        let previewed = writer.cli(&["outbox", "discard", id, "--dry-run"])?.ok()?;
+        ensure!(
+            previewed.err.contains("only copy") && previewed.text().contains("delete 1"),
+            "{previewed:?}"
+        );
     }
     // The links work: an open transaction of the writer arrives.
     let open = [submit(writer, "news", b"still in the network")?];

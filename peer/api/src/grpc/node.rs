@@ -282,7 +282,11 @@ impl Node for NodeService {
     }
 
     async fn list_outbox(&self, request: Request<v1::ListOutboxRequest>) -> GrpcResult<v1::Outbox> {
-        Ok(Response::new(outbox::list(&self.api.node, request.into_inner().limit.into()).await?))
+        let v1::ListOutboxRequest { limit, all_ids } = request.into_inner();
+        if all_ids {
+            return Ok(Response::new(outbox::list_ids(&self.api.node).await?));
+        }
+        Ok(Response::new(outbox::list(&self.api.node, limit.into()).await?))
     }
 
     async fn retry_outbox(&self, request: Request<v1::OutboxIds>) -> GrpcResult<v1::Outbox> {

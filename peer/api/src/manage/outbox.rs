@@ -16,6 +16,8 @@ use crate::view;
 
 /// Entries listed at most.
 pub(crate) const LISTED_MAX: u64 = 1_000;
+/// Entries in a list of ids: 9 MB. The store writes nothing while it makes the list.
+const LISTED_IDS_MAX: usize = 250_000;
 /// Ids in one request.
 pub(crate) const IDS_MAX: usize = IDS_PER_FRAME_MAX;
 /// Default number of listed entries.
@@ -31,6 +33,18 @@ pub(crate) async fn list(node: &NodeHandle, limit: u64) -> Result<v1::Outbox, Ap
     let views = node.outbox(limit as usize).await?;
     let transactions = node.status().await?.outbox;
     Ok(view::outbox(transactions, &views))
+}
+
+/// The ids of the oldest entries, including those that wait in the store because the core tracks only a part of the outbox.
+pub(crate) async fn list_ids(node: &NodeHandle) -> Result<v1::Outbox, ApiError> {
+    let (reply, listed) = oneshot::channel();
+    node.store().list_outbox(LISTED_IDS_MAX, Box::new(move |list| drop(reply.send(list))));
+    let list = listed.await.map_err(|_| ApiError::draining())??;
+    let entries = list.oldest.iter().map(|item| v1::OutboxEntry {
+        id: item.key.id.as_bytes().to_vec().into(),
+        ..v1::OutboxEntry::default()
+    });
+    Ok(v1::Outbox { transactions: list.len, entries: entries.collect() })
 }
 
 /// Parses an id in this field of a gRPC request.
