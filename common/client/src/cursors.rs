@@ -5,6 +5,7 @@ use clap::Subcommand;
 use futures::TryFutureExt as _;
 use futures::future::try_join_all;
 use serde::Serialize;
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{
@@ -16,7 +17,7 @@ use tonic::{Code, Status};
 use crate::client::{Ask, Client};
 use crate::ids::TypedId;
 use crate::register_list::quote_name;
-use crate::{print_list, tail};
+use crate::{cursor_effects, print_list, tail};
 
 /// The subcommands of `cursors`.
 #[derive(Debug, Subcommand)]
@@ -32,6 +33,8 @@ pub enum CursorsVerb {
     Delete {
         /// Name of the cursor
         name: String,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Move a cursor back to receive transactions again, or forward to skip them. Batches that consumers are processing are taken back
     Move {
@@ -40,6 +43,8 @@ pub enum CursorsVerb {
         /// Where the cursor continues: earliest, latest, a time of arrival (2026-01-31T12:00:00Z), or how long ago (15m)
         #[arg(long, value_name = "WHERE", value_parser = parse_destination)]
         to: MoveCursorRequest,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Take back all batches that the consumers of a cursor are processing, so that the transactions are delivered again
     Release {
@@ -82,6 +87,8 @@ pub enum CursorsVerb {
         /// Drop transactions that have failed and are being retried, instead of parked ones
         #[arg(long)]
         failing: bool,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
 }
 
@@ -104,6 +111,9 @@ fn parse_destination(text: &str) -> Result<MoveCursorRequest, String> {
 pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'_>) -> Result<(), Failure> {
     let (client, format) = (ask.connect().await?, ask.output());
     let list = async || client.answer(client.node().list_cursors(ListCursorsRequest {})).await;
+    if Box::pin(is_dry_run(&client, verb, console)).await? {
+        return Ok(());
+    }
     match verb {
         CursorsVerb::List => {
             let mut found = list().await?;
@@ -128,7 +138,7 @@ pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'
             }
             Ok(())
         }
-        CursorsVerb::Delete { name } => client
+        CursorsVerb::Delete { name, .. } => client
             .answer(client.node().delete_cursor(DeleteCursorRequest { name: name.clone() }))
             .await
             .map(drop),
@@ -142,7 +152,7 @@ pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'
             let request = ListParkedRequest { cursor: name.clone() };
             print_parked(console, format, &client.answer(client.node().list_parked(request)).await?)
         }
-        CursorsVerb::Move { name, to } => {
+        CursorsVerb::Move { name, to, .. } => {
             let request = MoveCursorRequest { cursor: name.clone(), ..to.clone() };
             let mut cursor =
                 client.answer(client.node().move_cursor(request).map_err(advise_upgrade)).await?;
@@ -179,6 +189,29 @@ pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'
             result
         }
     }
+}
+
+/// Shows and confirms the effect of a command after which a cursor may never deliver some transactions.
+async fn is_dry_run(client: &Client, verb: &CursorsVerb, console: &mut Console<'_>) -> Result<bool, Failure> {
+    let (confirm, effect) = match verb {
+        CursorsVerb::Delete { name, confirm } => {
+            (confirm, cursor_effects::describe_deletion(client, name).await)
+        }
+        CursorsVerb::Move { name, to, confirm } => {
+            let request = MoveCursorRequest { cursor: name.clone(), ..to.clone() };
+            (confirm, cursor_effects::describe_move(client, &request).await)
+        }
+        CursorsVerb::Drop { name, ids, failing, confirm, .. } => {
+            let ids = parked_ids(client, name, ids).await?.ids;
+            if *failing {
+                (confirm, cursor_effects::describe_dropping_failing(client, name, &ids).await)
+            } else {
+                (confirm, cursor_effects::describe_dropping_parked(client, name, &ids).await)
+            }
+        }
+        _ => return Ok(false),
+    };
+    Ok(confirm.confirm_if_known(console, effect)?.is_dry_run())
 }
 
 /// Explains the response of a peer that does not have the call yet.

@@ -7,6 +7,7 @@ pub mod backlog;
 pub mod bans;
 pub mod bundle;
 pub mod client;
+mod cursor_effects;
 pub mod cursors;
 pub mod drain;
 pub mod erasures;

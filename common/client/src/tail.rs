@@ -13,6 +13,7 @@ use bytes::Bytes;
 use clap::Args;
 use serde::Serialize;
 use sorcha_cli::body::BodyWriter;
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
 use sorcha_proto::v1::subscribe_event::Event;
@@ -28,7 +29,7 @@ use tonic::{Code, Streaming};
 
 use crate::client::{Ask, Client};
 use crate::tail_warnings::{warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers};
-use crate::{headers, wait_until};
+use crate::{cursor_effects, headers, wait_until};
 
 /// Characters of a body in a line.
 const PREVIEW_CHARS: usize = 60;
@@ -44,9 +45,12 @@ const AGAIN_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Default, Args)]
 pub struct TailArgs {
     /// Name of a cursor in which the peer saves your progress. The next `tail` with this cursor continues where this one stopped, even
-    /// after the peer restarts
+    /// after the peer restarts. Other programs that use the cursor do not get the printed transactions
     #[arg(long, value_name = "NAME", default_value = "")]
     pub cursor: String,
+    /// Print what is waiting for the cursor, without acknowledging it or disturbing the programs that use the cursor
+    #[arg(long, requires = "cursor", conflicts_with_all = ["from", "lines"])]
+    pub peek: bool,
     /// Where to start: `earliest`, `latest`, a time (2026-01-31T12:00:00Z), or a duration (15m means 15 minutes ago). A plain number starts
     /// after that position in this peer's order of arrival. Ignored if the cursor already exists
     #[arg(long, value_name = "WHERE", default_value = "earliest", value_parser = parse_start)]
@@ -80,6 +84,8 @@ pub struct TailArgs {
     /// Exit with an error if the peer stops. By default, `tail --cursor` waits for the peer to come back
     #[arg(long)]
     pub no_reconnect: bool,
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 }
 
 impl TailArgs {
@@ -136,6 +142,47 @@ struct Line {
 /// `tail`. With a cursor it continues after a restart of the peer, unless `--no-reconnect` is given.
 pub async fn tail(ask: &impl Ask, args: &TailArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let client = ask.connect().await?;
+    if args.cursor.is_empty() || args.peek {
+        if args.confirm.dry_run {
+            return args.confirm.confirm(console, &Effect::new("only print transactions")).map(drop);
+        }
+    } else {
+        let effect = cursor_effects::describe_reading(&client, &args.cursor).await;
+        if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
+            return Ok(());
+        }
+    }
+    let args = if args.peek { start_at_cursor(&client, args, console).await? } else { args.clone() };
+    Box::pin(print_transactions(ask, client, &args, console)).await
+}
+
+/// The arguments that print what waits for the cursor, without using the cursor.
+async fn start_at_cursor(
+    client: &Client,
+    args: &TailArgs,
+    console: &mut Console<'_>,
+) -> Result<TailArgs, Failure> {
+    let cursor = cursor_effects::get_cursor(client, &args.cursor).await?;
+    if cursor.ahead > 0 {
+        let ahead = text::count(cursor.ahead, "transaction");
+        console.warn(&format!("the output includes {ahead} that the cursor has acknowledged out of order"));
+    }
+    let mut registers = args.registers.clone();
+    if registers.is_empty() {
+        registers = cursor_effects::select_registers(&cursor);
+        if !cursor.all_registers && registers.is_empty() {
+            console.warn("the output includes all registers, although the cursor may read only some: name them with --register");
+        }
+    }
+    Ok(TailArgs { cursor: String::new(), from: after(cursor.position), registers, ..args.clone() })
+}
+
+async fn print_transactions(
+    ask: &impl Ask,
+    client: Client,
+    args: &TailArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     let end = ask.timeout().map(|timeout| Instant::now() + timeout);
     let mut are_names_checked = warn_of_unknown_registers(&client, &args.registers, console).await?;
     let own = client.own_uri().await?;
@@ -362,7 +409,7 @@ fn print(
     let headers = headers::describe(&transaction).join(", ");
     let headers = if headers.is_empty() { headers } else { format!("[{headers}]  ") };
     let summary = format!("{time}  {origin}  {register}  {bytes:>9}  {id}");
-    console.record(&summary, &format!("{headers}{preview}{more}"))
+    console.data_record(&summary, &format!("{headers}{preview}{more}"))
 }
 
 /// An open subscription.

@@ -6,6 +6,7 @@ use anyhow::ensure;
 use http::Method;
 use jiff::Timestamp;
 use serde_json::json;
+use sorcha_e2e::client::text;
 
 use crate::failover::caller::{Api, Caller, on_both_apis};
 
@@ -118,5 +119,27 @@ fn a_cursor_whose_first_transaction_keeps_failing_is_shown_as_stuck_until_that_i
     caller.administer("park", &["--all"])?.ok()?;
     caller.expect("", &orders[1..])?;
     assert_eq!(count_reports(&caller)?, 0);
+    Ok(())
+}
+
+#[test]
+fn a_deletion_at_another_peer_ends_the_consumers_instead_of_restarting_them() -> anyhow::Result<()> {
+    let mut caller = Caller::start(Api::Port)?;
+    caller.publish(&["orders"])?;
+    let batch = caller.take_exactly(1, "")?;
+    let take = format!("/v1/cursors/c/take?wait=30s&done={}", text(&batch["batch"]));
+    let group = &caller.group;
+    let serving = caller.peer;
+    let (answer, deleted) = std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| group.post(serving, &take));
+        // The request waits for the next batch once it has acknowledged this one.
+        let acknowledged = group.await_cursor("behind", 0);
+        let deleted =
+            acknowledged.and_then(|()| group.peers[(serving + 1) % 3].cli(&["cursors", "delete", "app/c"]));
+        (waiting.join().expect("no panic"), deleted)
+    });
+    let (answer, deleted) = (answer?, deleted?.ok()?);
+    ensure!(deleted.err.contains("may be using cursor app/c"), "{deleted:?}");
+    ensure!(answer.code == 409 && answer.body.to_string().contains("it was deleted"), "{answer:?}");
     Ok(())
 }

@@ -163,3 +163,12 @@ fn a_body_sends_no_escape_code_to_a_terminal() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn tail_breaks_a_body_without_spaces() -> anyhow::Result<()> {
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    let header = format!("trace:{}", "x".repeat(200));
+    peer.cli(&["submit", "--header", &header, "--text", &"\u{1}".repeat(60)])?.ok()?;
+    check_fit(&show(&format!("sorcha-peer --api {} tail --no-follow", peer.api()))?)
+}
