@@ -190,6 +190,40 @@ fn recover_reports_a_lost_journal_before_the_confirmation() -> anyhow::Result<()
 }
 
 #[test]
+fn a_recovery_beside_a_living_issuer_is_warned_of_and_previews_change_nothing() -> anyhow::Result<()> {
+    let (office, code_file) = init_office()?;
+    let _running = office.start()?;
+    let (laptop, _laptop_process) = join(&office, "laptop")?;
+    await_member(&office, "laptop", "connected")?;
+    let backup = path_of(&office, "backup");
+    office.cli(&["backup", "write", &backup])?.ok()?;
+
+    let (config, state) = (path_of(&office, "spare.yaml"), path_of(&office, "spare"));
+    let address = office.peer_address();
+    let recover = ["recover", &backup, "--code-file", &code_file, "--advertise", &address];
+    let recover = [&recover[..], &["--no-start", "--config", &config, "--state", &state]].concat();
+    let listed = programs::peer(&recover)?;
+    ensure!(listed.code == Some(4) && listed.err.contains("office still answers"), "{listed:?}");
+    let previewed = programs::peer(&[&recover[..], &["--yes", "--dry-run"]].concat())?.ok()?;
+    ensure!(
+        previewed.text().contains("instead of office") && previewed.err.contains("wrote to the backup"),
+        "{previewed:?}"
+    );
+    ensure!(!office.path().join("spare").exists());
+
+    let invited = manage(&office, &["invite", "laptop", "--dry-run"])?.ok()?;
+    ensure!(invited.err.contains("laptop is connected now"), "{invited:?}");
+    ensure!(manage(&office, &["invite", "--list"])?.ok()?.out.is_empty());
+    manage(&laptop, &["promote", "--code-file", &code_file, "--dry-run"])?.ok()?;
+    assert_eq!(manage(&laptop, &["invite", "kiosk"])?.code, Some(4), "the laptop is no issuer");
+    manage(&office, &["remove", "laptop", "--dry-run"])?.ok()?;
+    manage(&office, &["remove", "laptop"])?.ok()?;
+    manage(&office, &["readmit", "laptop", "--dry-run"])?.ok()?;
+    ensure!(manage(&office, &["remove", "laptop"])?.err.contains("removed earlier"));
+    Ok(())
+}
+
+#[test]
 fn a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed() -> anyhow::Result<()> {
     let released =
         released_programs!("a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed", Release::Third);

@@ -446,10 +446,10 @@ fn inviting_a_connected_name_warns_and_what_the_false_machine_signed_is_listed()
     office.await_held(&honest)?;
     paris.await_state("shop", "connected")?;
     let invited = paris.manage(&["invite", "shop"])?.ok()?;
-    ensure!(invited.err.contains("Warning: shop is connected now"), "{invited:?}");
+    ensure!(invited.err.contains("warning: shop is connected now"), "{invited:?}");
     shop.stop()?;
     paris.await_state("shop", "away")?;
-    ensure!(!paris.manage(&["invite", "shop"])?.ok()?.err.contains("Warning"));
+    ensure!(!paris.manage(&["invite", "shop"])?.ok()?.err.to_lowercase().contains("warning"));
 
     let false_shop = paris.admit("shop", lab.public.host()?)?;
     let forged = false_shop.submit(&[])?;

@@ -141,6 +141,11 @@ pub async fn call_member(
     member.ok_or_else(|| UpdateError::Failed(format!("{address}: the machine there is not in this network")))
 }
 
+/// The key of the peer at an address, if one answers there. Nothing but the handshake is sent.
+pub async fn read_remote_key(proxy: Option<&Proxy>, address: &str) -> Option<PublicKey> {
+    call(proxy, address, async |_, shown| Ok(shown.key)).await.ok().flatten()
+}
+
 /// Admits the new member that waits at an address, if it has one of these invitations.
 pub(super) async fn offer(
     exchange: &RosterExchange,

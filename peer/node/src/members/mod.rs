@@ -17,7 +17,7 @@ mod shared_roster;
 mod upkeep;
 
 pub use backup::{RosterBackup, RosterRestoreError};
-pub use caller::{JoinNetworkError, UpdateError, call_member, join};
+pub use caller::{JoinNetworkError, UpdateError, call_member, join, read_remote_key};
 pub use exchange::RosterExchange;
 pub(crate) use files::WRITE_RETRY_DELAY;
 pub use files::{MemberFiles, MembersError};

@@ -26,7 +26,7 @@ const HEARTBEAT_INTERVAL: &str = "2s";
 pub(super) struct NewPeerArgs {
     /// Address that other machines use to reach this peer; can be repeated [default: detected automatically]
     #[arg(long, value_name = "HOST:PORT", value_parser = addresses::parse)]
-    advertise: Vec<String>,
+    pub(super) advertise: Vec<String>,
     /// Configuration file to write
     #[arg(long, value_name = "FILE", default_value = FILE_DEFAULT)]
     config: PathBuf,

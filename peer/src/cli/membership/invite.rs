@@ -7,7 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
-use sorcha_cli::text::long_duration;
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
+use sorcha_cli::text::{self, long_duration};
 use sorcha_cli::{Cell, Console, Failure, Format};
 use sorcha_pki::SpiffeId;
 use sorcha_roster::{Invitation, IssuedInvitation};
@@ -38,6 +39,8 @@ pub(in crate::cli) struct InviteArgs {
     #[arg(long, value_name = "HOST:PORT", value_parser = addresses::parse)]
     address: Vec<String>,
     #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
     pub(in crate::cli) config: ConfigArgs,
 }
 
@@ -61,7 +64,7 @@ pub(in crate::cli) async fn invite(
     let membership = args.config.membership()?;
     match (&args.name, &args.cancel) {
         (Some(name), _) => create(&membership, &name.to_ascii_lowercase(), args, console).await,
-        (None, Some(which)) => cancel(&membership, &which.to_ascii_lowercase(), console),
+        (None, Some(which)) => cancel(&membership, &which.to_ascii_lowercase(), args.confirm, console),
         (None, None) => list(&membership, format, console),
     }
 }
@@ -90,7 +93,12 @@ fn list(membership: &Membership, format: Format, console: &mut Console<'_>) -> R
     console.table(&["NAME", "ID", "VALID UNTIL"], open.iter().map(row))
 }
 
-fn cancel(membership: &Membership, which: &str, console: &mut Console<'_>) -> Result<(), Failure> {
+fn cancel(
+    membership: &Membership,
+    which: &str,
+    confirm: ConfirmArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     let mut open = open_invitations(membership)?;
     open.retain(|it| it.uri.peer() == which || hex::encode(it.id) == which);
     if open.is_empty() {
@@ -98,6 +106,10 @@ fn cancel(membership: &Membership, which: &str, console: &mut Console<'_>) -> Re
             "{} has no unused invitation '{which}': see `sorcha-peer invite --list` on the machine that printed it",
             membership.config.name
         )));
+    }
+    let effect = Effect::new(format!("cancel {}", text::count(open.len() as u64, "unused invitation")));
+    if confirm.confirm(console, &effect)?.is_dry_run() {
+        return Ok(());
     }
     let issuer = membership.issuer()?;
     for invitation in &open {
@@ -132,6 +144,16 @@ async fn create(
     let addresses = if given.is_empty() { addresses::of_peer(config).await? } else { given };
     let roster = files.roster()?;
     let expires = Timestamp::now() + SignedDuration::try_from(args.validity).unwrap_or_default();
+    let action = format!("let one machine join as {name} until {expires:.0}, and read all open registers");
+    let effect = if roster.key_of(name).is_some() {
+        Effect::new(format!("{action}, in place of the present {name}"))
+            .with_doubts(warn_of_displacement(membership, name).await)
+    } else {
+        Effect::new(action)
+    };
+    if args.confirm.confirm(console, &effect)?.is_dry_run() {
+        return Ok(());
+    }
     let created = Invitation::create(uri, &roster, addresses, expires);
     let (invitation, issued) =
         created.ok_or_else(|| Failure::Failed("the system has no entropy".to_owned()))?;
@@ -149,30 +171,21 @@ async fn create(
         console.err,
         "Type `sudo sorcha-peer join` and this line on the new machine. It admits one machine as {name}, until {expires:.0}.{replaced}"
     )?;
-    if roster.key_of(name).is_some() {
-        warn_of_displacement(membership, name, &hex::encode(issued.id), console).await?;
-    }
     Ok(())
 }
 
-/// Warns unless the member that the invitation with this id replaces is away, as a lost machine is.
-async fn warn_of_displacement(
-    membership: &Membership,
-    name: &str,
-    id: &str,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
+/// A warning, unless the member that an invitation replaces is away, as a lost machine is.
+async fn warn_of_displacement(membership: &Membership, name: &str) -> Option<String> {
     let asked = running_peer::ask_within(&membership.config, ASK_TIMEOUT, async |client| {
         running_peer::is_connected(client, name).await
     });
     let state = match asked.await {
-        Ok(false) => return Ok(()),
+        Ok(false) => return None,
         Ok(true) => "is connected now",
         Err(_) => "may still be running",
     };
-    Ok(writeln!(
-        console.err,
-        "Warning: {name} {state}. The new machine shuts it out, signs under its name, and gets its private registers with all its roles. \
-         If you do not want that: sorcha-peer invite --cancel {id}"
-    )?)
+    Some(format!(
+        "{name} {state}. The new machine shuts it out, signs under its name, and gets its private registers with all its roles. \
+         To take an invitation back: sorcha-peer invite --cancel {name}"
+    ))
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure};
 use sorcha_pki::describe;
 use sorcha_roster::{IssueError, IssuerEntry, NetworkKey, RecoveryCode, Roster};
@@ -29,6 +30,8 @@ pub(super) struct CodeArgs {
 pub(in crate::cli) struct PromoteArgs {
     #[command(flatten)]
     code: CodeArgs,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
     #[command(flatten)]
     pub(in crate::cli) config: ConfigArgs,
 }
@@ -87,6 +90,13 @@ pub(in crate::cli) fn promote(args: &PromoteArgs, console: &mut Console<'_>) -> 
         return Ok(writeln!(console.out, "{} issues certificates already.", config.name)?);
     }
     let key = args.code.network_key(&roster, console)?;
+    let effect = Effect::new(format!(
+        "let {} admit and remove members, and store a key for that on this machine",
+        config.name
+    ));
+    if args.confirm.confirm(console, &effect)?.is_dry_run() {
+        return Ok(());
+    }
     let (network, now) = ((config.trust_domain.as_str(), config.network_id.as_str()), Timestamp::now());
     // A root that this machine has is of no use: it is removed, about to expire, dated ahead, or was never announced.
     let issuer = files.create_new_issuer(now)?;

@@ -10,6 +10,7 @@ mod create;
 mod environment;
 mod invite;
 mod issuers;
+mod living_network;
 mod lost_network;
 mod occupied_state;
 mod owner;

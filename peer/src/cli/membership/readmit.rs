@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::text::duration_or_zero;
 use sorcha_cli::{Console, Failure, escape};
+use sorcha_peer_node::members::MembersError;
 use sorcha_pki::SpiffeId;
 use sorcha_roster::Roster;
 use tokio::time::sleep;
@@ -34,6 +36,8 @@ pub(in crate::cli) struct ReadmitArgs {
     #[arg(long, value_name = "TIME", value_parser = duration_or_zero, default_value = "70s")]
     wait: Duration,
     #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
     pub(in crate::cli) config: ConfigArgs,
 }
 
@@ -47,6 +51,19 @@ pub(in crate::cli) async fn readmit(args: &ReadmitArgs, console: &mut Console<'_
     let (config, name) = (&membership.config, args.name.to_ascii_lowercase());
     let uri = SpiffeId::new(&config.trust_domain, &config.network_id, &name).map_err(Failure::usage)?;
     let issuer = membership.issuer()?;
+    let before = membership.files.roster()?;
+    let effect = if before.key_of(&name).is_some() {
+        Effect::new(format!("leave {name} a member"))
+    } else if issuer.readmit(&mut before.clone(), &uri, Timestamp::now()).map_err(MembersError::from)? {
+        Effect::new(format!(
+            "let the removed machine {name} connect again and read all open registers, whoever has it now"
+        ))
+    } else {
+        return Err(no_machine(&before, &name));
+    };
+    if args.confirm.confirm(console, &effect)?.is_dry_run() {
+        return Ok(());
+    }
     let (roster, is_back) =
         membership.files.change_roster(|roster| Ok(issuer.readmit(roster, &uri, Timestamp::now())?))?;
     if is_back {
@@ -55,15 +72,7 @@ pub(in crate::cli) async fn readmit(args: &ReadmitArgs, console: &mut Console<'_
     match (is_back, roster.key_of(&name)) {
         (true, _) => writeln!(console.out, "{name} is a member again, with the machine that it had.")?,
         (false, Some(_)) => writeln!(console.out, "{name} is a member already.")?,
-        (false, None) => {
-            let advice = match roster.member(&name) {
-                Some(_) => format!("run `sorcha-peer invite {name}`"),
-                None => format!(
-                    "check the name with `sorcha-peer members`; if it is right, run `sorcha-peer invite {name}`"
-                ),
-            };
-            return Err(Failure::Usage(format!("no machine is known as {name}: {advice}")));
-        }
+        (false, None) => return Err(no_machine(&roster, &name)),
     }
     if roster.issuers().any(|it| it.peer == name) && roster.active_issuers().all(|it| it.peer != name) {
         writeln!(console.err, "It issues no certificates until you run `sorcha-peer promote` on {name}.")?;
@@ -75,6 +84,16 @@ pub(in crate::cli) async fn readmit(args: &ReadmitArgs, console: &mut Console<'_
         await_roster_of(&membership, &name, args.wait, console).await?;
     }
     report_doubtful_removals(&membership.files.roster()?, console)
+}
+
+fn no_machine(roster: &Roster, name: &str) -> Failure {
+    let advice = match roster.member(name) {
+        Some(_) => format!("run `sorcha-peer invite {name}`"),
+        None => format!(
+            "check the name with `sorcha-peer members`; if it is right, run `sorcha-peer invite {name}`"
+        ),
+    };
+    Failure::Usage(format!("no machine is known as {name}: {advice}"))
 }
 
 async fn report_lost_roles(

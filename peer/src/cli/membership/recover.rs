@@ -16,6 +16,7 @@ use sorcha_text::parse_fingerprint;
 
 use super::create::{NewPeer, NewPeerArgs};
 use super::issuers::{CodeArgs, check_clock};
+use super::living_network::{confirm_recovery, find_signs_of_life};
 use super::lost_network::LostNetwork;
 use super::replacement::NewIdentity;
 
@@ -42,6 +43,9 @@ pub(in crate::cli) struct RecoverArgs {
     /// Confirm the members, and set up this machine. Without this option, the command only lists the members
     #[arg(long)]
     yes: bool,
+    /// Check the backup and the recovery code, show the effect, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     peer: NewPeerArgs,
 }
@@ -80,8 +84,17 @@ pub(in crate::cli) async fn recover(
     for warning in plan.list_warnings() {
         writeln!(console.err, "Warning: {}", escape::text(&warning))?;
     }
-    plan.check_confirmed(args.yes)?;
+    let signs_of_life = find_signs_of_life(&plan.lost, &args.peer.advertise).await;
+    if let Err(refusal) = plan.check_confirmed(args.yes || args.dry_run) {
+        for sign in &signs_of_life {
+            console.warn(sign);
+        }
+        return Err(refusal);
+    }
     check_clock(&plan.lost.roster, Timestamp::now())?;
+    if confirm_recovery(&plan.lost, &name, signs_of_life, args.dry_run, console).await?.is_dry_run() {
+        return Ok(None);
+    }
 
     let new = NewIdentity { uri: &uri, network_key: Some(plan.lost.roster.network_key()) };
     let peer = NewPeer::prepare_first(&args.peer, new, console)?;

@@ -1,15 +1,16 @@
 //! The command `remove`, which takes a member out of a network without an operator. It first makes the change in a copy of the roster, and
-//! says on standard error what that ends. It asks for no confirmation, because scripts call it; `--dry-run` stops after that report.
+//! says on standard error what that ends. `--dry-run` stops after that report.
 
 use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
-use sorcha_cli::{Console, Failure, escape};
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
+use sorcha_cli::{Console, Failure, escape, text};
 use sorcha_config::Config;
 use sorcha_peer_core::presence::name_of;
 use sorcha_peer_node::members::MembersError;
-use sorcha_proto::v1::RegisterInfo;
+use sorcha_proto::v1::{ListMembersRequest, RegisterInfo};
 use sorcha_roster::{FormerMachine, IssueError, Roster};
 
 use super::audit::{find_transactions, parse_since};
@@ -35,9 +36,8 @@ pub(in crate::cli) struct RemoveArgs {
     /// also admitted it
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Show the effects of the removal, without changing anything
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
     #[command(flatten)]
     code: CodeArgs,
     #[command(flatten)]
@@ -74,14 +74,21 @@ pub(in crate::cli) async fn remove(args: &RemoveArgs, console: &mut Console<'_>)
     if !apply(&mut planned).map_err(MembersError::from)? {
         return Err(no_member(&roster, &name, is_invited));
     }
-    let timeout = if args.dry_run { DRY_RUN_TIMEOUT } else { REPORT_TIMEOUT };
+    let timeout = if args.confirm.dry_run { DRY_RUN_TIMEOUT } else { REPORT_TIMEOUT };
     let plan = RemovalPlan { name: &name, before: &roster, after: &planned, since, slow_clock };
-    let report = escape::lines(&plan.describe(config, timeout).await.join("\n"));
-    if args.dry_run {
-        return Ok(writeln!(console.out, "{report}\nNothing was changed.")?);
+    let (lines, doubts) =
+        Box::pin(async { tokio::join!(plan.describe(config, timeout), plan.find_doubts(config)) }).await;
+    let report = escape::lines(&lines.join("\n"));
+    if args.confirm.dry_run {
+        writeln!(console.out, "{report}")?;
+    } else {
+        // A reader that has closed the output must not prevent the removal.
+        let _ = writeln!(console.err, "{report}");
     }
-    // A reader that has closed the output must not prevent the removal.
-    let _ = writeln!(console.err, "{report}");
+    let effect = Effect::new(format!("remove {name} from the network")).with_doubts(doubts);
+    if args.confirm.confirm(console, &effect)?.is_dry_run() {
+        return Ok(());
+    }
     let (after, _) = files.change_roster(|roster| Ok(apply(roster)?))?;
     admin_log::record(&config.state_directory, "member.removed", format!("removed {name}"), console);
     writeln!(console.out, "{name} was removed: other peers refuse it as soon as they learn of it.")?;
@@ -140,6 +147,30 @@ impl RemovalPlan<'_> {
             lines.extend(self.describe_transactions(config, since, timeout).await);
         }
         lines
+    }
+
+    /// What the user may not expect to lose. With `--since` the machine is stolen, and nothing must hold up its removal.
+    async fn find_doubts(&self, config: &Config) -> Vec<String> {
+        let Self { name, before, after, since, .. } = *self;
+        if since.is_some() {
+            return Vec::new();
+        }
+        let others = before.members().filter(|member| member.name != name && member.key.is_some());
+        let mut doubts: Vec<String> = others
+            .filter(|member| after.key_of(&member.name) != member.key.as_ref())
+            .map(|member| format!("the machine {} loses access too", member.name))
+            .collect();
+        let listed = running_peer::ask_within(config, REPORT_TIMEOUT, async |client| {
+            client.answer(client.node().list_members(ListMembersRequest {})).await
+        });
+        let members = listed.await.map(|listed| listed.members).unwrap_or_default();
+        if let Some(member) = members.iter().find(|member| member.name == name && member.outbox > 0) {
+            let unsent = text::count(member.outbox, "transaction");
+            doubts.push(format!(
+                "{name} has {unsent} that no other peer has confirmed: run `sorcha-peer drain` there first"
+            ));
+        }
+        doubts
     }
 
     fn describe_members(&self) -> Vec<String> {
