@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::escape;
 use sorcha_cli::text::{self, long_duration};
 use sorcha_cli::{Cell, Console, Failure, Format};
 use sorcha_proto::v1::{BanEntry, BanRequest, Bans, ListBansRequest, PeerInfo, UnbanRequest};
 use sorcha_text::peer_name;
 
-use crate::client::Ask;
+use crate::client::{Ask, Client};
 use crate::{links, print_list};
 
 /// Known peers that an error message lists.
@@ -29,6 +30,8 @@ pub struct BanArgs {
     /// Duration of the ban, such as 1h [default: until you lift the ban]
     #[arg(long = "for", value_name = "TIME", value_parser = long_duration)]
     pub length: Option<Duration>,
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 }
 
 /// `bans`.
@@ -44,14 +47,38 @@ pub async fn of(ask: &impl Ask) -> Result<Bans, Failure> {
 
 /// `ban`.
 pub async fn ban(ask: &impl Ask, args: &BanArgs, console: &mut Console<'_>) -> Result<(), Failure> {
-    show(ask, console, &keep_out(ask, args).await?)
+    let client = ask.connect().await?;
+    let request = resolve_ban(&client, args).await?;
+    if args.confirm.confirm(console, &describe_ban(&request.who, "this peer", args.length))?.is_dry_run() {
+        return Ok(());
+    }
+    show(ask, console, &client.answer(client.node().ban(request)).await?)
+}
+
+/// The effect of a ban. `enforcers` names the peers that enforce it.
+pub fn describe_ban(who: &str, enforcers: &str, length: Option<Duration>) -> Effect {
+    let end = length.map_or_else(
+        || "until you lift the ban".to_owned(),
+        |length| format!("for {}", text::span(length.as_millis() as u64)),
+    );
+    Effect::new(format!("disconnect {who} from {enforcers} {end}"))
+}
+
+/// The effect of lifting a ban. `enforcers` names the peers that have enforced it.
+pub fn describe_unban(who: &str, enforcers: &str) -> Effect {
+    Effect::new(format!("let {who} connect to {enforcers} and receive transactions"))
 }
 
 /// Bans a peer or network at one peer, and returns all bans of that peer.
 pub async fn keep_out(ask: &impl Ask, args: &BanArgs) -> Result<Bans, Failure> {
     let client = ask.connect().await?;
+    let request = resolve_ban(&client, args).await?;
+    client.answer(client.node().ban(request)).await
+}
+
+async fn resolve_ban(client: &Client, args: &BanArgs) -> Result<BanRequest, Failure> {
     let duration_ms = args.length.map_or(0, |length| length.as_millis() as u64);
-    let known = links::known(&client).await?;
+    let known = links::known(client).await?;
     let (who, is_known) = links::find_peer(&known, &args.who)?;
     // A ban of a misspelt name would have no effect.
     if !is_known && !is_network(&who) && !is_identity(&who) {
@@ -68,13 +95,23 @@ pub async fn keep_out(ask: &impl Ask, args: &BanArgs) -> Result<Bans, Failure> {
             "no peer '{who}' is known here; known: {names}{more}. To ban a peer that has never connected, give its full SPIFFE URI"
         )));
     }
-    let request = BanRequest { who, reason: args.reason.clone(), duration_ms };
-    client.answer(client.node().ban(request)).await
+    Ok(BanRequest { who, reason: args.reason.clone(), duration_ms })
 }
 
 /// `unban`.
-pub async fn unban(ask: &impl Ask, who: &str, console: &mut Console<'_>) -> Result<(), Failure> {
-    let (name, left) = let_in(ask, who).await?;
+pub async fn unban(
+    ask: &impl Ask,
+    who: &str,
+    confirm: ConfirmArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = ask.connect().await?;
+    let who = resolve_unban(&client, who).await?;
+    let name = peer_name(&who, &client.own_uri().await?).to_owned();
+    if confirm.confirm(console, &describe_unban(&name, "this peer"))?.is_dry_run() {
+        return Ok(());
+    }
+    let left = client.answer(client.node().unban(UnbanRequest { who })).await?;
     if ask.output() == Format::Table {
         writeln!(console.out, "{} is no longer banned", escape::text(&name))?;
         if left.bans.is_empty() {
@@ -84,11 +121,15 @@ pub async fn unban(ask: &impl Ask, who: &str, console: &mut Console<'_>) -> Resu
     show(ask, console, &left)
 }
 
-/// Lifts a ban at one peer. Returns the name of its target, and the remaining bans.
-pub async fn let_in(ask: &impl Ask, who: &str) -> Result<(String, Bans), Failure> {
+/// Lifts a ban at one peer. Returns the remaining bans.
+pub async fn let_in(ask: &impl Ask, who: &str) -> Result<Bans, Failure> {
     let client = ask.connect().await?;
-    let own = client.own_uri().await?;
-    let (mut who, is_known) = links::resolve_peer(&client, who).await?;
+    let who = resolve_unban(&client, who).await?;
+    client.answer(client.node().unban(UnbanRequest { who })).await
+}
+
+async fn resolve_unban(client: &Client, who: &str) -> Result<String, Failure> {
+    let (mut who, is_known) = links::resolve_peer(client, who).await?;
     if !is_known {
         // A banned peer may be known by its ban only.
         let bans = client.answer(client.node().list_bans(ListBansRequest {})).await?.bans;
@@ -102,8 +143,7 @@ pub async fn let_in(ask: &impl Ask, who: &str) -> Result<(String, Bans), Failure
         let banned = uris.into_iter().map(peer);
         (who, _) = links::find_peer(&banned.collect::<Vec<_>>(), &who)?;
     }
-    let left = client.answer(client.node().unban(UnbanRequest { who: who.clone() })).await?;
-    Ok((peer_name(&who, &own).to_owned(), left))
+    Ok(who)
 }
 
 /// Whether `who` is the SPIFFE URI or id of the peer that `ask` connects to. `false` if that peer does not answer; the next request then

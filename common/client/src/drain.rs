@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use sorcha_cli::text::duration;
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
+use sorcha_cli::text::{count, duration};
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_cli::{escape, progress};
 use sorcha_proto::v1::{DrainRequest, ResumeRequest};
@@ -23,6 +24,8 @@ pub struct DrainArgs {
     /// Leave even if this peer is the only owner of a private register. A register without an owner cannot be changed
     #[arg(long, requires = "leave")]
     pub force: bool,
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 }
 
 /// Longest wait of one request. A longer drain takes several, so that a hanging peer is noticed.
@@ -31,6 +34,18 @@ const REQUEST_WAIT_MS_MAX: u128 = 2_000;
 /// `drain`.
 pub async fn drain(ask: &impl Ask, args: &DrainArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let client = ask.connect().await?;
+    let effect = client.status().await.map(|status| {
+        let ending = match (args.leave, args.force) {
+            (false, _) => "",
+            (true, false) => ", and then make the other peers forget it",
+            (true, true) => ", and then make the other peers forget it, even if a private register is left without an owner",
+        };
+        let unsent = count(status.outbox, "unconfirmed transaction");
+        Effect::new(format!("make {} refuse submissions and hand over its store with {unsent}{ending}", status.name))
+    });
+    if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
+        return Ok(());
+    }
     let until = Instant::now() + args.wait;
     let asking = async {
         loop {

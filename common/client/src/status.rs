@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
 use sorcha_proto::v1::status::State;
@@ -323,8 +324,19 @@ fn disk(console: &Console<'_>, status: &Status) -> String {
 }
 
 /// `store accept-loss`.
-pub async fn accept_loss(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
+pub async fn accept_loss(
+    ask: &impl Ask,
+    confirm: ConfirmArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     let client = ask.connect().await?;
+    let effect = client.status().await.map(|status| {
+        let unknown = if status.damage_uncounted { ", and a loss of unknown size" } else { "" };
+        Effect::new(format!("stop reporting {} as missing{unknown}", transactions(status.damaged_missing)))
+    });
+    if confirm.confirm_if_known(console, effect)?.is_dry_run() {
+        return Ok(());
+    }
     let accepted = client.answer(client.node().accept_loss(AcceptLossRequest {})).await?;
     if ask.output() != Format::Table {
         return console.value(ask.output(), &accepted);
@@ -339,7 +351,7 @@ pub async fn accept_loss(ask: &impl Ask, console: &mut Console<'_>) -> Result<()
 }
 
 fn transactions(count: u64) -> String {
-    if count == 1 { "1 transaction".to_owned() } else { format!("{count} transactions") }
+    text::count(count, "transaction")
 }
 
 /// The publication time of the oldest transaction, if retention has removed older ones.

@@ -25,14 +25,12 @@ const LABEL: &str = "sorcha.org/join";
 /// How long used and expired Secrets are kept, to explain why a token is refused. Creating a token deletes older ones.
 const KEPT: SignedDuration = SignedDuration::from_hours(24);
 
-/// Creates a token with which a peer of this name can join the network once.
-pub async fn create(
+/// Makes a token with which a peer of this name can join the network once. It is not valid until [`store`] has stored it.
+pub async fn draft(
     client: &Client,
     place: &NetworkRef,
     peer: &str,
-    validity: Duration,
-    now: Timestamp,
-) -> Result<JoinToken, Failure> {
+) -> Result<(Validated, JoinToken), Failure> {
     let objects = Objects::new(client.clone());
     let network = network(&objects, place).await?.ok_or_else(|| {
         Failure::Usage(format!("there is no network {place}: `kubectl get spn --all-namespaces` lists them"))
@@ -46,10 +44,22 @@ pub async fn create(
         Failure::Refused(format!("the network {place} {message}"))
     })?;
     let token = new_join_token(&network, peer, place, root.der())?;
-    let secret = secret(&network, &token, expiry(validity, now));
-    objects.create(Kind::Secret, &place.namespace, &secret).await?;
-    delete_old(&objects, place, now).await;
-    Ok(token)
+    Ok((network, token))
+}
+
+/// Makes a token of [`draft`] valid.
+pub async fn store(
+    client: &Client,
+    network: &Validated,
+    token: &JoinToken,
+    validity: Duration,
+    now: Timestamp,
+) -> Result<(), Failure> {
+    let objects = Objects::new(client.clone());
+    let secret = secret(network, token, expiry(validity, now));
+    objects.create(Kind::Secret, &token.place.namespace, &secret).await?;
+    delete_old(&objects, &token.place, now).await;
+    Ok(())
 }
 
 impl From<ApiError> for Failure {

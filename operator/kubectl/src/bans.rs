@@ -10,10 +10,11 @@ use clap::Args;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::text::long_duration;
 use sorcha_cli::{Console, Failure, escape, text};
 use sorcha_client::Ask as _;
-use sorcha_client::bans::{is_meant, is_network};
+use sorcha_client::bans::{describe_ban, describe_unban, is_meant, is_network};
 use sorcha_proto::v1::{BanRequest, UnbanRequest};
 
 use super::cluster::{Cluster, Network};
@@ -33,6 +34,8 @@ pub(super) struct BanArgs {
     /// Print the lines to add to the manifest, without changing anything. Use this if you keep the manifest in Git
     #[arg(long, conflicts_with = "duration")]
     print: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 /// `unban`.
@@ -40,6 +43,8 @@ pub(super) struct BanArgs {
 pub(super) struct UnbanArgs {
     /// Peer, IP address or CIDR range, in the same format as for `ban`
     who: String,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 /// Converts the argument to its form in `spec.bans`: an abbreviated peer name is completed; addresses, ranges and URIs stay as they are.
@@ -53,11 +58,22 @@ async fn resolve_target(cluster: &Cluster, network: &str, who: &str) -> Result<S
 pub(super) async fn ban(cluster: &Cluster, args: &BanArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let network = cluster.network().await?;
     let who = resolve_target(cluster, &network.name_any(), &args.who).await?;
-    if let Some(duration) = args.duration {
-        return ban_temporarily(cluster, args, &who, duration, console).await;
-    }
     if args.print {
         return console.print(&format!("spec:\n  bans:\n  - {}\n", json!(who)));
+    }
+    let enforcers = format!("all peers of {}", network.name_any());
+    let effect = if args.duration.is_some() || is_network(&who) {
+        describe_ban(&who, &enforcers, args.duration)
+    } else {
+        Effect::new(format!(
+            "disconnect {who} from {enforcers} until you lift the ban, and end its roles in the private registers that they own"
+        ))
+    };
+    if args.confirm.confirm(console, &effect)?.is_dry_run() {
+        return Ok(());
+    }
+    if let Some(duration) = args.duration {
+        return ban_temporarily(cluster, args, &who, duration, console).await;
     }
     let mut own = own_bans(&network);
     own.insert(who.clone());
@@ -79,6 +95,9 @@ pub(super) async fn unban(
     let network = cluster.network().await?;
     let name = network.name_any();
     let who = resolve_target(cluster, &name, &args.who).await?;
+    if args.confirm.confirm(console, &describe_unban(&who, &format!("all peers of {name}")))?.is_dry_run() {
+        return Ok(());
+    }
     let mut own = own_bans(&network);
     let was_ours = own.remove(&who);
     let left = if was_ours { apply(cluster, &network, &own).await? } else { bans_of(&network) };

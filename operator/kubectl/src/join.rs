@@ -7,9 +7,10 @@ use clap::Args;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde_json::json;
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, Format, progress};
 use sorcha_operator_kube::join_token;
-use sorcha_operator_services::enrolment::{enrol_hint, expiry, parse_validity};
+use sorcha_operator_services::enrolment::{describe_token, enrol_hint, expiry, parse_validity};
 use sorcha_pki::enrolment::NetworkRef;
 
 use super::cluster::Cluster;
@@ -22,6 +23,8 @@ pub(super) struct JoinArgs {
     /// Time until the token expires, such as 15m. The maximum is 7 days
     #[arg(long, value_name = "TIME", value_parser = parse_validity, default_value = "1h")]
     valid_for: Duration,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 pub(super) async fn token(
@@ -33,8 +36,13 @@ pub(super) async fn token(
     let place = NetworkRef::new(&cluster.namespace, &network).map_err(Failure::usage)?;
     let now = Timestamp::now();
     let until = expiry(args.valid_for, now);
-    let making = join_token::create(&cluster.client, &place, &args.name, args.valid_for, now);
-    let token = progress::shown("waiting for the API server", making).await?;
+    let drafting = join_token::draft(&cluster.client, &place, &args.name);
+    let (network, token) = progress::shown("waiting for the API server", drafting).await?;
+    if args.confirm.confirm(console, &describe_token(&token, until))?.is_dry_run() {
+        return Ok(());
+    }
+    let storing = join_token::store(&cluster.client, &network, &token, args.valid_for, now);
+    progress::shown("waiting for the API server", storing).await?;
     let (text, uri) = (token.to_text(), token.uri.as_str());
     if cluster.global.output != Format::Table {
         let value = json!({ "token": text, "uri": uri, "expires": format!("{until:.0}") });

@@ -47,7 +47,7 @@ impl LocalIdentitySource {
         *self.network.lock() = Some(network);
     }
 
-    /// Writes the address of the enrolment server, for [`create_token`].
+    /// Writes the address of the enrolment server, for [`draft_token`].
     pub(crate) fn write_address(&self, network: &str, server: &str) -> std::io::Result<()> {
         let place = NetworkRef::new(NAMESPACE, network).map_err(std::io::Error::other)?;
         let source = EnrolmentSource { servers: vec![server.to_owned()], place };
@@ -100,14 +100,30 @@ impl IdentitySource for LocalIdentitySource {
     }
 }
 
-/// Creates a token with which a peer of this name can join once. Also returns the address of the enrolment server.
-pub(crate) fn create_token(
-    root: &Path,
-    network: &Validated,
-    peer: &str,
-    validity: Duration,
-    now: Timestamp,
-) -> Result<(JoinToken, String), Failure> {
+/// A join token that is not valid until it is stored.
+pub struct TokenDraft {
+    pub token: JoinToken,
+    /// The address of the enrolment server.
+    pub server: String,
+    folder: PathBuf,
+}
+
+impl TokenDraft {
+    /// Makes the token valid.
+    pub fn store(&self, validity: Duration, now: Timestamp) -> Result<(), Failure> {
+        let Self { token, folder, .. } = self;
+        let failed = |error: &dyn std::fmt::Display| {
+            Failure::Usage(format!("the token cannot be stored in {}: {error}", folder.display()))
+        };
+        let text = token_record(token, expiry(validity, now)).join("\n") + "\n";
+        std::fs::create_dir_all(folder).map_err(|error| failed(&error))?;
+        delete_old(folder);
+        write(&folder.join(&token.id), text.as_bytes(), 0o600).map_err(|error| failed(&error))
+    }
+}
+
+/// Makes a token with which a peer of this name can join once.
+pub(crate) fn draft_token(root: &Path, network: &Validated, peer: &str) -> Result<TokenDraft, Failure> {
     let failed = |error: &dyn std::fmt::Display| {
         let name = &network.name;
         Failure::Usage(format!("the network {name} does not run from {}: {error}", root.display()))
@@ -116,12 +132,7 @@ pub(crate) fn create_token(
     let source: EnrolmentSource = String::from_utf8_lossy(&source).parse().map_err(|error| failed(&error))?;
     let authority = read_authority(&root.join("ca")).map_err(|error| failed(&error))?;
     let token = new_join_token(network, peer, &source.place, authority.certificate())?;
-    let text = token_record(&token, expiry(validity, now)).join("\n") + "\n";
-    let folder = root.join(TOKENS);
-    std::fs::create_dir_all(&folder).map_err(|error| failed(&error))?;
-    delete_old(&folder);
-    write(&folder.join(&token.id), text.as_bytes(), 0o600).map_err(|error| failed(&error))?;
-    Ok((token, source.servers.concat()))
+    Ok(TokenDraft { token, server: source.servers.concat(), folder: root.join(TOKENS) })
 }
 
 /// Deletes the files of tokens that have expired.
@@ -154,7 +165,10 @@ mod tests {
         let network =
             sorcha_operator_plan::validate(&sorcha_crds::load(sorcha_crds::QUICKSTART).unwrap()).unwrap();
         let (now, hour) = (Timestamp::now(), Duration::from_secs(3600));
-        let made = |peer: &str| create_token(root, &network, peer, hour, now);
+        let made = |peer: &str| {
+            let draft = draft_token(root, &network, peer)?;
+            draft.store(hour, now).map(|()| (draft.token, draft.server))
+        };
         assert!(made("laptop").unwrap_err().to_string().contains("does not run from"));
         let domain = &network.spec.tls.trust_domain;
         let authority = sorcha_pki::Authority::generate(domain, now, SignedDuration::from_hours(9)).unwrap();

@@ -37,32 +37,27 @@ mod supervise;
 mod watch;
 
 use std::path::Path;
-use std::time::Duration;
 
-use jiff::Timestamp;
 use sorcha_cli::Failure;
 use sorcha_operator_services::manifest::check_namespace;
-use sorcha_pki::enrolment::JoinToken;
 
+pub use enrolment::TokenDraft;
 pub use options::Options;
 pub use supervise::run;
 
 /// The namespace of every network on a machine.
 const NAMESPACE: &str = "local";
 
-/// Creates a join token for a network that runs on this machine from this manifest. Also returns the address of its enrolment
-/// server. `namespace` must not contradict the manifest.
+/// Makes a join token for a network that runs on this machine from this manifest. `namespace` must not contradict the manifest.
 pub fn join_token(
     manifest: &Path,
     namespace: Option<&str>,
     state_directory: Option<&Path>,
     peer: &str,
-    validity: Duration,
-    now: Timestamp,
-) -> Result<(JoinToken, String), Failure> {
+) -> Result<TokenDraft, Failure> {
     let text = sorcha_text::read_text_input(manifest).map_err(Failure::usage)?;
     let network = load::LocalManifest::parse(&text).map_err(Failure::Usage)?;
     check_namespace(namespace, network.network.namespace.as_deref()).map_err(Failure::Usage)?;
     let base = state::find_base(state_directory)?;
-    enrolment::create_token(&base.join(network.name()), &network.network, peer, validity, now)
+    enrolment::draft_token(&base.join(network.name()), &network.network, peer)
 }

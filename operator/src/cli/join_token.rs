@@ -7,8 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use jiff::Timestamp;
 use serde_json::json;
-use sorcha_cli::Failure;
-use sorcha_operator_services::enrolment::{enrol_hint, expiry, parse_validity};
+use sorcha_cli::confirm::ConfirmArgs;
+use sorcha_cli::{Console, Failure, terminal};
+use sorcha_operator_services::enrolment::{describe_token, enrol_hint, expiry, parse_validity};
 use sorcha_pki::enrolment::JoinToken;
 
 /// Create a single-use token that lets a peer outside the cluster join a network.
@@ -45,6 +46,9 @@ pub(super) struct JoinTokenArgs {
     #[arg(short, long, value_name = "FORM", default_value = "table")]
     output: Form,
 
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+
     #[cfg(feature = "cluster")]
     #[command(flatten)]
     cluster: super::cluster::ClusterArgs,
@@ -69,19 +73,26 @@ To withdraw all unused tokens of a network: kubectl delete secrets -n NS -l sorc
 pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
     let now = Timestamp::now();
     let until = expiry(args.valid_for, now);
-    let print_token =
-        |token, server: Option<&str>| print(&token, until, server, args.output).map_err(Failure::failed);
     if let Some(file) = &args.file {
         let (namespace, state) = (args.namespace.as_deref(), args.state_dir.as_deref());
-        let (token, server) =
-            sorcha_operator_local::join_token(file, namespace, state, &args.peer, args.valid_for, now)?;
-        return print_token(token, Some(&server));
+        let draft = sorcha_operator_local::join_token(file, namespace, state, &args.peer)?;
+        if is_dry_run(args, &draft.token, until)? {
+            return Ok(());
+        }
+        draft.store(args.valid_for, now)?;
+        return print(&draft.token, until, Some(&draft.server), args.output).map_err(Failure::failed);
     }
-    print_token(create_in_cluster(args, args.network.as_deref().unwrap_or_default(), now)?, None)
+    create_in_cluster(args, args.network.as_deref().unwrap_or_default(), now)
+}
+
+fn is_dry_run(args: &JoinTokenArgs, token: &JoinToken, until: Timestamp) -> Result<bool, Failure> {
+    let (mut out, mut err) = (terminal::stdout(), terminal::stderr());
+    let console = &mut Console::standard("sorcha-operator", &mut out, &mut err);
+    Ok(args.confirm.confirm(console, &describe_token(token, until))?.is_dry_run())
 }
 
 #[cfg(feature = "cluster")]
-fn create_in_cluster(args: &JoinTokenArgs, network: &str, now: Timestamp) -> Result<JoinToken, Failure> {
+fn create_in_cluster(args: &JoinTokenArgs, network: &str, now: Timestamp) -> Result<(), Failure> {
     use sorcha_operator_kube::join_token;
     use sorcha_pki::enrolment::NetworkRef;
 
@@ -89,12 +100,18 @@ fn create_in_cluster(args: &JoinTokenArgs, network: &str, now: Timestamp) -> Res
         let (client, default_namespace) = args.cluster.connect().await?;
         let namespace = args.namespace.clone().unwrap_or(default_namespace);
         let network = NetworkRef::new(&namespace, network).map_err(Failure::usage)?;
-        join_token::create(&client, &network, &args.peer, args.valid_for, now).await
+        let (network, token) = join_token::draft(&client, &network, &args.peer).await?;
+        let until = expiry(args.valid_for, now);
+        if is_dry_run(args, &token, until)? {
+            return Ok(());
+        }
+        join_token::store(&client, &network, &token, args.valid_for, now).await?;
+        print(&token, until, None, args.output).map_err(Failure::failed)
     })
 }
 
 #[cfg(not(feature = "cluster"))]
-fn create_in_cluster(_: &JoinTokenArgs, network: &str, _: Timestamp) -> Result<JoinToken, Failure> {
+fn create_in_cluster(_: &JoinTokenArgs, network: &str, _: Timestamp) -> Result<(), Failure> {
     Err(Failure::Usage(format!(
         "this build has no Kubernetes client, so it cannot reach the network {network} in a cluster: name the manifest of a local \
          network with --file, or use `kubectl sorcha join-token`"
@@ -106,7 +123,7 @@ fn print(token: &JoinToken, until: Timestamp, server: Option<&str>, form: Form) 
     match form {
         Form::Table => {
             writeln!(out, "{text}")?;
-            writeln!(sorcha_cli::terminal::stderr(), "{}", enrol_hint(token, until, server))
+            writeln!(terminal::stderr(), "{}", enrol_hint(token, until, server))
         }
         Form::Json => {
             let expires = format!("{until:.0}");

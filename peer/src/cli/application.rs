@@ -78,6 +78,8 @@ pub(super) struct TokenArgs {
     /// Directory for the application's tokens [default: DIR-secrets]
     #[arg(long, value_name = "DIR")]
     secrets: Option<PathBuf>,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 fn parse_serving_peer(text: &str) -> Result<(String, String), String> {
@@ -207,6 +209,10 @@ fn add_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure>
     }
     hashes.push(hash_token(&token));
     let list = set_token_hashes(&list, name, &hashes).map_err(invalid)?;
+    let effect = Effect::new(format!("create a second token with all permissions of application '{name}'"));
+    if args.confirm.confirm(console, &effect)?.is_dry_run() {
+        return Ok(());
+    }
 
     let next_file = secrets.join(format!("{name}.token.next"));
     files::make_directory(&secrets).map_err(Failure::failed)?;
@@ -241,6 +247,10 @@ fn retire_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failu
         read_text_file(&next_file).ok().map(|token| hash_token(&token)).filter(|hash| hashes.contains(hash));
     let kept = next.as_ref().unwrap_or(last);
     let list = set_token_hashes(&list, name, std::slice::from_ref(kept)).map_err(invalid)?;
+    let effect = Effect::new(format!("delete the old token of application '{name}'"));
+    if args.confirm.confirm(console, &effect)?.is_dry_run() {
+        return Ok(());
+    }
 
     files::write(&list_path, list.as_bytes(), SECRET_MODE).map_err(Failure::failed)?;
     if next.is_some() {
@@ -392,7 +402,12 @@ mod tests {
         let read = |path: PathBuf| std::fs::read_to_string(path).expect("written");
         let hash_of = |file: &str| hash_token(&read(secrets.join(file)));
         let listed = || read_token_hashes(&read(directory.join(APPLICATIONS_FILE)), "app").expect("listed").1;
-        let args = TokenArgs { directory: directory.clone(), application: "app".to_owned(), secrets: None };
+        let args = TokenArgs {
+            directory: directory.clone(),
+            application: "app".to_owned(),
+            secrets: None,
+            confirm: ConfirmArgs::default(),
+        };
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let mut console = Console::plain("sorcha-peer", &mut out, &mut err);
 

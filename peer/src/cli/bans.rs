@@ -3,12 +3,16 @@
 
 use clap::Args;
 use serde::Serialize;
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::text::is_end_of;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone};
 use sorcha_client::bans::{self, BanArgs};
 use sorcha_proto::v1::Bans;
 
 use super::options::GlobalOptions;
+
+/// The peers that `--all` calls, for a sentence.
+const ALL_PEERS: &str = "all peers of the local network";
 
 /// `ban`.
 #[derive(Debug, Clone, Args)]
@@ -28,6 +32,8 @@ pub(super) struct LocalUnbanArgs {
     /// Lift the ban on every peer of a local-mode network
     #[arg(long)]
     pub(super) all: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 /// Whether one of several peers has changed its bans.
@@ -71,6 +77,10 @@ pub(super) async fn ban(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     if args.all {
+        let effect = bans::describe_ban(&args.ban.who, ALL_PEERS, args.ban.length);
+        if args.ban.confirm.confirm(console, &effect)?.is_dry_run() {
+            return Ok(());
+        }
         return change_all(options, &args.ban.who, "banned", console, async |options| {
             bans::keep_out(&options, &args.ban).await.map(drop)
         })
@@ -87,12 +97,15 @@ pub(super) async fn unban(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     if args.all {
+        if args.confirm.confirm(console, &bans::describe_unban(&args.who, ALL_PEERS))?.is_dry_run() {
+            return Ok(());
+        }
         return change_all(options, &args.who, "unbanned", console, async |options| {
             bans::let_in(&options, &args.who).await.map(drop)
         })
         .await;
     }
-    bans::unban(options, &args.who, console).await
+    bans::unban(options, &args.who, args.confirm, console).await
 }
 
 /// Calls all peers except the banned one.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use sorcha_backup::BackupCommand;
 use sorcha_cli::completions::Shell;
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::help::GroupedHelp as _;
 use sorcha_client::cursors::CursorsVerb;
 use sorcha_client::drain::DrainArgs;
@@ -203,9 +204,14 @@ pub(super) enum StoreCommand {
     Stats(StoreArgs),
     /// Repair the store of a stopped peer. The repair keeps all intact records, rebuilds the indices and frees unused space. If
     /// transactions were lost, it lists them and exits with code 1
-    Repair(StoreArgs),
+    Repair {
+        #[command(flatten)]
+        store: StoreArgs,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
     /// Accept that transactions lost to disk damage cannot be recovered. The running peer then stops reporting them as missing
-    AcceptLoss,
+    AcceptLoss(ConfirmArgs),
     /// Convert a store.redb file to the current storage format. A peer also does this automatically when it starts
     Import {
         #[command(flatten)]
@@ -214,6 +220,8 @@ pub(super) enum StoreCommand {
         /// the old and the new store
         #[arg(long, value_name = "FOLDER")]
         via: Option<PathBuf>,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
 }
 
@@ -247,9 +255,10 @@ impl Command {
             Self::Store(
                 StoreCommand::Check(store)
                 | StoreCommand::Stats(store)
-                | StoreCommand::Repair(store)
+                | StoreCommand::Repair { store, .. }
                 | StoreCommand::Import { store, .. },
             ) => Target::of_path(&store.directory, STATE_DEFAULT),
+            Self::Preflight(args) if args.reads_local_peer(options) => Target::LocalPeerFiles,
             Self::Preflight(args) => Target::of_path(&args.file, FILE_DEFAULT),
             Self::Config(ConfigCommand::Check { file, config }) => {
                 Target::of_path(config.as_ref().unwrap_or(file), FILE_DEFAULT)
@@ -294,7 +303,7 @@ impl Command {
                 BackupCommand::Write(_) | BackupCommand::Restore { .. } | BackupCommand::AcceptExpired,
             )
             | Self::Config(ConfigCommand::Show { file: None, config: None })
-            | Self::Store(StoreCommand::AcceptLoss) => Target::SelectedPeer,
+            | Self::Store(StoreCommand::AcceptLoss(_)) => Target::SelectedPeer,
             Self::Init(_)
             | Self::Join(_)
             | Self::Recover(_)

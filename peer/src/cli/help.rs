@@ -60,7 +60,8 @@ pub(super) const HELP: Help = Help {
         ),
         ("Print the last 20 transactions, and wait for more", "tail -n 20 -f"),
         ("Print the last hour, and exit", "tail --from 1h --no-follow"),
-        ("Continue where the last run has stopped", "tail --cursor billing"),
+        ("Continue where the last run has stopped", "tail --cursor my-report"),
+        ("See what waits for an application, without taking it", "tail --cursor billing --peek"),
         ("Save a body; the beginning of the id is enough", "get 3fa81c07 order.json"),
         ("See how a transaction has arrived", "trace 3fa81c07"),
         ("Wait until two other peers have a transaction", "holders 3fa81c07 --wanted 2"),
@@ -127,7 +128,7 @@ nothing and exit with code 2.
   invite, remove, readmit, promote, connect, audit
       Act on the peer of --config. For another peer, run them on its machine.
   store check|stats|repair|import, preflight, config check, cert show
-      Act on this machine's peer, unless you give a path. `cert show` also obeys --peer.
+      Act on this machine's peer, unless you give a path. `preflight` and `cert show` also obey --peer.
   dashboard, bundle
       Act on the peer of --peer, or on the admin port 127.0.0.1:7452. For another peer, give --admin.
   ban, unban, bans, trace and bundle with --all

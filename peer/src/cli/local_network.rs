@@ -52,6 +52,9 @@ pub(super) struct LocalPeer {
     /// Address of the admin port.
     #[serde(default)]
     pub(super) admin: String,
+    /// Where its configuration is.
+    #[serde(default)]
+    pub(super) directory: PathBuf,
 }
 
 /// The peer with this name. `endpoints`: where to look instead of the default directories.

@@ -108,7 +108,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Nat(args) => block_on(nat::nat(&args, format, console)),
         Command::Dashboard(args) => block_on(dashboard::dashboard(&options, &args, console)),
         Command::Bundle(args) => block_on(bundle::bundle(&options, &args, console)),
-        Command::Preflight(args) => block_on(preflight::preflight(&args, format, console)),
+        Command::Preflight(args) => block_on(preflight::preflight(&options, &args, console)),
         Command::Config(ConfigCommand::Check { file, config }) => config::check(&config.unwrap_or(file), format, console),
         Command::Config(ConfigCommand::Show { file: None, config: None }) if options.peer.is_some() => {
             block_on(config::show_running(&options, console))
@@ -124,9 +124,9 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Metrics => metrics(format, console),
         Command::Store(StoreCommand::Check(args)) => store::check_store(&args.directory, format, console),
         Command::Store(StoreCommand::Stats(args)) => store::show_stats(&args.directory, format, console),
-        Command::Store(StoreCommand::Repair(args)) => store::repair_store(&args.directory, format, console),
-        Command::Store(StoreCommand::AcceptLoss) => block_on(sorcha_client::status::accept_loss(&options, console)),
-        Command::Store(StoreCommand::Import { store, via }) => store::import_store(&store.directory, via.as_deref(), format, console),
+        Command::Store(StoreCommand::Repair { store, confirm }) => store::repair_store(&store.directory, confirm, format, console),
+        Command::Store(StoreCommand::AcceptLoss(confirm)) => block_on(sorcha_client::status::accept_loss(&options, confirm, console)),
+        Command::Store(StoreCommand::Import { store, via, confirm }) => store::import_store(&store.directory, via.as_deref(), confirm, format, console),
         Command::Cert(command) => block_on(cert::cert(&command, &options, console)),
         Command::Application(command) => application::application(&command, console),
         Command::Enrol(args) => block_on(enrol::enrol(&args, console)),

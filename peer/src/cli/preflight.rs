@@ -9,7 +9,7 @@ use clap::Args;
 use rustix::process::{Resource, getrlimit};
 use rustls::ClientConfig;
 use sorcha_cli::checks::Checks;
-use sorcha_cli::{Console, Failure, Format, progress, text};
+use sorcha_cli::{Console, Failure, progress, text};
 use sorcha_config::{ApiAddress, Config, LoadedConfig, Mode};
 use sorcha_peer_api::{application_port, listen};
 use sorcha_peer_core::types::bounds::CLOCK_OFFSET_MS_MAX;
@@ -18,6 +18,7 @@ use sorcha_peer_net::transport::probe;
 use sorcha_peer_store::{DiskSpace, estimate_import_bytes};
 
 use super::config_file::{self, FILE_DEFAULT};
+use super::options::GlobalOptions;
 use super::{cert, referenced_files, tls_directory};
 
 /// Warns if the certificate expires sooner; peers renew theirs 10 days before.
@@ -36,7 +37,7 @@ const OTHER_DESCRIPTORS: u64 = 2 * listen::CONNECTIONS_MAX as u64 + 64;
 /// `preflight`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct PreflightArgs {
-    /// Configuration file of the peer
+    /// Configuration file of the peer. For a peer in local mode, use --peer instead
     #[arg(default_value = FILE_DEFAULT)]
     pub(super) file: PathBuf,
     /// Name of the peer. Overrides `name` in the configuration file
@@ -44,25 +45,37 @@ pub(super) struct PreflightArgs {
     pub(super) name: Option<String>,
 }
 
+impl PreflightArgs {
+    /// Whether `--peer` selects the configuration, because no file is given.
+    pub(super) fn reads_local_peer(&self, options: &GlobalOptions) -> bool {
+        options.peer.is_some() && self.file == Path::new(FILE_DEFAULT)
+    }
+}
+
 pub(super) async fn preflight(
+    options: &GlobalOptions,
     args: &PreflightArgs,
-    format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
+    let file = if args.reads_local_peer(options) {
+        options.local_peer()?.directory.join("peer.yaml")
+    } else {
+        args.file.clone()
+    };
     let mut checks = Checks::default();
-    match config_file::load(&args.file, args.name.as_deref(), Mode::Check) {
+    match config_file::load(&file, args.name.as_deref(), Mode::Check) {
         Err(failure) => {
             for line in failure.to_string().lines() {
                 checks.fail("configuration", line);
             }
         }
         Ok(LoadedConfig { config, warnings, .. }) => {
-            let shown = args.file.display();
+            let shown = file.display();
             checks.ok("configuration", format!("{shown} is valid, for {}", config.uri()));
             for warning in &warnings {
                 checks.warn("configuration", format!("{shown}: {warning}"));
             }
-            let referenced_files::Findings { faults, missing } = referenced_files::check(&config, &args.file);
+            let referenced_files::Findings { faults, missing } = referenced_files::check(&config, &file);
             for fault in faults {
                 checks.fail("files", fault);
             }
@@ -79,7 +92,7 @@ pub(super) async fn preflight(
             }
         }
     }
-    checks.end(format, console)
+    checks.end(options.output, console)
 }
 
 /// The certificate with its key, if a peer could use them now.

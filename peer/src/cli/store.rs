@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure, Format, escape, progress, text};
 use sorcha_peer_store::{
     CheckReport, ImportProgress, OpenError, RepairReport, StatsReport, check, has_store, import, read_stats,
@@ -82,20 +83,45 @@ pub(super) fn show_stats(directory: &Path, format: Format, console: &mut Console
     Ok(())
 }
 
+/// Only a dry run has figures, because they take a pass over the whole store. `verb` says what happens to the store.
+fn is_dry_run(
+    directory: &Path,
+    verb: &str,
+    confirm: ConfirmArgs,
+    console: &mut Console<'_>,
+) -> Result<bool, Failure> {
+    let mut action = format!("{verb} the store in {}, keeping only its intact records", directory.display());
+    if confirm.dry_run {
+        let report = access(directory, check)?;
+        let transactions = text::count(report.transactions, "transaction");
+        let faults = text::count(report.faults.len() as u64 + report.faults_unlisted, "fault");
+        action = format!("{action}; it has {transactions} and {faults}");
+    }
+    Ok(confirm.confirm(console, &Effect::new(action))?.is_dry_run())
+}
+
 pub(super) fn repair_store(
     directory: &Path,
+    confirm: ConfirmArgs,
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
+    if is_dry_run(directory, "rewrite", confirm, console)? {
+        return Ok(());
+    }
     print_repair(&access(directory, repair)?, format, console)
 }
 
 pub(super) fn import_store(
     directory: &Path,
     via: Option<&Path>,
+    confirm: ConfirmArgs,
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
+    if is_dry_run(directory, "convert", confirm, console)? {
+        return Ok(());
+    }
     let line = progress::spinner("reading the store");
     let mut show = |progress| {
         line.set_message(match progress {

@@ -30,6 +30,8 @@ pub(super) enum Target<'a> {
     Membership(&'a Path),
     /// The files of this machine's peer, at their default paths.
     DefaultFiles,
+    /// The files of the peer that `--peer` selects.
+    LocalPeerFiles,
     /// An operator's enrolment service, for which `--token-file` has the join token.
     Operator,
     /// Only what the command's own arguments name.

@@ -1,5 +1,6 @@
 //! What the programs show on a terminal of 80 columns.
 
+mod effects;
 mod layout;
 mod mistakes;
 mod screen;

@@ -5,6 +5,7 @@ use std::path::Path;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure, escape};
 use sorcha_crds::{Partner, PartnerFile, SorchaPeerNetwork};
 use sorcha_operator_services::manifest::{clean_partner_roots, validate};
@@ -50,9 +51,11 @@ pub(super) async fn apply(
     mut network: SorchaPeerNetwork,
     change: Change<'_>,
     is_print: bool,
+    confirm: ConfirmArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let name = network.name_any();
+    let before = network.spec.partners.clone();
     let mut notes = Vec::new();
     let outcomes = match change {
         Change::Add { mut file, drops_old_roots } => {
@@ -102,6 +105,9 @@ pub(super) async fn apply(
         let indented: String = list.lines().flat_map(|line| ["  ", line, "\n"]).collect();
         return console.print(&format!("spec:\n{indented}"));
     }
+    if confirm.confirm(console, &describe_change(&name, &before, &network.spec.partners))?.is_dry_run() {
+        return Ok(());
+    }
     // The API server refuses the patch if another client has changed the spec meanwhile. Writes of the status do not count.
     let partners = &network.spec.partners;
     let patch = json!([
@@ -122,6 +128,43 @@ pub(super) async fn apply(
         writeln!(console.err, "{PROGRAM}: warning: {warning}")?;
     }
     Ok(())
+}
+
+/// The effect of replacing the partners of the network `name`.
+fn describe_change(name: &str, before: &[Partner], after: &[Partner]) -> Effect {
+    let mut actions = Vec::new();
+    let mut doubts = Vec::new();
+    for new in after {
+        let domain = &new.trust_domain;
+        let old = before.iter().find(|old| old.trust_domain == *domain);
+        let was_active = old.is_some_and(|old| !old.is_retired());
+        actions.push(match old {
+            Some(old) if old == new => continue,
+            _ if new.is_retired() && was_active => format!("disconnect the peers of {domain} from {name}"),
+            _ if new.is_retired() => {
+                format!("change which earlier transactions of {domain} the peers of {name} accept")
+            }
+            _ if was_active => format!("replace the roots and addresses that {name} has for {domain}"),
+            _ => format!(
+                "let every peer with a certificate of {domain} read and write all open registers of {name}"
+            ),
+        });
+    }
+    for old in before.iter().filter(|old| after.iter().all(|new| new.trust_domain != old.trust_domain)) {
+        let domain = &old.trust_domain;
+        actions.push(format!(
+            "delete the roots of {domain} from {name}, whose peers then refuse its transactions"
+        ));
+        if !old.is_retired() {
+            doubts.push(format!(
+                "a new or rebuilt peer will not get the earlier transactions of {domain}: to keep them valid, use `{PROGRAM} partner retire {domain}`"
+            ));
+        }
+    }
+    if actions.is_empty() {
+        actions.push(format!("leave the partners of {name} as they are"));
+    }
+    Effect::new(actions.join(", and ")).with_doubts(doubts)
 }
 
 /// Adds or replaces the entries of a file, and returns a line for each. `own` has the network's own roots.
@@ -219,4 +262,32 @@ pub(super) fn find(network: &SorchaPeerNetwork, domain: &str) -> Result<usize, F
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
         Failure::Usage(format!("{} has no partner '{domain}'; it has {known}", network.name_any()))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_preview_says_who_gets_access_and_warns_before_history_is_refused() {
+        let preview = |before: &[Partner], after: &[Partner]| {
+            let (mut out, mut err) = (Vec::new(), Vec::new());
+            let console = &mut Console::plain(PROGRAM, &mut out, &mut err);
+            let flags = ConfirmArgs { dry_run: true, yes: false };
+            assert!(flags.confirm(console, &describe_change("ledger", before, after)).unwrap().is_dry_run());
+            String::from_utf8([err, out].concat()).unwrap()
+        };
+        let partners = [Partner {
+            trust_domain: "us.example".to_owned(),
+            addresses: Vec::new(),
+            roots: vec!["root".to_owned()],
+            retired_roots: Vec::new(),
+        }];
+        assert!(
+            preview(&[], &partners)
+                .starts_with("This would let every peer with a certificate of us.example read")
+        );
+        assert!(preview(&partners, &partners).starts_with("This would leave the partners"));
+        assert!(preview(&partners, &[]).contains("partner retire us.example"));
+    }
 }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use kube::ResourceExt as _;
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape};
 use sorcha_crds::{PartnerStatus, SorchaPeerNetwork};
 use sorcha_operator_kube::StoredManifest;
@@ -84,6 +85,8 @@ pub(super) struct EditOptions {
     /// Print the new `spec.partners` list, without changing anything. Use this if you keep the manifest in Git
     #[arg(long)]
     print: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 pub(super) async fn run(
@@ -118,7 +121,7 @@ pub(super) async fn run(
         PartnerVerb::Retire { partner, options } => (edit::Change::Retire(partner), options),
         PartnerVerb::Remove { partner, options } => (edit::Change::Remove(partner), options),
     };
-    Box::pin(edit::apply(cluster, decode(&network)?, change, options.print, console)).await
+    Box::pin(edit::apply(cluster, decode(&network)?, change, options.print, options.confirm, console)).await
 }
 
 /// The typed manifest. It need not be valid, so that a wrong partner can be removed.

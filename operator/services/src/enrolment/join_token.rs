@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use rand::Rng as _;
 use sha2::{Digest as _, Sha256};
 use sorcha_cli::Failure;
+use sorcha_cli::confirm::Effect;
 use sorcha_crds::Pool;
 use sorcha_operator_plan::{Validated, names};
 use sorcha_pki::SpiffeId;
@@ -38,6 +39,14 @@ pub fn new_join_token(
         id: format!("{:016x}", rand::rng().random::<u64>()),
         secret: rand::rng().random(),
     })
+}
+
+/// What it means to store this token and hand it out.
+pub fn describe_token(token: &JoinToken, expires: Timestamp) -> Effect {
+    Effect::new(format!(
+        "let one machine join as {} until {expires:.0}, with all open registers and the roles of that name in private ones",
+        token.uri
+    ))
 }
 
 /// When a token expires that is created now.

@@ -14,7 +14,8 @@ mod source;
 
 use issuer::CertificateIssuer;
 pub use join_token::{
-    VALIDITY_MAX, check_token, enrol_hint, expiry, new_join_token, parse_validity, token_record,
+    VALIDITY_MAX, check_token, describe_token, enrol_hint, expiry, new_join_token, parse_validity,
+    token_record,
 };
 pub use refusal::Refusal;
 pub use server::serve;

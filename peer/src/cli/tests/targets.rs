@@ -50,6 +50,14 @@ async fn a_command_on_files_refuses_the_address_of_another_peer() {
 }
 
 #[tokio::test]
+async fn preflight_checks_the_configuration_of_the_selected_peer() {
+    let directory = tempfile::tempdir().unwrap();
+    let network = endpoints(directory.path(), "unix:/absent");
+    let output = offline(&["--endpoints", &network, "--peer", "2", "preflight"], 1, "/x/peer.yaml").await;
+    assert!(!output.contains("no effect"), "{output}");
+}
+
+#[tokio::test]
 async fn an_option_without_effect_gets_a_warning() {
     let options = [
         ("--api", "unix:/absent"),
