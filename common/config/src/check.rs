@@ -239,6 +239,11 @@ fn check_text(setting: &SettingDefinition, text: &str) -> Result<CheckedValue, S
                 .then(|| CheckedValue::new(PathBuf::from(text)))
                 .ok_or_else(|| format!("'{shown}' is not a path"))
         }
+        // The backup writer reports a location that it cannot use, so that the peer still starts.
+        ValueKind::BackupLocation => text_if(
+            !text.is_empty() && !text.contains(char::is_control) && text.len() <= PATH_BYTES_MAX,
+            "is not a location: write s3://BUCKET/PREFIX, or a directory",
+        ),
         ValueKind::Proxy => ProxyChoice::parse(text).map(CheckedValue::new),
         ValueKind::Collector => parse_collector(text).map(CheckedValue::new),
         ValueKind::Service => parse_service(text).map(CheckedValue::new),

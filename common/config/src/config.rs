@@ -75,6 +75,8 @@ pub struct Config {
     pub retention_bytes: Option<u64>,
     /// `retention.idempotencyKeys`.
     pub idempotency_key_age: Duration,
+    /// `backup`, if it has a location.
+    pub backup: Option<Backup>,
     /// `registers`.
     pub registers: Registers,
     /// `links.compression`.
@@ -127,6 +129,23 @@ pub struct Nat {
     pub port_mapping: bool,
     /// `nat.holePunching`.
     pub hole_punching: bool,
+}
+
+/// The backup that a peer writes itself.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Backup {
+    /// `backup.to`.
+    pub to: String,
+    /// `backup.keyFile`.
+    pub key_file: Option<PathBuf>,
+    /// `backup.credentials`.
+    pub credentials: Option<PathBuf>,
+    /// `backup.every`.
+    pub every: Duration,
+    /// `backup.retention`.
+    pub retention: Option<Duration>,
+    /// `backup.erasureDelay`.
+    pub erasure_delay: Duration,
 }
 
 /// Which registers (named series of transactions) a peer stores, and whether only the operator may create and change private ones.
@@ -246,6 +265,14 @@ pub(crate) fn build(
         retention_age: values.take_optional("retention.age"),
         retention_bytes: values.take_optional("retention.bytes"),
         idempotency_key_age: values.take("retention.idempotencyKeys"),
+        backup: values.take_optional("backup.to").map(|to| Backup {
+            to,
+            key_file: values.take_optional("backup.keyFile"),
+            credentials: values.take_optional("backup.credentials"),
+            every: values.take("backup.every"),
+            retention: values.take_optional("backup.retention"),
+            erasure_delay: values.take("backup.erasureDelay"),
+        }),
         registers: Registers {
             hold: values.take("registers.hold"),
             open: values.take("registers.open"),
@@ -274,7 +301,18 @@ pub(crate) fn build(
     };
     let of_several = check_together(&config).into_iter();
     problems.extend(of_several.map(|(key, message)| Problem::new(key, origin(raw_values, key), message)));
+    warnings.extend(find_backup_without_location(raw_values));
     Some(config)
+}
+
+/// Other settings of the backup suggest that the administrator expects one. `backup.to: none` turns it off on purpose.
+fn find_backup_without_location(raw_values: &RawValues) -> Option<Problem> {
+    if raw_values.contains_key("backup.to") {
+        return None;
+    }
+    let (key, raw) = raw_values.iter().find(|(key, _)| key.starts_with("backup."))?;
+    let message = "no backup is written, because backup.to is missing: set it to a bucket or a directory";
+    Some(Problem::new(key, raw.origin.clone(), message.to_owned()))
 }
 
 /// The checked values by key. A setting with an invalid value has no entry.

@@ -31,14 +31,15 @@ fn warning(setting: &SettingDefinition, value: &YamlValue) -> Option<String> {
             });
             held_labels_warning(&labels.collect::<Vec<_>>())
         }
-        (ValueKind::Path | ValueKind::Text | ValueKind::LocalSocket, YamlValue::Text(text)) => {
-            text.contains(char::REPLACEMENT_CHARACTER).then(|| {
-                format!(
-                    "'{}' contains characters that were corrupted by a change of encoding: type them again",
-                    excerpt(text)
-                )
-            })
-        }
+        (
+            ValueKind::Path | ValueKind::BackupLocation | ValueKind::Text | ValueKind::LocalSocket,
+            YamlValue::Text(text),
+        ) => text.contains(char::REPLACEMENT_CHARACTER).then(|| {
+            format!(
+                "'{}' contains characters that were corrupted by a change of encoding: type them again",
+                excerpt(text)
+            )
+        }),
         _ => None,
     }
 }

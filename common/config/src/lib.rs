@@ -17,7 +17,7 @@ pub mod reference;
 use std::collections::BTreeMap;
 
 pub use check::{ApiAddress, BRIDGE_REGISTERS_MAX, RegisterHome};
-pub use config::{Compression, Config, LinkTransport, LogFormat, Nat, Registers, Traces, Values};
+pub use config::{Backup, Compression, Config, LinkTransport, LogFormat, Nat, Registers, Traces, Values};
 pub use file::ConfigFile;
 pub use problem::{Origin, Problem, Problems};
 pub use reference::{bridge_reference_markdown, reference_markdown};

@@ -106,7 +106,10 @@ fn unknown_key(program: &Program, section: &str, name: &str) -> String {
 /// setting is a list.
 pub(crate) fn clean(kind: ValueKind, value: &YamlValue) -> YamlValue {
     let item = |text: &str| YamlValue::Text(clean_value(&plain_letters(text)).to_owned());
-    let takes_any_letters = matches!(kind, ValueKind::Path | ValueKind::Text | ValueKind::LocalSocket);
+    let takes_any_letters = matches!(
+        kind,
+        ValueKind::Path | ValueKind::BackupLocation | ValueKind::Text | ValueKind::LocalSocket
+    );
     match value {
         YamlValue::Text(text) if kind.is_list() => {
             let items = split_list(text).map(|text| YamlNode { line: 0, value: item(text) });

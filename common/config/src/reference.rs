@@ -139,6 +139,7 @@ fn takes(kind: ValueKind) -> (&'static str, String) {
         ValueKind::PeerName => ("text", "1-253 characters from `a-z 0-9 - .`".into()),
         ValueKind::Text => ("text", "up to 63 characters".into()),
         ValueKind::Path => ("path", "up to 4096 bytes".into()),
+        ValueKind::BackupLocation => ("`s3://BUCKET/PREFIX` or directory", "up to 4096 bytes".into()),
         ValueKind::LogFilter => ("level or filter", "`off` `error` `warn` `info` `debug` `trace`".into()),
         ValueKind::Boolean => ("`true` or `false`", "`true` `false` `yes` `no` `on` `off` `1` `0`".into()),
         ValueKind::Choice(words) => ("keyword", quoted(words)),

@@ -282,6 +282,41 @@ pub const SETTINGS: &[SettingDefinition] = &[
          original transaction. Choose a value longer than your applications' retry period.",
     ),
     of_file(
+        "backup.to",
+        ValueKind::BackupLocation,
+        NONE,
+        "Bucket or directory to which the running peer writes its backup. A failing backup shows in the status, and never stops \
+         the peer (docs/operating/backup.md).",
+    ),
+    of_file(
+        "backup.keyFile",
+        ValueKind::Path,
+        NONE,
+        "File with the backup's encryption keys, from `sorcha-peer backup key`. Without a key, anyone who can read the backup can \
+         read all bodies. The peer rereads the file before each run.",
+    ),
+    of_file(
+        "backup.credentials",
+        ValueKind::Path,
+        NONE,
+        "Directory with one file for each variable of the bucket, such as `AWS_ACCESS_KEY_ID`. The peer rereads the files before \
+         each run.",
+    ),
+    of_file("backup.every", duration("1s", "1d"), "1m", "Interval between backup runs."),
+    // The two lower limits refuse a number of days that lacks its unit.
+    of_file(
+        "backup.retention",
+        duration("1d", "3650d"),
+        NONE,
+        "How long the backup keeps a transaction after the peer has deleted it. With `none`, the backup keeps everything.",
+    ),
+    of_file(
+        "backup.erasureDelay",
+        duration("10m", "365d"),
+        "7d",
+        "How long an erased body stays in the backup, so that you can undo a mistaken erasure.",
+    ),
+    of_file(
         "registers.hold",
         ValueKind::RegisterLabels { allows_all: true },
         "*",

@@ -53,6 +53,8 @@ pub enum ValueKind {
     Secret,
     /// A path of the file system.
     Path,
+    /// `s3://BUCKET/PREFIX` or a directory.
+    BackupLocation,
     LogFilter,
     Boolean,
     /// One of these words.
@@ -114,6 +116,7 @@ pub(crate) fn number(text: &str) -> u64 {
         "s" => 1000,
         "m" => 60_000,
         "h" => 3_600_000,
+        "d" => 86_400_000,
         "Ki" => 1 << 10,
         "Mi" => 1 << 20,
         "Gi" => 1 << 30,

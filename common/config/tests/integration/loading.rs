@@ -112,6 +112,12 @@ fn everything() -> ConfigFile {
         .with("retention.age", "30d")
         .with("retention.bytes", "10Gi")
         .with("retention.idempotencyKeys", "7d")
+        .with("backup.to", "s3://bucket/ledger")
+        .with("backup.keyFile", "backup.key")
+        .with("backup.credentials", "s3")
+        .with("backup.every", "5m")
+        .with("backup.retention", "90d")
+        .with("backup.erasureDelay", "1d")
         .with("registers.hold", vec!["news"])
         .with("registers.open", vec!["example.org/old"])
         .with("registers.onlyListed", true)
@@ -182,6 +188,20 @@ fn every_ipv4_address_takes_ipv6_too_where_a_file_asks_for_it() {
     assert_eq!(load(everywhere), ["0.0.0.0:7450", "0.0.0.0:7452"], "it keeps its meaning");
     assert_eq!(load(&format!("{everywhere}, ipv6: true")), ["[::]:7450", "[::]:7452"]);
     assert_eq!(load("peer: '10.0.0.1:7450', ipv6: true"), ["10.0.0.1:7450", "127.0.0.1:7452"]);
+}
+
+#[test]
+fn a_backup_needs_a_location_and_a_retention_with_its_unit() {
+    let load_backup =
+        |fields: &str| load(&format!("{LEAST}backup: {{{fields}}}\n"), &surroundings(&[]), Mode::Run);
+    let backup = load_backup("to: s3://bucket/ledger").unwrap().config.backup.unwrap();
+    assert_eq!((backup.to.as_str(), backup.retention), ("s3://bucket/ledger", None));
+    assert_eq!(backup.erasure_delay, Duration::from_secs(7 * 86_400));
+    let forgotten = load_backup("keyFile: backup.key").unwrap();
+    assert!(forgotten.warnings[0].to_string().contains("backup.to is missing"));
+    let off = load_backup("to: none, keyFile: backup.key").unwrap();
+    assert!(off.config.backup.is_none() && off.warnings.is_empty());
+    assert!(load_backup("to: /mnt/backup, retention: 365").unwrap_err().to_string().contains("out of range"));
 }
 
 #[test]
