@@ -1,28 +1,34 @@
 //! The gRPC service `sorcha.peer.v1.Backup`. The local API serves it to the administrator, and the peer port to the backup that an operator
-//! runs. Both check the caller before a message is read.
+//! runs. Both check the caller before a message is read. The peer's own backup writer calls it without a socket.
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::middleware::{Next, from_fn};
 use http::Extensions;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use sorcha_peer_net::transport::PeerInfo;
 use sorcha_peer_node::admin_log::Entry;
 use sorcha_peer_node::handle::{Admission, BackupOwner, NodeHandle};
 use sorcha_peer_node::members::RosterBackup;
+use sorcha_peer_node::partners::Partners;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1::backup_server::{Backup, BackupServer, SERVICE_NAME};
 use sorcha_proto::v1::read_records_request::Kind;
 use sorcha_proto::{BACKUP_MESSAGE_BYTES_MAX, v1};
 use sorcha_registers::{backup_uri, trust_domain_of};
+use tokio::io::DuplexStream;
 use tonic::{Request, Response, Status};
 
 use crate::auth::actor::find_actor;
 use crate::backup::cursors::{self, NumbersCache};
-use crate::backup::{read, restore, restore_state};
+use crate::backup::{locations, partition, read, restore, restore_state};
 use crate::error::{ApiError, ErrorKind, GrpcResult};
 use crate::manage::outbox::parse_id;
+use crate::state::LocalApi;
 use crate::store_reads::read_store;
 
 /// Bytes of a report, which every status repeats: room for the names of all registers.
@@ -34,6 +40,9 @@ const RESTORING: &str = "sent the content of a backup to this peer";
 #[derive(Debug, Clone)]
 pub struct BackupService {
     node: NodeHandle,
+    partners: Partners,
+    /// Who runs the writers that call.
+    caller: BackupOwner,
     numbers: Arc<Mutex<NumbersCache>>,
     /// Only on the local API, in a network that `init` created.
     roster: Option<RosterBackup>,
@@ -42,11 +51,25 @@ pub struct BackupService {
 impl BackupService {
     /// The service of this peer.
     pub fn new(node: NodeHandle) -> Self {
-        Self { node, numbers: Arc::default(), roster: None }
+        let partners = Partners::default();
+        Self { node, partners, caller: BackupOwner::Administrator, numbers: Arc::default(), roster: None }
     }
 
-    pub(crate) fn with_roster(self, roster: Option<RosterBackup>) -> Self {
-        Self { roster, ..self }
+    pub(crate) fn with_partners(self, partners: Partners) -> Self {
+        Self { partners, ..self }
+    }
+
+    /// The service with the members of a network that `init` created.
+    pub fn of_local_api(api: &LocalApi) -> Self {
+        Self { roster: api.roster.clone(), ..Self::new(api.node.clone()) }.with_partners(api.partners.clone())
+    }
+
+    /// Serves one connection of the peer's own backup writer, which needs no token.
+    pub async fn serve_own_writer(self, connection: DuplexStream) {
+        let service = TowerToHyperService::new(Self { caller: BackupOwner::Peer, ..self }.router());
+        let builder = auto::Builder::new(TokioExecutor::new());
+        // The writer reports a broken connection.
+        let _broken = builder.serve_connection(TokioIo::new(connection), service).await;
     }
 
     /// The routes for the local API, which checks the permission.
@@ -59,7 +82,8 @@ impl BackupService {
     pub fn peer_port_router(self) -> Router {
         let identity = self.node.identity();
         let allowed: Arc<str> = backup_uri(trust_domain_of(&identity.uri), &identity.network).into();
-        self.router().route_layer(from_fn(move |request: axum::extract::Request, next: Next| {
+        let routes = Self { caller: BackupOwner::Operator, ..self }.router();
+        routes.route_layer(from_fn(move |request: axum::extract::Request, next: Next| {
             let allowed = Arc::clone(&allowed);
             async move {
                 if request.extensions().get::<PeerInfo>().is_some_and(|caller| caller.peer.uri == *allowed) {
@@ -85,6 +109,7 @@ impl Backup for BackupService {
     async fn describe(&self, request: Request<v1::DescribeSourceRequest>) -> GrpcResult<v1::BackupSource> {
         let with_roster = request.get_ref().with_roster;
         let mut source = read::describe(&self.node, request.into_inner()).await?;
+        partition::note_absences(&self.node, &self.partners, &mut source).await?;
         // The roster is read after the head, so that it has the roots of all transactions up to the head.
         if with_roster && let Some(roster) = &self.roster {
             source.roster = roster.export().await.into();
@@ -125,9 +150,6 @@ impl Backup for BackupService {
     }
 
     async fn report(&self, request: Request<v1::BackupReport>) -> GrpcResult<v1::BackupReport> {
-        // Only the operator's writer may call at the peer port.
-        let is_at_peer_port = request.extensions().get::<PeerInfo>().is_some();
-        let owner = if is_at_peer_port { BackupOwner::Operator } else { BackupOwner::Administrator };
         let report = request.into_inner();
         if prost::Message::encoded_len(&report) > REPORT_BYTES_MAX {
             return Err(ApiError::new(
@@ -136,7 +158,24 @@ impl Backup for BackupService {
             )
             .into());
         }
-        Ok(Response::new(self.node.backups().record(report, owner, wall_now())))
+        Ok(Response::new(locations::record(self.node.backups(), report, self.caller).await))
+    }
+
+    async fn read_report(&self, request: Request<v1::BackupLocationRequest>) -> GrpcResult<v1::BackupReport> {
+        Ok(Response::new(locations::find(self.node.backups(), &request.get_ref().location)?))
+    }
+
+    async fn retire_location(
+        &self,
+        request: Request<v1::BackupLocationRequest>,
+    ) -> GrpcResult<v1::BackupReport> {
+        if self.caller != BackupOwner::Administrator {
+            return Err(Status::permission_denied("only an administrator may retire a backup location"));
+        }
+        let report = locations::retire(self.node.backups(), &request.get_ref().location).await?;
+        let action = format!("retired the backup location {}", report.location);
+        self.record(request.extensions(), "backup.retired", &action).await;
+        Ok(Response::new(report))
     }
 
     async fn restore_records(&self, request: Request<v1::BackupRecords>) -> GrpcResult<v1::RestoreResult> {

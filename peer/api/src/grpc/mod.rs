@@ -29,7 +29,7 @@ use crate::state::LocalApi;
 
 /// The gRPC services of the local API.
 pub(crate) fn router(api: LocalApi, health: &HealthReporter) -> Router {
-    let backup = BackupService::new(api.node.clone()).with_roster(api.roster.clone()).router();
+    let backup = BackupService::of_local_api(&api).router();
     let node = NodeServer::new(NodeService::new(api)).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let health = HealthServer::new(HealthService::from_health_reporter(health.clone()));
     let node = Routes::from(Router::new()).add_service(node).into_axum_router();
@@ -40,7 +40,7 @@ pub(crate) fn router(api: LocalApi, health: &HealthReporter) -> Router {
 /// The gRPC services that the operator and its backup call at the peer port. `config_sha256`: the digest of the configuration file.
 pub fn peer_port_router(parts: PeerPortParts, config_sha256: [u8; 32]) -> Router {
     let PeerPortParts { node, tls, readiness, partners, transport } = parts;
-    let backup = BackupService::new(node.clone()).peer_port_router();
+    let backup = BackupService::new(node.clone()).with_partners(partners.clone()).peer_port_router();
     OperateService { node, tls, readiness, partners, config_sha256, transport }.router().merge(backup)
 }
 

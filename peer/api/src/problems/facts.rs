@@ -23,6 +23,8 @@ pub(super) struct Facts {
     pub(super) now_unix_ms: u64,
     /// The status as an administrator sees it, except that `backups` lacks the operator's backup.
     pub(super) status: v1::Status,
+    /// The location in `backups` that the peer writes itself.
+    pub(super) configured_backup: Option<String>,
     /// The members of a network that `init` created; empty in other networks.
     pub(super) roster: Arc<v1::MembersResponse>,
     /// The names of the removed members that can still issue valid certificates.

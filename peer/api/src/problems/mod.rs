@@ -15,5 +15,6 @@ mod requests;
 mod rules;
 mod tracker;
 
+pub(crate) use self::gather::{Attendance, take_attendance};
 pub use self::monitor::monitor_problems;
 pub(crate) use self::requests::{list, mute, unmute};

@@ -2,6 +2,7 @@
 //! loop, which owns the protocol state) and wait for its reply; the store and the settings are read directly.
 
 mod backup_reports;
+mod backup_schedule;
 mod command;
 mod config_warning;
 pub mod history;
@@ -148,7 +149,7 @@ impl NodeHandle {
     #[must_use]
     pub fn with_state_directory(mut self, directory: &Path) -> Self {
         self.history.admin_log = AdminLog::new(directory);
-        Self { state_directory: Some(directory.into()), ..self }
+        Self { state_directory: Some(directory.into()), backups: BackupReports::load(directory), ..self }
     }
 
     /// The log of administrative actions.
@@ -275,7 +276,7 @@ impl NodeHandle {
         self.removed_issuers.store(Arc::new(names));
     }
 
-    /// What the backup writers have reported since the start.
+    /// What the backup writers have last reported.
     pub fn backups(&self) -> &BackupReports {
         &self.backups
     }

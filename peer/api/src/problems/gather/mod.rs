@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use self::cursors::CursorSampler;
 use self::load::LoadSampler;
 use self::network::NetworkSampler;
+pub(crate) use self::network::{Attendance, take_attendance};
 use self::registers::RegisterScan;
 use super::facts::{Facts, QuarantinedTransaction};
 use crate::error::ApiError;
@@ -65,6 +66,7 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
     Ok(Facts {
         now_unix_ms: wall_now().as_unix_ms(),
         status,
+        configured_backup: node.backups().configured_location(),
         roster: node.members(),
         removed_issuers: node.removed_issuers(),
         duplicate: core.duplicate,

@@ -8,6 +8,8 @@ use sorcha_peer_core::presence::PresenceRules;
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_core::view::{PeerView, StatusView};
 use sorcha_peer_net::transport::ConnectionError;
+use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_node::partners::Partners;
 use sorcha_peer_node::registers::ShutOut;
 use sorcha_registers::trust_domain_of;
 use tokio::time::Instant;
@@ -42,15 +44,35 @@ impl NetworkSampler {
     ) -> Result<NetworkFacts, ApiError> {
         let is_cheap = status.peers_known <= CHEAP_PEERS_MAX;
         if is_cheap || self.sampled_at.is_none_or(|at| at.elapsed() >= SAMPLE_INTERVAL) {
-            let peers = api.node.peers().await?.into_iter().map(|known| known.peer).collect();
-            let bans = if status.bans == 0 { Vec::new() } else { api.node.bans(None).await? };
-            let survey = Survey { api, status, rules: api.partners.presence_rules(status), peers, bans };
+            let survey = Survey::take(&api.node, &api.partners, status).await?;
             let mut facts = survey.summarize(&self.facts.away);
             facts.away = count_lacking(api, facts.away).await?;
             *self = Self { sampled_at: Some(Instant::now()), facts };
         }
         Ok(self.facts.clone())
     }
+}
+
+/// The peers of this peer's trust domain, by whether it can reach them.
+#[derive(Debug, Default)]
+pub(crate) struct Attendance {
+    /// This peer counts too.
+    pub(crate) present: usize,
+    /// The URIs of the peers that should be there, each with the time since when it is away; 0: unknown.
+    pub(crate) away: BTreeMap<String, u64>,
+}
+
+/// Finds the peers that are away now, by the same rules as the problem `PeerAway`.
+pub(crate) async fn take_attendance(node: &NodeHandle, partners: &Partners) -> Result<Attendance, ApiError> {
+    let status = node.status().await?;
+    let survey = Survey::take(node, partners, &status).await?;
+    let away = survey.list_expected_absent();
+    let own_domain = trust_domain_of(&node.identity().uri);
+    let is_present = |peer: &&PeerView| {
+        trust_domain_of(&peer.uri) == own_domain && !survey.is_missing(peer) && !away.contains_key(&peer.uri)
+    };
+    let present = 1 + survey.peers.iter().filter(is_present).count();
+    Ok(Attendance { present, away })
 }
 
 async fn count_lacking(api: &LocalApi, mut away: Vec<AwayPeer>) -> Result<Vec<AwayPeer>, ApiError> {
@@ -96,14 +118,25 @@ fn simplify_label(label: &str) -> String {
 
 /// What the core knows about other peers at one moment.
 struct Survey<'a> {
-    api: &'a LocalApi,
+    node: &'a NodeHandle,
+    partners: &'a Partners,
     status: &'a StatusView,
     rules: PresenceRules,
     peers: Vec<PeerView>,
     bans: Vec<Ban>,
 }
 
-impl Survey<'_> {
+impl<'a> Survey<'a> {
+    async fn take(
+        node: &'a NodeHandle,
+        partners: &'a Partners,
+        status: &'a StatusView,
+    ) -> Result<Self, ApiError> {
+        let peers = node.peers().await?.into_iter().map(|known| known.peer).collect();
+        let bans = if status.bans == 0 { Vec::new() } else { node.bans(None).await? };
+        Ok(Self { node, partners, status, rules: partners.presence_rules(status), peers, bans })
+    }
+
     fn summarize(&self, away_before: &[AwayPeer]) -> NetworkFacts {
         let bootstrap_errors = self.status.bootstrap.iter().map(|address| &address.last_error);
         let mut errors =
@@ -133,7 +166,7 @@ impl Survey<'_> {
     }
 
     fn list_other_spellings(&self) -> Vec<OtherSpelling> {
-        let own = self.api.node.identity();
+        let own = self.node.identity();
         let site =
             self.peers.iter().find_map(|peer| compare_spelling("site", &own.site, &peer.site, &peer.uri));
         let zone =
@@ -148,15 +181,20 @@ impl Survey<'_> {
         self.status.peers_linked == 0 || (expects_link && !self.rules.is_reachable(peer))
     }
 
-    fn list_away(&self, before: &[AwayPeer]) -> Vec<AwayPeer> {
-        let (own_domain, shut_out) =
-            (trust_domain_of(&self.api.node.identity().uri), ShutOut::at(&self.api.node));
+    /// The absent peers of the own trust domain, except those that are shut out or banned.
+    fn list_expected_absent(&self) -> BTreeMap<String, u64> {
+        let own_domain = trust_domain_of(&self.node.identity().uri);
+        let shut_out = ShutOut::at(self.node);
         let banned: BTreeSet<Subject> = self.bans.iter().map(|ban| ban.subject).collect();
         let expected = self.list_absent().into_iter().filter(|(uri, _)| {
             trust_domain_of(uri) == own_domain
                 && !shut_out.excludes(uri)
                 && !banned.contains(&Subject::Peer(PeerId::of_uri(uri)))
         });
+        expected.collect()
+    }
+
+    fn list_away(&self, before: &[AwayPeer]) -> Vec<AwayPeer> {
         // An earlier sample knows more about a peer that the core has forgotten since.
         let describe = |(uri, since_unix_ms): (String, u64)| {
             before.iter().find(|peer| peer.uri == uri).cloned().unwrap_or_else(|| {
@@ -164,12 +202,12 @@ impl Survey<'_> {
                 AwayPeer { uri, since_unix_ms, is_partial, lacks: 0 }
             })
         };
-        expected.take(AWAY_MAX).map(describe).collect()
+        self.list_expected_absent().into_iter().take(AWAY_MAX).map(describe).collect()
     }
 
     /// The URIs of the peers that are gone without having left the network, each with the time since when.
     fn list_absent(&self) -> BTreeMap<String, u64> {
-        let (roster, departures) = (self.api.node.members(), self.api.node.history().departures());
+        let (roster, departures) = (self.node.members(), self.node.history().departures());
         if !roster.members.is_empty() {
             let unobservable = self.rules.list_unobservable(&self.peers);
             let away = roster.members.iter().filter(|member| {
@@ -189,11 +227,11 @@ impl Survey<'_> {
 
     /// A partner is a trust domain with a root in `ca.crt`, or with a line in the file `partners`.
     fn list_unlinked_partners(&self) -> BTreeSet<String> {
-        let mut partners = self.api.partners.trust_domains();
-        if let Some(tls) = &self.api.node.register_settings().tls {
+        let mut partners = self.partners.trust_domains();
+        if let Some(tls) = &self.node.register_settings().tls {
             partners.extend(tls.current().bundle.trust_domains().map(str::to_owned));
         }
-        partners.remove(trust_domain_of(&self.api.node.identity().uri));
+        partners.remove(trust_domain_of(&self.node.identity().uri));
         for peer in self.peers.iter().filter(|peer| !self.is_missing(peer)) {
             partners.remove(trust_domain_of(&peer.uri));
         }

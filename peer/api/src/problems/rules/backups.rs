@@ -1,4 +1,4 @@
-//! Problems of the backups that `sorcha-peer backup write` reports to this peer.
+//! Problems of the backups that this peer writes, or that `sorcha-peer backup write` reports to it.
 
 use sorcha_peer_node::handle::backup_overdue_at;
 use sorcha_problems::wording::{count, sentence, span};
@@ -9,7 +9,10 @@ use sorcha_proto::v1::{BackupFinding, BackupReport};
 use crate::problems::facts::Facts;
 
 /// The kinds of warnings that are no fault of the backup: an old key is no longer needed, or the peer itself lacks transactions.
-const HARMLESS_WARNINGS: [&str; 2] = ["unused-key", "behind"];
+const HARMLESS_WARNINGS: [&str; 3] = ["unused-key", BEHIND, "away"];
+const BEHIND: &str = "behind";
+/// How long after its start a peer may take to bring its own backup up to date. Guess: it has caught up, and finished a run.
+const FIRST_RUN_MS: u64 = 60_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     let found = facts.status.backups.iter().flat_map(|report| {
@@ -22,25 +25,43 @@ fn name_backup(facts: &Facts, report: &BackupReport) -> String {
     format!("The backup of {} to {}", facts.status.name, report.location)
 }
 
+/// A backup also ages while its peer gets no transactions, which is a problem of its own.
+fn is_peer_behind(facts: &Facts, report: &BackupReport) -> bool {
+    let is_in_minority = facts.network.away.len() > facts.status.peers_linked as usize
+        && report.warnings.iter().any(|warning| warning.kind == BEHIND);
+    facts.status.state() == State::Offline || !facts.status.store_fault.is_empty() || is_in_minority
+}
+
 fn failing(facts: &Facts, report: &BackupReport) -> Option<Problem> {
+    let is_configured = facts.configured_backup.as_ref() == Some(&report.location);
+    let is_starting = is_configured && facts.status.uptime_ms < FIRST_RUN_MS;
     let is_overdue = report.completed_unix_ms > 0
         && backup_overdue_at(report).is_some_and(|at| at.as_unix_ms() < facts.now_unix_ms);
-    // A backup also ages while its peer gets no transactions, which is a problem of its own.
-    let is_peer_behind = facts.status.state() == State::Offline || !facts.status.store_fault.is_empty();
-    let (fault, step) = if !report.fault.is_empty() {
-        (format!("fails: {}", report.fault), "Correct that, and run the same backup command again.")
-    } else if is_overdue && !is_peer_behind {
-        let age = span(facts.now_unix_ms.saturating_sub(report.completed_unix_ms));
-        (format!("is {age} old"), "Start the backup command for this location again, with --follow.")
+    let has_fault = !report.fault.is_empty();
+    let fault = if has_fault {
+        format!("fails: {}", report.fault)
+    } else if is_overdue && !is_starting && !is_peer_behind(facts, report) {
+        format!("is {} old", span(facts.now_unix_ms.saturating_sub(report.completed_unix_ms)))
     } else {
         return None;
     };
     let message = sentence(&format!("{} {fault}", name_backup(facts, report)));
-    let step = format!(
-        "{step} If the location is mistyped or no longer used, stop that command and restart the peer, which then forgets the location."
-    );
-    let problem = Problem::new(Code::BackupFails, &report.location, message).with_step(step);
-    Some(problem.private_if(!report.fault.is_empty() && facts.has_private_registers()))
+    let problem = Problem::new(Code::BackupFails, &report.location, message)
+        .private_if(has_fault && facts.has_private_registers());
+    if is_configured {
+        return Some(problem.with_step(if has_fault {
+            "Correct that, and the peer tries again by itself. If you change its backup settings, restart it."
+        } else {
+            "Check that the location answers, and read the backup's warnings in the status and in the peer's log."
+        }));
+    }
+    let step = if has_fault {
+        "Correct that, and run the same backup command again."
+    } else {
+        "Start the backup command for this location again, or let the peer write it with the setting backup.to."
+    };
+    let retire = Command::peer(["backup", "retire"]).with_name(&report.location);
+    Some(problem.with_step(format!("{step} If the location is mistyped or no longer used, run `{retire}`.")))
 }
 
 fn not_whole(facts: &Facts, report: &BackupReport) -> Option<Problem> {
@@ -78,6 +99,10 @@ fn not_whole(facts: &Facts, report: &BackupReport) -> Option<Problem> {
 }
 
 fn doubtful(facts: &Facts, report: &BackupReport) -> Option<Problem> {
+    // The command that made a single copy has printed its warnings, and no later run would end the problem.
+    if report.every_ms == 0 {
+        return None;
+    }
     let BackupFinding { path, message, advice, .. } =
         report.warnings.iter().find(|it| !HARMLESS_WARNINGS.contains(&it.kind.as_str()))?;
     let message = sentence(&format!("The backup of {} is whole, but {path} {message}", facts.status.name));

@@ -238,6 +238,23 @@ fn a_peer_that_is_away_is_named_with_what_it_lacks() {
 }
 
 #[test]
+fn only_a_backup_that_should_run_again_needs_attention() {
+    let mut facts = healthy();
+    let single_copy = add_backup(&mut facts);
+    single_copy.completed_unix_ms = 1;
+    single_copy.every_ms = 0;
+    single_copy.warnings = finding("not-encrypted");
+    assert!(find_problems(&facts).is_empty());
+
+    add_backup(&mut facts).completed_unix_ms = 1;
+    assert!(find_problems(&facts)[0].next_step.contains("`sorcha-peer backup retire s3://safe`"));
+    facts.configured_backup = Some("s3://safe".to_owned());
+    assert!(find_problems(&facts).is_empty(), "the peer has just started");
+    facts.status.uptime_ms = DAY_MS;
+    assert!(!find_problems(&facts)[0].next_step.contains("retire"));
+}
+
+#[test]
 fn the_last_serving_peer_is_told_to_delete_those_that_have_left() {
     let mut facts = healthy();
     facts.serves_alone = true;

@@ -105,10 +105,10 @@ const GAUGES: &[(&str, &str, ReadValue)] = &[
         |snapshot| Some(snapshot.cursors.len() as f64)),
     ("missed_transactions", "Transactions that this peer missed, because retention deleted them from all other peers before it could fetch them.",
         |snapshot| Some(snapshot.missed as f64)),
-    ("backup_completed_timestamp_seconds", "Unix time up to which the backup of this peer is complete. 0 if no backup run has finished since the peer started. \
+    ("backup_completed_timestamp_seconds", "Unix time up to which the backup of this peer is complete. 0 if the peer knows of no finished backup run. \
      With several locations, the value of the one that is overdue first.",
         |snapshot| Some(find_most_overdue(snapshot.backups).map_or(0.0, |backup| backup.completed_unix_ms as f64 / 1e3))),
-    ("backup_interval_seconds", "Interval between backup runs. 0 if this peer has no continuous backup.",
+    ("backup_interval_seconds", "Interval between backup runs. 0 if this peer has no regular backup.",
         |snapshot| Some(find_most_overdue(snapshot.backups).map_or(0.0, |backup| backup.every_ms as f64 / 1e3))),
     ("backup_failing", "1 if the last backup run failed at any location.",
         |snapshot| Some(f64::from(snapshot.backups.iter().any(|backup| !backup.fault.is_empty())))),
