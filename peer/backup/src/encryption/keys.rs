@@ -1,7 +1,8 @@
 //! Creates keys and reads key files. A key file has one key on each line. The first key encrypts, and all keys decrypt.
 
-use std::path::Path;
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 use sorcha_cli::Failure;
@@ -34,6 +35,22 @@ fn parse_key(word: &str) -> Option<Key> {
     (id.is_empty() || id == key.id.to_string()).then_some(key)
 }
 
+/// A pipe has its content only once, but a writer reads its key file before each run. The command line names two key files at most.
+static PIPED_FILES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
+
+fn read_key_file(path: &Path) -> Result<Vec<u8>, Failure> {
+    let lock_piped = || PIPED_FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(content) = lock_piped().get(path) {
+        return Ok(content.clone());
+    }
+    let is_piped = path.metadata().is_ok_and(|metadata| !metadata.is_file());
+    let content = read_bytes(path).map_err(|error| Failure::Usage(format!("the key file {error}")))?;
+    if is_piped {
+        lock_piped().insert(path.to_owned(), content.clone());
+    }
+    Ok(content)
+}
+
 impl Keys {
     /// Reads a key file. No error quotes a key.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
@@ -42,7 +59,7 @@ impl Keys {
                 "a key was given in place of a key file: save the key in a file, and give its path",
             ));
         }
-        let mut bytes = read_bytes(path).map_err(|error| Failure::Usage(format!("the key file {error}")))?;
+        let mut bytes = read_key_file(path)?;
         let parsed = Self::parse(&decode_text_leniently(&bytes)).or_else(|_| {
             // `cat` may have joined files of different encodings. Keys are ASCII, to which UTF-16 adds only zeros and a byte-order mark.
             bytes.retain(|byte| !matches!(byte, 0 | 0xfe | 0xff));
@@ -120,6 +137,19 @@ mod tests {
         let from_powershell: Vec<u8> =
             format!("\u{feff}{new}\r\n{old}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(read_saved(&from_powershell), Ok(ids));
+    }
+
+    #[test]
+    fn a_key_from_a_pipe_serves_every_run() {
+        use std::io::Write as _;
+        use std::os::fd::AsRawFd as _;
+
+        let (reader, mut writer) = std::io::pipe().unwrap();
+        writeln!(writer, "{}", generate_key().unwrap()).unwrap();
+        drop(writer);
+        let path = PathBuf::from(format!("/dev/fd/{}", reader.as_raw_fd()));
+        let first = Keys::read(&path).unwrap().ids();
+        assert_eq!(Keys::read(&path).unwrap().ids(), first);
     }
 
     #[test]
