@@ -1,11 +1,14 @@
 # Runs as the first process of new namespaces: makes an overlay over the file system of this machine in the directory $1, and runs the
 # other arguments in it. Nothing that happens there reaches the real file system, devices or kernel settings.
+# If a volume is mounted at $1 already, it keeps the changes for the next boot.
 set -e
 top=$1
 root=$top/root
 shift
-mount -t tmpfs tmpfs "$top"
-mkdir "$top/changes" "$top/work" "$root"
+mountpoint -q "$top" || mount -t tmpfs tmpfs "$top"
+[ -d "$root" ] && has_booted=true || has_booted=false
+mkdir -p "$top/changes" "$top/work" "$root"
+rm -f "$top/changes/overlay"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$top/changes,workdir=$top/work" "$root"
 cd "$root"
 
@@ -29,10 +32,10 @@ ln -s pts/ptmx dev/ptmx
 # seconds. Container images forbid packages to start services.
 rm -f var/lib/dpkg/lock* var/lib/man-db/auto-update usr/sbin/policy-rc.d
 # systemd starts nothing that this machine has enabled, and mounts none of its disks.
-rm -rf etc/systemd/system/* usr/lib/systemd/system/*.wants usr/lib/systemd/system-generators etc/fstab
+$has_booted || rm -rf etc/systemd/system/* usr/lib/systemd/system/*.wants usr/lib/systemd/system-generators etc/fstab
 echo 0123456789abcdef0123456789abcdef >etc/machine-id
 
-mkdir .outside
+mkdir -p .outside
 pivot_root . .outside
 cd /
 umount --lazy /.outside

@@ -11,6 +11,7 @@ use serde_json::Value;
 use sorcha_e2e::lab::{self, Host};
 use sorcha_e2e::network::kill;
 use sorcha_e2e::programs::{self, ProgramOutput};
+use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::wait;
 
 /// Nothing here takes longer, even on a busy machine.
@@ -22,6 +23,8 @@ const ENTER: &str = "echo $$ >\"$0/cgroup.procs\" && exec unshare --cgroup --ipc
 /// Whether this system can make the overlay.
 const TRIAL: &str = "mount -t tmpfs tmpfs \"$0\" && mkdir \"$0/changes\" \"$0/work\" \"$0/root\" &&
 mount -t overlay overlay -o \"lowerdir=/,upperdir=$0/changes,workdir=$0/work\" \"$0/root\"";
+/// Several times what a package and its programs take, even with debug information.
+const DISK_MEGABYTES: u32 = 4096;
 const SYSTEMD: &str = "/lib/systemd/systemd";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -87,6 +90,21 @@ impl Drop for ControlGroup {
     }
 }
 
+/// Keeps the files of a machine from one boot to the next.
+pub(crate) struct Disk {
+    /// Unmounted before the directory is removed.
+    _volume: SmallDisk,
+    directory: tempfile::TempDir,
+}
+
+impl Disk {
+    pub(crate) fn new() -> anyhow::Result<Self> {
+        let directory = tempfile::Builder::new().prefix("sorcha-disk-").tempdir()?;
+        let volume = SmallDisk::mount(directory.path(), DISK_MEGABYTES).context("cannot mount a tmpfs")?;
+        Ok(Self { _volume: volume, directory })
+    }
+}
+
 /// A machine with its own file system and processes.
 pub(crate) struct Machine {
     directory: tempfile::TempDir,
@@ -101,12 +119,21 @@ pub(crate) struct Machine {
 impl Machine {
     /// A machine on which no service manager runs, as in a container.
     pub(crate) fn without_systemd(host: &Host) -> anyhow::Result<Self> {
-        Self::boot(host, &["sleep", "infinity"])
+        Self::boot(host, None, &["sleep", "infinity"])
     }
 
     /// A machine that systemd has booted.
     pub(crate) fn with_systemd(host: &Host) -> anyhow::Result<Self> {
-        let machine = Self::boot(host, &[SYSTEMD, "--unit=multi-user.target", "--log-target=null"])?;
+        Self::boot_systemd(host, None)
+    }
+
+    /// A machine that systemd has booted from this disk. Dropping the machine cuts its power, and the disk can then boot again.
+    pub(crate) fn from_disk(host: &Host, disk: &Disk) -> anyhow::Result<Self> {
+        Self::boot_systemd(host, Some(disk))
+    }
+
+    fn boot_systemd(host: &Host, disk: Option<&Disk>) -> anyhow::Result<Self> {
+        let machine = Self::boot(host, disk, &[SYSTEMD, "--unit=multi-user.target", "--log-target=null"])?;
         wait::until("systemd has booted", SOON, || {
             machine.shell("systemctl is-active multi-user.target").ok()
         })?;
@@ -114,10 +141,11 @@ impl Machine {
         Ok(machine)
     }
 
-    fn boot(host: &Host, init: &[&str]) -> anyhow::Result<Self> {
+    fn boot(host: &Host, disk: Option<&Disk>, init: &[&str]) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("sorcha-machine-").tempdir()?;
-        let (top, control_group) = (directory.path().join("top"), create_control_group()?);
-        std::fs::create_dir(&top)?;
+        let top = disk.map_or_else(|| directory.path().join("top"), |disk| disk.directory.path().to_owned());
+        std::fs::create_dir_all(&top)?;
+        let control_group = create_control_group()?;
         // Started by `enter`, because `ip netns exec` hides the control groups behind a new /sys.
         let mut command = Command::new("sh");
         command

@@ -1,5 +1,6 @@
 //! The packages of `cargo xtask package` on machines of their own: installed by dpkg, used as the start page says.
 
+mod backup;
 mod lifecycle;
 mod machine;
 mod sbom;
