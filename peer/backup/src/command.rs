@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use sorcha_cli::{Console, Failure};
+use sorcha_cli::{Console, Failure, escape};
 use sorcha_client::Ask;
+use sorcha_proto::v1::BackupLocationRequest;
+use tonic::Code;
 
 use crate::accept::accept_loss;
 use crate::encryption::generate_key;
@@ -20,8 +22,14 @@ pub enum BackupCommand {
     /// Print a new encryption key for --key-file. Keep a copy in a safe place: without the key, the backup cannot be restored
     Key,
     /// Copy the peer's new transactions to a backup. Without --key-file, anyone with access to the backup can read all transaction
-    /// bodies, including those in private registers
+    /// bodies, including those in private registers. For a backup that continues after a reboot, set backup.to in the peer's
+    /// configuration instead
     Write(Box<WriteArgs>),
+    /// Tell the peer that a backup location is no longer used, so that it stops reporting the location as overdue. Deletes nothing
+    Retire {
+        /// The location, as `status` shows it
+        location: String,
+    },
     /// Check every hash and signature in a backup, and report missing data. Does not need a running peer
     Verify(LocationArgs),
     /// List what a backup has lost, and with --yes accept it, so that the backup counts as whole again. Run `backup write` first, which
@@ -88,6 +96,7 @@ pub async fn run(
     match command {
         BackupCommand::Key => Ok(writeln!(console.out, "{}", generate_key()?)?),
         BackupCommand::Write(args) => Box::pin(follow::write(ask, args, console)).await,
+        BackupCommand::Retire { location } => retire(ask, location, console).await,
         BackupCommand::Verify(location) => {
             Box::pin(verify(&location.open_read_only()?, ask.output(), console)).await
         }
@@ -112,4 +121,21 @@ pub async fn run(
             )?)
         }
     }
+}
+
+async fn retire(ask: &impl Ask, location: &str, console: &mut Console<'_>) -> Result<(), Failure> {
+    let client = ask.connect().await?;
+    let request = BackupLocationRequest { location: location.to_owned() };
+    let answer = tokio::time::timeout(client.timeout(), client.backup().retire_location(request)).await;
+    let report = answer.map_err(|_| client.late())?.map_err(|status| match status.code() {
+        Code::Unimplemented => Failure::Refused(
+            "a peer before 0.4.0 cannot retire a location: restart the peer, which then forgets all locations".to_owned(),
+        ),
+        _ => client.failure(&status),
+    })?;
+    let location = escape::text(&report.get_ref().location);
+    Ok(writeln!(
+        console.out,
+        "The peer no longer expects backups in {location}, unless a writer reports it again. Nothing was deleted there."
+    )?)
 }

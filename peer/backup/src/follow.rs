@@ -1,4 +1,5 @@
 //! The command `backup write`: one run, or with `--follow` one after another. It tells the peer how each has ended.
+//! Between two runs, it verifies a part of the backup.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,26 +8,27 @@ use clap::Args;
 use serde::Serialize;
 use sorcha_cli::{Console, Failure, Format, escape, text};
 use sorcha_client::{Ask, Client};
-use sorcha_proto::v1::BackupReport;
-use tokio::sync::watch;
+use sorcha_proto::v1::{BackupFinding, BackupLocationRequest, BackupReport};
+use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::calls::describe;
 use crate::clock::Clock;
-use crate::location::Address;
+use crate::location::{Address, Volume, VolumeWatch};
+use crate::objects::compute;
 use crate::options::{DeletionArgs, LocationArgs};
 use crate::peer_port::PeerPort;
 use crate::restore::{InitialRestore, InitialRestoreArgs};
 use crate::verdict::describe_finding;
-use crate::write::{Copied, LEASE_CHECK_INTERVAL, Outcome, Writer, WriterOptions};
+use crate::write::{AWAY, Copied, LEASE_CHECK_INTERVAL, Outcome, Writer, WriterOptions};
 
 /// The first and the longest pause after a failed run.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(15);
 /// How often a single run looks at the location while it waits for another network's lease to end.
 const WAIT_INTERVAL: Duration = Duration::from_secs(2);
-/// A report is repeated so often, because a peer that restarts forgets it.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// A report is repeated so often, as a sign of life, and because a peer that restarts may have forgotten it.
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Shortest time between two reports.
 const REPORT_PAUSE: Duration = Duration::from_millis(250);
 /// Heading of the options with which an operator runs the writer.
@@ -57,6 +59,9 @@ pub struct WriteArgs {
     network_instance: Option<String>,
     #[command(flatten, next_help_heading = OPERATOR_OPTIONS)]
     restore: InitialRestoreArgs,
+    /// The writer runs within the peer, and prints to its log.
+    #[arg(skip)]
+    is_configured: bool,
 }
 
 /// The output of one run.
@@ -74,6 +79,8 @@ struct Session<'a, A> {
     args: &'a WriteArgs,
     restore: InitialRestore<'a>,
     report: watch::Sender<BackupReport>,
+    /// The problems that the peer remembered for the location before this session's first report.
+    earlier_problems: OnceCell<Vec<BackupFinding>>,
 }
 
 /// `backup write`.
@@ -83,30 +90,82 @@ pub(crate) async fn write(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     args.restore.check()?;
-    let every = (args.follow && !args.restore.is_restore_only()).then_some(args.every);
-    let report = BackupReport {
-        location: args.location.address.to_string(),
-        every_ms: every.unwrap_or_default().as_millis() as u64,
-        encrypted: args.location.key_file.is_some(),
-        ..BackupReport::default()
-    };
-    let restore =
-        InitialRestore::new(&args.restore, &args.location, &args.peer_port, args.certificates.as_deref());
-    let session = Session { ask, args, restore, report: watch::Sender::new(report) };
-    let options =
-        WriterOptions { deletion: args.deletion, network_instance: args.network_instance.clone(), every };
-    let mut writer = Writer::new(options, Clock::default());
+    let session = Session::new(ask, args);
     if !args.follow {
-        return session.write_once(&mut writer, console).await;
+        return session.write_once(&mut args.start_writer(), console).await;
     }
     tokio::select! {
         () = sorcha_cli::runtime::stop_signal()? => Ok(()),
-        () = session.keep_reporting() => Ok(()),
-        failed = session.follow(&mut writer, console) => failed,
+        failed = session.follow_and_report(console) => failed,
     }
 }
 
-impl<A: Ask> Session<'_, A> {
+/// As `backup write --follow`, within a peer. It leaves the signals to the peer.
+pub(crate) async fn follow_configured(
+    ask: &impl Ask,
+    location: LocationArgs,
+    every: Duration,
+    deletion: DeletionArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let args = WriteArgs {
+        location,
+        follow: true,
+        every,
+        deletion,
+        peer_port: Vec::new(),
+        certificates: None,
+        network_instance: None,
+        restore: InitialRestoreArgs::default(),
+        is_configured: true,
+    };
+    Session::new(ask, &args).follow_and_report(console).await
+}
+
+impl WriteArgs {
+    /// The interval between runs, if there is more than one.
+    fn find_interval(&self) -> Option<Duration> {
+        (self.follow && !self.restore.is_restore_only()).then_some(self.every)
+    }
+
+    fn start_writer(&self) -> Writer {
+        let network_instance = self.network_instance.clone();
+        let options =
+            WriterOptions { deletion: self.deletion, network_instance, every: self.find_interval() };
+        Writer::new(options, Clock::default())
+    }
+}
+
+impl<'a, A: Ask> Session<'a, A> {
+    fn new(ask: &'a A, args: &'a WriteArgs) -> Self {
+        let report = BackupReport {
+            location: args.location.address.to_string(),
+            every_ms: args.find_interval().unwrap_or_default().as_millis() as u64,
+            encrypted: args.location.key_file.is_some(),
+            ..BackupReport::default()
+        };
+        let restore =
+            InitialRestore::new(&args.restore, &args.location, &args.peer_port, args.certificates.as_deref());
+        Self { ask, args, restore, report: watch::Sender::new(report), earlier_problems: OnceCell::new() }
+    }
+
+    async fn follow_and_report(&self, console: &mut Console<'_>) -> Result<(), Failure> {
+        tokio::select! {
+            () = self.keep_reporting() => Ok(()),
+            failed = Box::pin(self.follow(console)) => failed,
+        }
+    }
+
+    /// Asks the peer only once. There are none if the peer does not know the location, or is older than 0.4.0.
+    async fn read_earlier_problems(&self, client: &Client) -> &[BackupFinding] {
+        let read = || async {
+            let request = BackupLocationRequest { location: self.args.location.address.to_string() };
+            let report = client.answer_within(client.timeout(), client.backup().read_report(request)).await;
+            report.map(|report| report.into_inner().problems).unwrap_or_default()
+        };
+        self.earlier_problems.get_or_init(read).await
+    }
+
     async fn connect(&self) -> Result<Client, Failure> {
         match (self.args.peer_port.first(), &self.args.certificates) {
             (Some(peer), Some(certificates)) => peer.connect(certificates).await,
@@ -117,6 +176,8 @@ impl<A: Ask> Session<'_, A> {
     /// A peer that does not get this report gets the next one.
     async fn send_report(&self) {
         let Ok(client) = self.connect().await else { return };
+        // This report replaces them.
+        self.read_earlier_problems(&client).await;
         let mut report = prepare_report(&self.report, &Clock::default());
         let sending = async {
             // A peer before 0.3.0 shows no problems, but only the fault.
@@ -181,10 +242,16 @@ impl<A: Ask> Session<'_, A> {
     }
 
     /// Ends only if the output is closed. Prints a fault once, and otherwise only what has changed.
-    async fn follow(&self, writer: &mut Writer, console: &mut Console<'_>) -> Result<(), Failure> {
+    async fn follow(&self, console: &mut Console<'_>) -> Result<(), Failure> {
+        let writer = &mut self.args.start_writer();
+        let mut volumes = VolumeWatch::default();
         let (mut pause, mut shown_state, mut shown_findings) = (RETRY_MIN, None, Vec::new());
         loop {
             let next_run = Instant::now() + self.args.every;
+            if volumes.is_swapped(self.find_volume().await) {
+                // Nothing that the writer knows about the location applies to another disk.
+                *writer = self.args.start_writer();
+            }
             let fault = match Box::pin(self.run(writer)).await {
                 Ok(Outcome::Written(copied)) => {
                     self.announce_new_backup(writer, console)?;
@@ -199,7 +266,7 @@ impl<A: Ask> Session<'_, A> {
                         self.print_findings(&mut shown_findings, console)?;
                     }
                     (pause, shown_state) = (RETRY_MIN, state);
-                    self.keep_lease_until(next_run, writer).await;
+                    Box::pin(self.wait_for_run(next_run, writer, console)).await?;
                     continue;
                 }
                 Ok(Outcome::Waiting(reason)) => reason,
@@ -211,18 +278,46 @@ impl<A: Ask> Session<'_, A> {
         }
     }
 
-    /// Waits for the next run. Returns early if the lease cannot be renewed, so that a run finds and reports the cause.
-    async fn keep_lease_until(&self, next_run: Instant, writer: &mut Writer) {
-        while Instant::now() + LEASE_CHECK_INTERVAL < next_run {
+    async fn find_volume(&self) -> Option<Volume> {
+        let Address::Directory(directory) = self.args.location.address.clone() else { return None };
+        compute(move || Volume::find(&directory)).await.ok()?
+    }
+
+    /// Verifies and renews the lease until the next run. Returns early if either finds something that a run must repair or report.
+    async fn wait_for_run(
+        &self,
+        next_run: Instant,
+        writer: &mut Writer,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        while !self.verify(writer, console).await? {
+            if Instant::now() + LEASE_CHECK_INTERVAL >= next_run {
+                sleep_until(next_run).await;
+                break;
+            }
             sleep(LEASE_CHECK_INTERVAL).await;
-            let (Ok(location), Ok(client)) = (self.args.location.open(), self.connect().await) else {
-                return;
-            };
+            let (Ok(location), Ok(client)) = (self.args.location.open(), self.connect().await) else { break };
             if !Box::pin(writer.renew_lease(&location, &client)).await.unwrap_or(false) {
-                return;
+                break;
             }
         }
-        sleep_until(next_run).await;
+        Ok(())
+    }
+
+    /// Verifies some of the packs that are due. Returns whether the result needs a run.
+    async fn verify(&self, writer: &mut Writer, console: &mut Console<'_>) -> Result<bool, Failure> {
+        if !writer.plan_verification() {
+            return Ok(false);
+        }
+        // The next run reports a location that cannot be opened.
+        let Ok(location) = self.args.location.open_read_only() else { return Ok(false) };
+        let verified = Box::pin(writer.verify(&location)).await;
+        for damage in &verified.damage {
+            let advice =
+                "The writer copies again what the peer still holds. Check the storage with `backup verify`.";
+            writeln!(console.err, "{}: warning: {}. {advice}", console.program, escape::text(damage))?;
+        }
+        Ok(verified.needs_run)
     }
 
     async fn run(&self, writer: &mut Writer) -> Result<Outcome, Failure> {
@@ -235,15 +330,16 @@ impl<A: Ask> Session<'_, A> {
         let location = self.args.location.open()?;
         writer.prepare(&location, &client).await?;
         Box::pin(self.restore.run(&client, &self.report)).await?;
+        writer.inherit_problems(self.read_earlier_problems(&client).await);
         let mut report = self.report.borrow().clone();
         let outcome = writer.run(&location, &client, &mut report).await;
         self.report.send_replace(report);
         outcome
     }
 
-    /// Reveals a mistyped location. It prints only on a terminal, because cron mails what a job prints.
+    /// Reveals a mistyped location. A command prints this only on a terminal, because cron mails what a job prints.
     fn announce_new_backup(&self, writer: &mut Writer, console: &mut Console<'_>) -> Result<(), Failure> {
-        if writer.take_new_backup() && console.progress {
+        if writer.take_new_backup() && (console.progress || self.args.is_configured) {
             let mut address = self.args.location.address.clone();
             if let Address::Directory(path) = &mut address
                 && let Ok(absolute) = std::path::absolute(path.as_path())
@@ -291,7 +387,10 @@ impl<A: Ask> Session<'_, A> {
 
     /// Prints the warnings and problems that are not among those `shown` last time. Other formats have them in the report.
     fn print_findings(&self, shown: &mut Vec<String>, console: &mut Console<'_>) -> Result<(), Failure> {
-        let lines = list_findings(&self.report.borrow());
+        let mut report = self.report.borrow().clone();
+        // A machine that is off at night is no fault, and cron mails what a job prints.
+        report.warnings.retain(|warning| warning.kind != AWAY || self.args.follow || console.progress);
+        let lines = list_findings(&report);
         if self.ask.output() == Format::Table {
             for line in lines.iter().filter(|line| !shown.contains(line)) {
                 writeln!(console.err, "{}: {}", console.program, escape::text(line))?;

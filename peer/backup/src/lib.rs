@@ -6,6 +6,7 @@
 //! | module | job |
 //! |---|---|
 //! | `command`, `follow` | the command line, and the loop of `write --follow` |
+//! | `configured` | runs that loop within a peer, for the setting `backup.to` |
 //! | `write/` | one run of the writer; drops erased bodies and expired transactions |
 //! | `restore/`, `members` | restores and drills |
 //! | `verify`, `accept`, `inspect` | check a backup, accept its losses, and read single things from it |
@@ -20,6 +21,7 @@ mod calls;
 mod catalog;
 mod clock;
 mod command;
+mod configured;
 mod encryption;
 mod follow;
 #[cfg(test)]
@@ -41,5 +43,6 @@ mod verify;
 mod write;
 
 pub use self::command::{BackupCommand, run};
+pub use self::configured::{ConfiguredBackup, connect_over, write_configured};
 pub use self::options::LocationArgs;
 pub use self::restore::{BackedUpNetwork, DrillHost, read_networks};

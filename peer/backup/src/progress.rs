@@ -1,5 +1,6 @@
 //! Shows how far a long command is: on a terminal in one line, elsewhere with a line now and then.
 
+use std::cell::Cell;
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,15 @@ use sorcha_cli::progress::{AFTER, spinner};
 
 /// Between two lines in a log.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
+thread_local! {
+    static IS_HIDDEN: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Shows no progress of the work on this thread. Within a peer, standard error is the log, which may be JSON.
+pub(crate) fn hide_on_this_thread() {
+    IS_HIDDEN.set(true);
+}
 
 /// The line ends when this is dropped.
 pub(crate) struct Progress {
@@ -22,6 +32,9 @@ impl Progress {
     }
 
     pub(crate) fn show(&mut self, message: &str) {
+        if IS_HIDDEN.get() {
+            return;
+        }
         if !std::io::stderr().is_terminal() {
             if self.since.elapsed() >= LINE_INTERVAL {
                 self.since = Instant::now();

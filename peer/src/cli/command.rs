@@ -300,7 +300,10 @@ impl Command {
             | Self::Drain(_)
             | Self::Resume
             | Self::Backup(
-                BackupCommand::Write(_) | BackupCommand::Restore { .. } | BackupCommand::AcceptExpired,
+                BackupCommand::Write(_)
+                | BackupCommand::Retire { .. }
+                | BackupCommand::Restore { .. }
+                | BackupCommand::AcceptExpired,
             )
             | Self::Config(ConfigCommand::Show { file: None, config: None })
             | Self::Store(StoreCommand::AcceptLoss(_)) => Target::SelectedPeer,
@@ -343,7 +346,10 @@ impl Command {
             | Self::Completions { .. }
             | Self::Outbox(OutboxVerb::Export { .. })
             | Self::Backup(
-                BackupCommand::Key | BackupCommand::AcceptExpired | BackupCommand::ExtractErased { .. },
+                BackupCommand::Key
+                | BackupCommand::Retire { .. }
+                | BackupCommand::AcceptExpired
+                | BackupCommand::ExtractErased { .. },
             )
             | Self::Config(ConfigCommand::Reference) => true,
             _ => false,

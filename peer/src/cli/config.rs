@@ -9,8 +9,9 @@ use sorcha_config::{LoadedConfig, Mode};
 use sorcha_peer_api::dashboard::settings::{SettingJson, absolute_path};
 
 use super::config_file::load;
+use super::membership::DropIn;
 use super::options::GlobalOptions;
-use super::{admin, cert, referenced_files};
+use super::{admin, cert, config_backup, referenced_files};
 
 pub(super) fn show(file: &Path, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
     let loaded = load(file, None, Mode::Run)?;
@@ -43,11 +44,16 @@ struct Checked {
     certificate: Option<String>,
     /// The state directory.
     state: PathBuf,
+    /// What systemd's service needs for `backup.to`.
+    #[serde(rename = "dropIn", skip_serializing_if = "Option::is_none")]
+    drop_in: Option<DropIn>,
 }
 
 pub(super) fn check(file: &Path, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
     let LoadedConfig { config, warnings, .. } = load(file, None, Mode::Check)?;
-    let referenced_files::Findings { faults, missing } = referenced_files::check(&config, file);
+    let mut findings = referenced_files::check(&config, file);
+    let drop_in = config_backup::check(&config, &mut findings);
+    let referenced_files::Findings { faults, missing } = findings;
     let has_directory = config.tls_directory.exists();
     let (certificate, failure) = match has_directory.then(|| cert::check_certificate(&config)).transpose() {
         Ok(found) => (found.map(|it| format!("its certificate is valid until {:.0}", it.not_after)), None),
@@ -59,7 +65,7 @@ pub(super) fn check(file: &Path, format: Format, console: &mut Console<'_>) -> R
     }
     let warnings = warnings.iter().map(ToString::to_string).chain(missing).collect();
     let state = absolute_path(&config.state_directory);
-    let checked = Checked { file: file.to_owned(), uri: config.uri(), warnings, certificate, state };
+    let checked = Checked { file: file.to_owned(), uri: config.uri(), warnings, certificate, state, drop_in };
     if format != Format::Table {
         return console.value(format, &checked);
     }
@@ -73,6 +79,15 @@ pub(super) fn check(file: &Path, format: Format, console: &mut Console<'_>) -> R
     match &checked.certificate {
         Some(certificate) => writeln!(console.out, "{certificate}")?,
         None => writeln!(console.out, "its certificates were not checked: there is no {directory} here")?,
+    }
+    if let Some(DropIn { path, content }) = &checked.drop_in {
+        writeln!(
+            console.out,
+            "under systemd, the service can write its backup only with these lines in {}:",
+            path.display()
+        )?;
+        console.print(&format!("\n{content}\n"))?;
+        writeln!(console.out, "then run `systemctl daemon-reload` and `systemctl restart sorcha-peer`")?;
     }
     Ok(())
 }

@@ -84,7 +84,7 @@ pub(super) const HELP: Help = Help {
         ("Run a peer in the foreground", "run --config peer.yaml"),
         ("Run a temporary peer that commands find without --api", "dev --port 7451"),
         ("Share a private register with two peers", "register create payroll --members berlin,paris"),
-        ("Keep an encrypted backup up to date", "backup write /mnt/backup --key-file backup.key --follow"),
+        ("Copy the peer to a disk, encrypted", "backup write /mnt/backup --key-file backup.key"),
         ("Rehearse a restore", "backup drill /mnt/backup --key-file backup.key"),
         (
             "Serve applications on other machines",

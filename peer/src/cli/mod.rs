@@ -10,6 +10,7 @@ mod bundle;
 mod cert;
 mod command;
 mod config;
+mod config_backup;
 mod config_file;
 mod dashboard;
 mod dev;

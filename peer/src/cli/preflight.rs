@@ -19,7 +19,7 @@ use sorcha_peer_store::{DiskSpace, estimate_import_bytes};
 
 use super::config_file::{self, FILE_DEFAULT};
 use super::options::GlobalOptions;
-use super::{cert, referenced_files, tls_directory};
+use super::{cert, config_backup, referenced_files, tls_directory};
 
 /// Warns if the certificate expires sooner; peers renew theirs 10 days before.
 const CERTIFICATE_TIME_MIN: jiff::SignedDuration = jiff::SignedDuration::from_hours(10 * 24);
@@ -75,7 +75,10 @@ pub(super) async fn preflight(
             for warning in &warnings {
                 checks.warn("configuration", format!("{shown}: {warning}"));
             }
-            let referenced_files::Findings { faults, missing } = referenced_files::check(&config, &file);
+            let mut findings = referenced_files::check(&config, &file);
+            // `config check` prints the drop-in.
+            config_backup::check(&config, &mut findings);
+            let referenced_files::Findings { faults, missing } = findings;
             for fault in faults {
                 checks.fail("files", fault);
             }

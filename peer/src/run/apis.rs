@@ -1,4 +1,4 @@
-//! Binds and serves the local API, the admin port and the port for applications.
+//! Binds and serves the local API, the admin port and the port for applications, and starts the peer's own backup writer.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use sorcha_config::{API_DEFAULT, ApiAddress, Config};
 use sorcha_peer_api::admin::AdminState;
 use sorcha_peer_api::application_port::ApplicationPort;
 use sorcha_peer_api::auth::ApiAuth;
+use sorcha_peer_api::grpc::backup::BackupService;
 use sorcha_peer_api::listen::{BindError, BoundAddress, Listener};
 use sorcha_peer_api::{LocalApi, dashboard, monitor_problems, serve_admin, serve_local};
 use sorcha_peer_node::assembly::Parts;
@@ -15,6 +16,7 @@ use sorcha_tasks::spawn_essential;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use super::backup;
 use super::config_file::ConfigFile;
 use super::error::RunError;
 
@@ -83,6 +85,9 @@ impl ApiListeners {
         let applications =
             self.applications.map(|port| spawn_essential("port for applications", port.serve(api.clone())));
         started()?;
+        if let Some(settings) = config.backup.clone() {
+            backup::spawn_writer(settings, BackupService::of_local_api(&api), stopping.clone());
+        }
         spawn_essential("problems", monitor_problems(api.clone()));
         let dashboard = dashboard::routes(api, &file.settings);
         let state = AdminState { node: node.clone(), metrics: metrics.clone(), readiness: readiness.clone() };

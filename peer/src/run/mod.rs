@@ -3,6 +3,7 @@
 
 mod addresses_file;
 mod apis;
+mod backup;
 mod config_file;
 mod error;
 mod file_warnings;

@@ -1,6 +1,7 @@
 //! Backups, restores and erasures, with real peers on loopback and a real S3 server.
 
 mod access;
+mod configured;
 mod encryption;
 mod erased_backups;
 mod erased_reasons;
@@ -18,4 +19,5 @@ mod rehearsing;
 mod restoring;
 mod retention;
 mod s3_guide;
+mod watching;
 mod writing;

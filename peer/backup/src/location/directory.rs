@@ -87,6 +87,9 @@ impl Directory {
             ErrorKind::PermissionDenied => {
                 format!("this user may not use the directory {root}: change its owner or its mode")
             }
+            ErrorKind::ReadOnlyFilesystem => format!(
+                "the directory {root} is missing or read-only: check its volume, and for the peer's service run `sorcha-peer config check`"
+            ),
             _ => format!("the directory {root} cannot be used: {error}"),
         })
     }

@@ -8,6 +8,7 @@ mod bucket;
 mod directory;
 mod listing;
 mod locks;
+mod rotation;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ pub(crate) use self::address::Address;
 use self::bucket::{Bucket, Credentials};
 use self::directory::Directory;
 pub(crate) use self::listing::{ListedObject, Listing};
+pub(crate) use self::rotation::{Volume, VolumeWatch};
 pub(crate) use self::storage::{Deletion, LockError, Refusal, Storage, Version, VersionList};
 
 /// An open location. Paths are relative to it, with slashes.

@@ -17,9 +17,7 @@ pub(super) fn require_mounted(directory: &Path) -> io::Result<()> {
     let directory = resolve_links(directory)?;
     // This comes first, because reading the directory triggers an automount.
     let is_new = !has_folders(&directory);
-    let Ok(mounts) = read_text(Path::new("/proc/self/mounts")) else { return Ok(()) };
-    let mut mounted = parse_mount_points(&mounts);
-    mounted.retain(|point| directory.starts_with(point) && is_separate_volume(point));
+    let Ok(mounted) = list_mounted(&directory) else { return Ok(()) };
 
     let known = KnownMountPoints { fstab: "/etc/fstab".into(), record: locate_record() };
     if is_new {
@@ -28,6 +26,13 @@ pub(super) fn require_mounted(directory: &Path) -> io::Result<()> {
     // A writer without a writable home directory, as in a pod, must still back up.
     let _unrecorded = known.remember(&directory, &mounted);
     Ok(())
+}
+
+/// The mount points of the separate volumes at and above a canonical path.
+pub(super) fn list_mounted(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut mounted = parse_mount_points(&read_text(Path::new("/proc/self/mounts"))?);
+    mounted.retain(|point| directory.starts_with(point) && is_separate_volume(point));
+    Ok(mounted)
 }
 
 /// The files that say where volumes belong.

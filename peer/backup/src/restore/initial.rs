@@ -29,7 +29,7 @@ const LINES_REPORTED_MAX: usize = 5;
 const ROLE_PAUSES: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(50)];
 
 /// The options of `backup write` that restore.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(group = ArgGroup::new("restoring").multiple(true))]
 pub(crate) struct InitialRestoreArgs {
     /// Restore the backup into the peer before backing up. You can leave this option on: later runs restore again only if the peer has a

@@ -5,6 +5,9 @@ use std::fmt::Display;
 use sorcha_cli::text;
 use sorcha_proto::v1::BackupFinding;
 
+/// The kind of the warning that some peers are away.
+pub(crate) const AWAY: &str = "away";
+
 fn finding(kind: &str, path: &impl Display, message: String, advice: &str) -> BackupFinding {
     BackupFinding { kind: kind.to_owned(), path: path.to_string(), message, advice: advice.to_owned() }
 }
@@ -51,6 +54,16 @@ pub(super) fn behind(location: &impl Display, reason: &str) -> BackupFinding {
         location,
         format!("may lack the network's latest transactions: {reason}"),
         "If this lasts, check the peer with `sorcha-peer status`, or back up another peer.",
+    )
+}
+
+/// The peer reaches most of its network, but not all of it.
+pub(super) fn away(location: &impl Display, reason: &str) -> BackupFinding {
+    finding(
+        AWAY,
+        location,
+        format!("lacks anything that absent peers have published since they left: {reason}"),
+        "The backup gets those transactions when the peers return.",
     )
 }
 

@@ -35,6 +35,7 @@ use sorcha_proto::v1::{BackupFinding, BackupJournalEntry, BackupReport, Describe
 
 pub(crate) use self::copy::Copied;
 use self::expire::{Retention, carry_erasures, find_lacking_register};
+pub(crate) use self::findings::AWAY;
 pub(crate) use self::lease::LEASE_CHECK_INTERVAL;
 use self::lease::{LeaseWatch, LocationAccess, choose_lease_ms};
 use self::network::{NetworkIdentity, NetworkRelation};
@@ -47,7 +48,7 @@ use crate::names::SeriesName;
 use crate::objects::Repository;
 use crate::options::{DeletionArgs, RestoreArgs};
 use crate::restore::is_restored;
-use crate::verdict::{describe_finding, judge};
+use crate::verdict::{Verified, Verifier, describe_finding, judge};
 
 /// How often a run begins if it finds packs replaced by another writer, or damaged.
 const ATTEMPTS_MAX: usize = 3;
@@ -97,6 +98,7 @@ pub(crate) struct Writer {
     leases: LeaseWatch,
     retention: Retention,
     upkeep: Upkeep,
+    verifier: Verifier,
 }
 
 impl Writer {
@@ -111,6 +113,7 @@ impl Writer {
             leases: LeaseWatch::default(),
             retention: Retention::new(options.deletion.retention, clock.clone()),
             upkeep: Upkeep::new(clock.clone()),
+            verifier: Verifier::new(clock.clone()),
             options,
             clock,
         }
@@ -175,6 +178,29 @@ impl Writer {
         open.renew_lease(repo, peer, choose_lease_ms(self.options.every)).await
     }
 
+    /// Takes over the problems that the previous writer of this location has reported, so that a restart hides no damage.
+    pub(crate) fn inherit_problems(&mut self, problems: &[BackupFinding]) {
+        self.verifier.inherit(problems);
+    }
+
+    /// Whether a following writer has packs to [verify](Self::verify) now.
+    pub(crate) fn plan_verification(&mut self) -> bool {
+        let (Some(open), Some(every)) = (&mut self.open, self.options.every) else { return false };
+        self.verifier.plan(&mut open.evidence, every)
+    }
+
+    /// Verifies packs between two runs, for as long as a run may tidy them.
+    pub(crate) async fn verify(&mut self, repo: &Repository) -> Verified {
+        // With other keys, sound packs would look damaged.
+        let Some(open) = self.open.as_mut().filter(|open| open.evidence.has_keys_of(repo)) else {
+            return Verified::default();
+        };
+        let time_max = self.options.every.unwrap_or_default().clamp(TIDYING_MIN, TIDYING_MAX);
+        let verified = self.verifier.check_some(repo, &mut open.evidence, time_max).await;
+        open.is_reusable &= !verified.needs_run;
+        verified
+    }
+
     /// Lists the location, and opens the series of the peer's store. The inner error says why the writer must wait.
     async fn list_and_open(
         &mut self,
@@ -191,7 +217,7 @@ impl Writer {
         });
         if vanished.is_some() && matches!(repo.location.address(), Address::Directory(_)) {
             return Err(Failure::Failed(format!(
-                "the backup has vanished from {repo}: mount its volume again, or restart this command to begin a new backup there"
+                "the backup has vanished from {repo}: mount its volume again, or restart the writer (with backup.to, the peer) to begin a new backup there"
             )));
         }
         let instance = self.options.network_instance.as_deref();
@@ -207,6 +233,7 @@ impl Writer {
             }
         };
         evidence.search_overwritten(repo).await?;
+        Box::pin(self.verifier.review_listing(repo, &mut evidence)).await;
         // The files of a killed writer may have erased bodies.
         repo.location.remove_unfinished().await?;
         evidence.begin_writing(repo, self.clock.now_unix_ms()).await?;
@@ -285,7 +312,12 @@ impl Writer {
             .with_history(&own.checkpoint);
         let behind_for_ms = source.behind_for_ms.unwrap_or(0);
         let mut warnings: Vec<BackupFinding> = Vec::new();
-        warnings.extend((behind_for_ms > 0).then(|| findings::behind(repo, &source.behind_reason)));
+        if behind_for_ms > 0 {
+            warnings.push(findings::behind(repo, &source.behind_reason));
+        } else if !source.behind_reason.is_empty() {
+            warnings.push(findings::away(repo, &source.behind_reason));
+        }
+        warnings.extend(self.verifier.describe_failure());
         warnings.extend(
             self.retention.find_postponement(&own.series).map(|date| findings::postponed(repo, date)),
         );

@@ -43,7 +43,7 @@ pub(super) use issuers::{PromoteArgs, promote};
 pub(super) use readmit::{ReadmitArgs, readmit};
 pub(super) use recover::{RecoverArgs, recover};
 pub(super) use remove::{RemoveArgs, remove};
-pub(super) use service::{STATE_DEFAULT, has_service};
+pub(super) use service::{DropIn, STATE_DEFAULT, find_backup_drop_in, find_unhiding_setting, has_service};
 
 /// Which peer of this machine a command is about.
 #[derive(Debug, Clone, Args)]

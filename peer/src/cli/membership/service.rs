@@ -22,6 +22,8 @@ const UNIT_DIRECTORIES: [&str; 4] = [
 const DROP_IN_DIRECTORY: &str = "/etc/systemd/system/sorcha-peer.service.d";
 /// Opens the unit's sandbox for another state directory. `packaging/postrm` knows it too.
 const STATE_DROP_IN: &str = "state.conf";
+/// Opens it for `backup.to`. The administrator writes this file.
+const BACKUP_DROP_IN: &str = "backup.conf";
 /// The `StateDirectory=` of the unit.
 pub(in crate::cli) const STATE_DEFAULT: &str = "/var/lib/sorcha";
 /// Describes the service's user to systemd-sysusers(8).
@@ -150,19 +152,51 @@ fn create_user(name: &str) -> Option<Account> {
     Account::named(name)
 }
 
-/// The settings of systemd.exec(5) that open the unit's sandbox for this directory.
-fn state_drop_in(state: &Path) -> String {
-    let path = state.display().to_string().replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%");
-    let is_in = |directories: &[&str]| directories.iter().any(|directory| state.starts_with(directory));
-    let hidden_by = if is_in(&["/home", "/root", "/run/user"]) {
+/// A path within the quotes of a unit's setting.
+fn escape_path(path: &Path) -> String {
+    path.display().to_string().replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%")
+}
+
+/// The line of a drop-in without which the unit's sandbox hides this path; empty if the sandbox does not hide it.
+pub(in crate::cli) fn find_unhiding_setting(path: &Path) -> &'static str {
+    let is_in = |directories: &[&str]| directories.iter().any(|directory| path.starts_with(directory));
+    if is_in(&["/home", "/root", "/run/user"]) {
         "ProtectHome=read-only\n"
     } else if is_in(&["/tmp", "/var/tmp"]) {
         "PrivateTmp=no\n"
     } else {
         ""
-    };
+    }
+}
+
+/// The settings of systemd.exec(5) that open the unit's sandbox for this directory.
+fn state_drop_in(state: &Path) -> String {
+    let path = escape_path(state);
+    let hidden_by = find_unhiding_setting(state);
     format!(
         "# Written by `sorcha-peer init` or `join` for state.directory of {FILE_DEFAULT}.\n\
          [Unit]\nRequiresMountsFor=\"{path}\"\n\n[Service]\nReadWritePaths=\"{path}\"\n{hidden_by}"
     )
+}
+
+/// A file that changes the unit.
+#[derive(Debug, serde::Serialize)]
+pub(in crate::cli) struct DropIn {
+    pub(in crate::cli) path: PathBuf,
+    pub(in crate::cli) content: String,
+}
+
+/// The drop-in that lets the service write its backup to this directory. `None` if it needs none, or has this one already.
+pub(in crate::cli) fn find_backup_drop_in(directory: &Path) -> Option<DropIn> {
+    // With the hyphen, and without `RequiresMountsFor=`, the peer starts even if the directory is gone.
+    let content = format!(
+        "[Service]\nReadWritePaths=\"-{}\"\n{}",
+        escape_path(directory),
+        find_unhiding_setting(directory)
+    );
+    let path = Path::new(DROP_IN_DIRECTORY).join(BACKUP_DROP_IN);
+    let is_installed = std::fs::read_to_string(&path).is_ok_and(|installed| {
+        content.lines().all(|line| installed.lines().any(|other| other.trim() == line))
+    });
+    (!is_installed && !directory.starts_with(STATE_DEFAULT)).then_some(DropIn { path, content })
 }
