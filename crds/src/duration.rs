@@ -11,7 +11,7 @@ use crate::quantity::TextOrNumber;
 
 /// The schema's pattern: numbers with units, or a whole number of seconds. `sorcha_text::parse_duration` accepts the same, except
 /// units in a wrong order.
-pub(crate) const PATTERN: &str = r"^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$";
+pub(crate) const PATTERN: &str = r"^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(y|yrs?|years?|mos?|months?|w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$";
 
 /// Longest duration in characters.
 const CHARACTERS_MAX: u32 = 40;
@@ -113,6 +113,7 @@ mod tests {
             ("1h30m", "1h30m"),
             ("720h0m0s", "30d"),
             ("600", "10m"),
+            ("12mo", "365d"),
             ("10 sec", "10s"),
             ("soon", "soon"),
         ] {

@@ -23,7 +23,7 @@ pub(crate) fn duration(field: &str, range: Range) -> ValidationRule {
     let rule = format!(
         "self.matches('^[0-9]{{1,9}}d?$') ? {number} >= {from} && {number} <= {to} : \
          self != '' && self.matches('{READABLE}') ? duration(self) >= duration('{min}') && duration(self) <= duration('{max}') : \
-         self.matches('{PATTERN}') && !self.matches('^[0-9]+[a-z]{{1,2}}$')"
+         self.matches('{PATTERN}') && !self.matches('^[0-9]+(d|h|m|s|ms)$')"
     );
     within(field, range, rule)
 }

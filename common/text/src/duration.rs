@@ -1,4 +1,4 @@
-//! Durations: `30s`, `1h30m`, `90d`, `10 minutes`, `PT1H`; a number alone counts seconds.
+//! Durations: `30s`, `1h30m`, `90d`, `1y`, `10 minutes`, `PT1H`; a number alone counts seconds.
 
 use std::time::Duration;
 
@@ -9,8 +9,11 @@ use crate::{ValueError, excerpt, plain_letters};
 /// Units of [`format_duration`], largest first, in milliseconds.
 const UNITS: [(&str, u128); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
+/// A twelfth of 365 days, so that a retention of `12mo` keeps as much as one of `1y`.
+const HOURS_PER_MONTH: i64 = 730;
+
 /// Reads a duration: numbers with units, largest first, with or without spaces (`1h30m`, `720h0m0s`, `10 sec`, `1.5h`,
-/// `2 weeks`), `HH:MM:SS`, or ISO 8601 (`P30D`). A day has 24 hours. A whole number alone counts seconds, as for
+/// `2 weeks`), `HH:MM:SS`, or ISO 8601 (`P30D`). A day has 24 hours, and a year 365 days. A whole number alone counts seconds, as for
 /// systemd and in the fields of Kubernetes that end in `Seconds`.
 pub fn parse_duration(text: &str) -> Result<Duration, ValueError> {
     if divides_thousands(&plain_letters(text)) {
@@ -44,20 +47,17 @@ fn parse_with_decimal_comma(text: &str) -> Result<Duration, ValueError> {
         };
     }
     let folded = lower_case_units(written);
-    // `SignedDuration` parses longer times than `Span`, but only `Span` knows days and weeks.
+    // `SignedDuration` parses longer times than `Span`, but only `Span` knows days and larger units.
     let read = folded.parse::<SignedDuration>().or_else(|_| {
         let span: Span = folded.parse()?;
-        if span.get_years() != 0 || span.get_months() != 0 {
-            return Err(jiff::Error::from_args(format_args!("months and years")));
-        }
-        span.to_duration(SpanRelativeTo::days_are_24_hours())
+        let months = i64::from(span.get_years()) * 12 + i64::from(span.get_months());
+        let rest = span.years(0).months(0).to_duration(SpanRelativeTo::days_are_24_hours());
+        rest.map(|rest| rest.saturating_add(SignedDuration::from_hours(months * HOURS_PER_MONTH)))
     });
     match read {
         Ok(duration) if duration.is_negative() => refused("write a time that is not below zero, such as 15m"),
         Ok(duration) => Ok(duration.unsigned_abs()),
-        Err(_) if counts_months(&folded) => {
-            refused("months and years differ in length, and M may be a month or a minute; write 30d or 30m")
-        }
+        Err(_) if has_ambiguous_unit(&folded) => refused("M may be a month or a minute; write 6mo or 6m"),
         Err(_) => refused("write numbers with units, largest first, such as 30s, 15m, 1h30m or 90d"),
     }
 }
@@ -87,11 +87,10 @@ fn lower_case_units(text: &str) -> String {
     characters.iter().enumerate().map(lower).collect()
 }
 
-/// Whether a text that cannot be read holds months, years or the `M` that may be one.
-fn counts_months(text: &str) -> bool {
-    let mut units = text.split(|character: char| !character.is_alphabetic()).filter(|unit| !unit.is_empty());
+/// Whether a text that cannot be read has the unit `M`.
+fn has_ambiguous_unit(text: &str) -> bool {
     text.starts_with(|character: char| character.is_ascii_digit())
-        && units.any(|unit| unit == "M" || unit.starts_with("mo") || unit.starts_with('y'))
+        && text.split(|character: char| !character.is_alphabetic()).any(|unit| unit == "M")
 }
 
 /// The duration in units from days to milliseconds, largest first, such as `1h30m`; less than a millisecond is left out.

@@ -173,6 +173,8 @@ fn values_are_taken_as_people_write_them() -> anyhow::Result<()> {
             "retention: {age: 90d}",
             "retention: {age: 2160h0m0s}",
             "retention: {age: 3650d}",
+            "retention: {age: 1y}",
+            "retention: {age: 12mo}",
             "retention: {age: null}",
             "discovery: {refreshInterval: 1h30m}",
             "discovery: {refreshInterval: '600'}",

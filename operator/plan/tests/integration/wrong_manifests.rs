@@ -143,7 +143,7 @@ fn requests_above_their_limits_are_refused() {
 fn durations_that_are_none_or_outside_their_range_are_refused() {
     let rule = "is not a duration: write numbers with units, such as 500ms, 15s, 1h30m or 90d.";
     check("discovery: {refreshInterval: soon}", &format!("spec.discovery.refreshInterval: 'soon' {rule}"));
-    check("retention: {age: 6 months}", &format!("spec.retention.age: '6 months' {rule}"));
+    check("retention: {age: 6M}", &format!("spec.retention.age: '6M' {rule}"));
     check(
         "discovery: {refreshInterval: 1.5}",
         "line 4: spec.discovery.refreshInterval: 1.5 is a number with decimals, but this must be a duration such as \
