@@ -117,6 +117,7 @@ const JSON_FIELDS: &[(&str, &str)] = &[
     ("Cursor.stuck", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
     ("Gap.reason", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
     ("Transaction.headers", r#"#[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]"#),
+    ("SubmitResponse.other_body", r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#),
     ("SubmitResponse.headers_accepted", "#[serde(skip)]"),
     ("Trace.position", "#[serde(skip)]"),
     ("Transaction.body", "#[serde(skip)]"),

@@ -118,6 +118,7 @@ type submitted struct {
 	Pending       bool
 	Warning       string
 	OtherRegister *string
+	OtherBody     bool
 }
 
 // result returns what the answer means to the caller. earlier is from the previous answer to the same submission, if any.
@@ -126,6 +127,10 @@ func (answer submitted) result(earlier Receipt, options SubmitOptions) (Receipt,
 		reason := fmt.Sprintf("the key '%s' belongs to transaction %s in the register '%s': use another key for '%s'",
 			options.Key, answer.ID, *answer.OtherRegister, options.Register)
 		return Receipt{}, &RefusedError{Status: http.StatusConflict, Reason: reason, field: "idempotencyKey"}
+	}
+	if answer.OtherBody && answer.ID != earlier.ID {
+		slog.Warn(fmt.Sprintf("the key '%s' belongs to transaction %s, which has another body, so this body was not published: "+
+			"give each transaction its own key", options.Key, answer.ID))
 	}
 	if answer.ID == earlier.ID {
 		answer.Duplicate = earlier.Duplicate

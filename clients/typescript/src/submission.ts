@@ -49,6 +49,7 @@ export interface SubmitAnswer extends Receipt {
   pending: boolean;
   warning?: string;
   otherRegister?: string | null;
+  otherBody?: boolean;
 }
 
 /** A submission whose values are checked. */
@@ -130,6 +131,10 @@ export function readAnswer(
     draft.mayBeStored = false;
     const owner = `the key '${key}' belongs to transaction ${id} in the register '${otherRegister}'`;
     return new Refused(409, `${owner}: use another key for '${register}'`);
+  }
+  if (answer.otherBody && earlier?.id !== id) {
+    const owner = `the key '${key}' belongs to transaction ${id}, which has another body`;
+    process.emitWarning(`${owner}, so this body was not published: give each transaction its own key`);
   }
   if (answer.warning && earlier?.id !== id) {
     process.emitWarning(answer.warning);

@@ -142,6 +142,19 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
         console.warn(&warning);
     }
     let id = hex::encode(&submitted.id);
+    let key = &args.idempotency_key;
+    if let Some(other) = &submitted.other_register {
+        return Err(Failure::Refused(escape::text(&format!(
+            "nothing was submitted: the key '{key}' belongs to transaction {id} in the register '{other}'; use another key for '{}'",
+            args.register
+        ))));
+    }
+    if submitted.other_body {
+        console.warn(&format!(
+            "the key '{key}' belongs to transaction {id}, which has another body, so this body was not published: give each transaction \
+             its own key"
+        ));
+    }
     if ask.output() == Format::Table {
         writeln!(console.out, "{id}")?;
     } else {

@@ -224,7 +224,8 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
             if (result is { Status: < 400, Id: { } id })
             {
                 submitter.Record(
-                    item.State, new(id, result.Private, result.Duplicate, result.Holders, result.Pending, result.Warning, result.OtherRegister));
+                    item.State,
+                    new(id, result.Private, result.Duplicate, result.Holders, result.Pending, result.Warning, result.OtherRegister, result.OtherBody));
                 continue;
             }
             var error = PeerException.FromStatus(result.Status, result.Detail ?? $"status {result.Status}", result.Field);

@@ -23,7 +23,7 @@ internal sealed class HolderQuery(Connection connection, SubmitManyOptions optio
     }
 
     private static Submitted Combine(Receipt receipt, HolderCount count) =>
-        new(receipt.Id, receipt.Private, receipt.Duplicate, count.Holders, count.Pending, Warning: null, OtherRegister: null);
+        new(receipt.Id, receipt.Private, receipt.Duplicate, count.Holders, count.Pending, Warning: null, OtherRegister: null, OtherBody: false);
 
     private async Task<HolderCount[]> CountAsync(List<Receipt> receipts, CancellationToken cancellation)
     {

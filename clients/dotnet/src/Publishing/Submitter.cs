@@ -85,6 +85,11 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
             return;
         }
         var earlier = item.Receipt?.Id == answer.Id ? item.Receipt : null;
+        if (earlier is null && answer.OtherBody)
+        {
+            var owner = $"the key '{item.Key}' belongs to transaction {answer.Id}, which has another body";
+            connection.Endpoint.Warn($"{owner}, so this body was not published: give each transaction its own key");
+        }
         if (earlier is null && !string.IsNullOrEmpty(answer.Warning))
         {
             connection.Endpoint.Warn(answer.Warning);

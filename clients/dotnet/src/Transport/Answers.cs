@@ -10,12 +10,13 @@ internal sealed record Problem(string? Detail, string? Peer, string? Field, bool
 internal sealed record Extension([property: JsonRequired] bool Extended);
 
 internal sealed record Submitted(
-    [property: JsonRequired] string Id, bool? Private, bool Duplicate, int Holders, bool Pending, string? Warning, string? OtherRegister);
+    [property: JsonRequired] string Id, bool? Private, bool Duplicate, int Holders, bool Pending, string? Warning, string? OtherRegister,
+    bool OtherBody);
 
 /// <summary>The result of one of many submissions: the fields of <see cref="Submitted"/> or those of a <see cref="Problem"/>.</summary>
 internal sealed record SubmittedItem(
     [property: JsonRequired] int Status, string? Id, bool? Private, bool Duplicate, int Holders, bool Pending, string? Warning,
-    string? OtherRegister, string? Detail, string? Field);
+    string? OtherRegister, bool OtherBody, string? Detail, string? Field);
 
 internal sealed record SubmittedItems([property: JsonRequired] SubmittedItem[] Results);
 

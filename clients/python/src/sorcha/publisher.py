@@ -267,8 +267,12 @@ class Publisher:
         is_duplicate = answer.get("duplicate", False)
         if upload.pending is not None and upload.pending.id == answer["id"]:
             is_duplicate = upload.pending.duplicate
-        elif answer.get("warning"):
-            _log.warning("%s", answer["warning"])
+        else:
+            if answer.get("otherBody"):
+                owner = f"the key '{upload.key}' belongs to transaction {answer['id']}, which has another body"
+                _log.warning("%s, so this body was not published: give each transaction its own key", owner)
+            if answer.get("warning"):
+                _log.warning("%s", answer["warning"])
         receipt = Receipt(answer["id"], answer.get("private"), is_duplicate, answer.get("holders", 0))
         if not answer.get("pending"):
             upload.result = receipt

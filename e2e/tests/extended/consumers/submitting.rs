@@ -178,6 +178,8 @@ pub(crate) fn a_key_of_another_register_or_alphabet_is_refused(client: &Client) 
     let invoice = submit(client, &api, &json!({"register": "invoices", "key": "1001"}))?;
     ensure!(invoice["status"] == 409 && contains(&invoice["message"], id), "{invoice}");
     assert_eq!(submit(client, &api, &json!({"key": "1001"}))?["id"], id);
+    let changed = submit_body(client, &api, &json!({"key": "1001"}), b"another order")?;
+    ensure!(changed["id"] == id && contains(&changed["log"], "has another body"), "{changed}");
     for key in ["订单-7", "two\nlines"] {
         let refused = submit(client, &api, &json!({"key": key}))?;
         ensure!(refused["status"] == 400 && contains(&refused["message"], "visible ASCII"), "{refused}");

@@ -7,12 +7,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
 use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::{Headers, HeadersError};
 use sorcha_peer_core::register::StoredAs;
+use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{TxId, WallTime};
 use sorcha_peer_node::handle::{NewSubmission, NodeHandle, SubmissionSeries};
@@ -41,6 +43,8 @@ pub(crate) struct DurableSubmission {
     warning: Option<String>,
     /// Of a duplicate: the register of the earlier transaction, if that is another one.
     other_register: Option<String>,
+    /// Of a duplicate in the same register: the earlier transaction has another body.
+    has_other_body: bool,
     has_headers: bool,
     level: AckLevel,
     /// One of the `WAITING_MAX` permits to wait for holders; `None` for the level `local`.
@@ -82,6 +86,7 @@ impl DurableSubmission {
             private,
             warning,
             other_register,
+            other_body: self.has_other_body,
             outside: outside.map(|domain| domain.as_str().to_owned()),
             headers_accepted: self.has_headers,
         };
@@ -182,10 +187,12 @@ pub(crate) async fn accept(
         refused => refused,
     })?;
     let (mut warning, mut other_register) = (None, None);
+    let mut has_other_body = false;
     let mut dated_unix_ms = accepted.published_unix_ms;
     if accepted.duplicate {
         if let Some(first) = read_header(node, accepted.id).await {
             dated_unix_ms = first.published.as_unix_ms();
+            has_other_body = first.register == register && is_other_body(&first, body.bytes.clone()).await;
             other_register = (first.register != register).then_some(first.register);
         }
         accepted.is_private = is_duplicate_private(node, accepted, privacy).await?;
@@ -224,6 +231,7 @@ pub(crate) async fn accept(
         dated_unix_ms,
         warning,
         other_register,
+        has_other_body,
         has_headers,
         level,
         _wait_slot: wait_slot,
@@ -235,6 +243,15 @@ pub(crate) async fn accept(
 async fn read_header(node: &NodeHandle, id: TxId) -> Option<Header> {
     let stored = read_store(node.store(), move |store| store.transaction(&id)).await.ok()??;
     Some(stored.envelope.header().clone())
+}
+
+/// Whether `body` differs from the body of the transaction with this header.
+async fn is_other_body(header: &Header, body: Bytes) -> bool {
+    if header.body_bytes != body.len() as u64 {
+        return true;
+    }
+    let root = tokio::task::spawn_blocking(move || Body::new(body).root()).await;
+    root.is_ok_and(|root| root != header.body_root)
 }
 
 /// Whether the earlier transaction of an idempotency key is private. Fails if it is open although the caller requires privacy.

@@ -229,6 +229,7 @@ mod tests {
             &sent(&v1::SubmitResponse {
                 private,
                 other_register,
+                other_body: true,
                 outside: Some(String::new()),
                 ..Default::default()
             }),

@@ -52,6 +52,11 @@ async fn a_retry_with_the_same_key_answers_with_the_first_id() {
     assert_eq!((first.code, again.code), (StatusCode::CREATED, StatusCode::OK));
     assert_eq!(first.json()["id"], again.json()["id"]);
     assert_eq!(again.json()["duplicate"], true);
+    assert!(again.json()["otherBody"].is_null());
+    for body in ["b", "longer"] {
+        let changed = http(Method::POST, &peer.api, "/v1/transactions", &headers, body).await;
+        assert_eq!(changed.json()["otherBody"], true, "{body}");
+    }
 }
 
 #[tokio::test]

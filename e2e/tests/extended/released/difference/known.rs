@@ -112,6 +112,15 @@ pub(super) const KNOWN: &[KnownDifference] = &[
         )],
     },
     KnownDifference {
+        subject: "`submit` with a key that another register has used",
+        reason: "it printed the other transaction's id, and stored nothing",
+        releases: &[Release::First, Release::Second, Release::Third, Release::Fourth],
+        patterns: &[(
+            Area::Commands,
+            r#"^submit .*"--idempotency-key".* => refused: .*nothing was submitted: the key"#,
+        )],
+    },
+    KnownDifference {
         subject: "the `problem` of a member that holds the only copy of a private transaction",
         reason: "it said that nothing needed attention",
         releases: &[Release::Third],
