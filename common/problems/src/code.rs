@@ -87,6 +87,7 @@ codes! {
     TransactionsNotDelivered, Warning,   0,  0, "Transactions exist only on the peer that accepted them.";
     TransactionsQuarantined,  Warning,   0,  0, "Transactions are set aside because their signer is not trusted.";
     TransactionsMissed,       Warning,   0,  0, "Retention removed transactions before a peer could fetch them.";
+    RetentionWaits,           Warning,   0,  0, "A retention that is probably a mistake will soon delete transactions.";
     CertificateInvalid,       Error,     0,  0, "A peer has no certificate that other peers accept.";
     CertificateEnds,          Warning,   0,  0, "A certificate has not been renewed in time.";
     AuthorityEnds,            Warning,   0,  0, "A certificate authority expires soon.";
@@ -99,6 +100,7 @@ codes! {
     RegisterNotShared,        Warning,  60,  0, "The members of a private register do not all exchange its transactions.";
     RegisterConflict,         Warning,   0,  0, "The name or the ownership of a private register is in dispute.";
     RegisterChangeBlocked,    Warning,  60,  0, "The members of a private register cannot be changed, or a change does not finish.";
+    RegisterNameOpen,         Warning,   0,  0, "A program publishes to an open register that has the short name of a private one.";
     BackupFails,              Warning,   0,  0, "A backup fails or is overdue.";
     BackupNotWhole,           Warning,   0,  0, "A backup or a restore lacks data, or a backup holds data that it should not.";
     LocalProblem,             Warning,   0,  0, "A peer has a problem that it shows only to its own administrator.";

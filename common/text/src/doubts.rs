@@ -9,6 +9,8 @@ use crate::{excerpt, looks_like_address, parse_duration, parse_network, plain_le
 
 /// A shorter retention is doubted: its writer may have meant months by `m`.
 const USUAL_RETENTION_MIN: Duration = Duration::from_secs(3600);
+/// How long a doubtful retention waits before it deletes anything. Guess: long enough to notice the problem in the status.
+pub const DOUBTFUL_RETENTION_DELAY: Duration = Duration::from_secs(3600);
 /// What people write where `*` is needed.
 const WORDS_FOR_ALL: [&str; 6] = ["all", "any", "every", "everything", "true", "yes"];
 
@@ -29,11 +31,18 @@ pub fn retention_warning(text: &str) -> Option<String> {
     bare_number_warning(text).or_else(|| {
         (parse_duration(text).ok()? < USUAL_RETENTION_MIN).then(|| {
             format!(
-                "'{}' keeps data for less than an hour (m means minutes, not months): write a longer time, such as 180d for six months",
+                "'{}' keeps data for less than an hour (m means minutes, not months): write a longer time, such as 6mo",
                 excerpt(text.trim())
             )
         })
     })
+}
+
+/// Whether a retention is shortened to less than an hour, or to a time that is no whole number of minutes, as `3650` for ten years is.
+/// The value decides, because APIs and rendered files do not keep the text. `present_ms` is `None` if data is kept for ever.
+pub fn is_doubtful_shortening(present_ms: Option<u64>, next_ms: u64) -> bool {
+    let is_doubtful = Duration::from_millis(next_ms) < USUAL_RETENTION_MIN || !next_ms.is_multiple_of(60_000);
+    is_doubtful && present_ms.is_none_or(|present_ms| next_ms < present_ms)
 }
 
 /// The warning for an item of an application's `read`, `write` or `writePrivate`. A register's name may have any characters, so the item
@@ -140,6 +149,12 @@ mod tests {
         for clear in ["1h", "60m", "180d", "none"] {
             assert_eq!(retention_warning(clear), None, "{clear}");
         }
+    }
+
+    #[test]
+    fn only_a_shortening_to_minutes_or_odd_seconds_is_doubtful() {
+        assert!(is_doubtful_shortening(None, 60_000) && is_doubtful_shortening(Some(86_400_000), 3_650_000));
+        assert!(!is_doubtful_shortening(None, 3_600_000) && !is_doubtful_shortening(Some(60_000), 60_000));
     }
 
     #[test]

@@ -30,8 +30,9 @@ pub use address::{
 };
 pub use boolean::parse_boolean;
 pub use doubts::{
-    banned_name_warning, bare_number_warning, held_labels_warning, origin_warning,
-    permitted_register_warning, private_name_warning, retention_warning, revoked_name_warning,
+    DOUBTFUL_RETENTION_DELAY, banned_name_warning, bare_number_warning, held_labels_warning,
+    is_doubtful_shortening, origin_warning, permitted_register_warning, private_name_warning,
+    retention_warning, revoked_name_warning,
 };
 pub use duration::{format_duration, parse_duration, parse_duration_with_warning};
 pub use error_chain::error_chain;

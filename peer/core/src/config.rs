@@ -51,6 +51,8 @@ pub struct ProtocolConfig {
     pub fetch_bytes_max: u64,
     /// Transactions published longer ago are removed; `None`: no age limit.
     pub retention_age: Option<Duration>,
+    /// An age that replaces `retention_age` at this time.
+    pub next_retention_age: Option<(WallTime, Duration)>,
     /// While the transactions take more bytes in the store, the oldest is removed; `None`: no size limit.
     pub retention_bytes: Option<u64>,
     /// The store outlives the machine; otherwise other peers do not count this one as a holder.
@@ -106,6 +108,7 @@ impl Default for ProtocolConfig {
             rows: None,
             fetch_bytes_max: 72 * 1024 * 1024,
             retention_age: None,
+            next_retention_age: None,
             retention_bytes: None,
             durable: true,
             codings: Codings::ALL,

@@ -14,6 +14,7 @@ mod leaving;
 mod location;
 mod mistakes;
 mod recovery;
+mod recreated;
 mod refusals;
 mod rehearsing;
 mod restoring;

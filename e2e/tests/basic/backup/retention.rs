@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use sorcha_e2e::client::{await_answer, await_count, run_register_command, submit};
+use sorcha_e2e::client::{await_answer, await_count, items, run_register_command, submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{configure, network, start_linked};
@@ -39,11 +39,17 @@ fn after_a_wrong_retention_is_corrected_include_expired_brings_the_transactions_
     let history = History::of(first)?;
     running.into_iter().try_for_each(|running| running.stop().map(drop))?;
 
-    clock.set(0)?;
     // The shortest age. A peer removes nothing by age until its clock has run so long without a jump.
     configure(&peers, "retention: {age: 1m}\n")?;
+    // Both retentions wait for an hour, which passes while the peers are stopped.
     let running = start_linked(peers)?;
     run_register_command(first, &["set", ORDERS, "--retention-age", "1m"])?;
+    await_answer(first, "/v1/problems", |list| {
+        items(&list["problems"]).iter().filter(|problem| problem["code"] == "RetentionWaits").count() == 2
+    })?;
+    running.into_iter().try_for_each(|running| running.stop().map(drop))?;
+    clock.set(0)?;
+    let running = start_linked(peers)?;
     std::thread::sleep(Duration::from_secs(60));
     peers.iter().try_for_each(|peer| await_count(peer, 0))?;
     location.back_up(first, &[])?;

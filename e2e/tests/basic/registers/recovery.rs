@@ -50,6 +50,29 @@ fn a_removal_outlives_its_owner_voids_nothing_and_is_undone_with_one_command() -
 }
 
 #[test]
+fn one_command_limits_a_writer_that_a_removed_owner_had_removed() -> anyhow::Result<()> {
+    let [lost, second, member, shop] = &network(["lost", "second", "member", "shop"])?;
+    let [lost_runs, second_runs, member_runs, shop_runs] = start_linked([lost, second, member, shop])?;
+    create_with_two_owners(&[lost, second, member, shop])?;
+    submit(shop, &format!("{ORDERS}&ack=3"), b"stays valid")?;
+    second_runs.stop()?;
+    run_register_command(lost, &["remove", "orders", "shop", "--writer", "--force"])?;
+    await_register(member, ORDERS, |known| !contains_peer(&known["writers"], shop))?;
+    [lost_runs, member_runs, shop_runs].into_iter().try_for_each(|running| running.stop().map(drop))?;
+
+    let _second_runs = second.start()?;
+    run_register_command(second, &["remove", "orders", "lost", "--force"])?;
+    let _others = [member.start()?, shop.start()?];
+    let last_valid = |known: &Value| {
+        let is_of_shop = |change: &&Value| change["peer"] == shop.uri() && change["role"] == "writer";
+        items(&known["history"]).iter().rfind(is_of_shop).and_then(|change| change["lastSequence"].as_u64())
+    };
+    await_register(second, ORDERS, |known| last_valid(known) == Some(u64::MAX - 1))?;
+    run_register_command(second, &["remove", "orders", "shop", "--writer"])?;
+    await_register(member, ORDERS, |known| last_valid(known) == Some(1)).map(drop)
+}
+
+#[test]
 fn owners_that_have_removed_each_other_recover_the_register_with_the_consent_of_its_members()
 -> anyhow::Result<()> {
     let [one, two, left, right] = &network(["one", "two", "left", "right"])?;

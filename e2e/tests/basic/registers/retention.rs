@@ -16,7 +16,7 @@ fn a_member_that_was_off_neither_keeps_nor_brings_back_expired_transactions() ->
     absent_runs.stop()?;
 
     // The shortest retention is one minute.
-    run_register_command(owner, &["set", ORDERS, "--retention-age", "1m"])?;
+    run_register_command(owner, &["set", ORDERS, "--retention-age", "1m", "--yes"])?;
     await_answer_within(owner, &format!("/v1/registers/{ORDERS}"), 3 * SOON, |known| {
         known["transactions"] == 0
     })?;

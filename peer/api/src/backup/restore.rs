@@ -8,6 +8,7 @@ use sorcha_peer_core::event::{RestoreOutcome, RestoreRefusal, RestoredTransactio
 use sorcha_peer_core::participation::ParticipationChange;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_node::handle::{Admission, NodeHandle};
+use sorcha_peer_node::registers::{RegisterError, replace_unused_duplicate};
 use sorcha_peer_wire::batch_envelopes;
 use sorcha_proto::{declaration, erasure, v1};
 
@@ -151,6 +152,13 @@ async fn restore_declarations(
     waiting.sort_by_key(|(signed, _)| {
         std::cmp::Reverse((signed.declaration.recoveries, signed.declaration.number))
     });
+    if let Some((signed, is_witnessed)) = waiting.first() {
+        match replace_unused_duplicate(node, signed, *is_witnessed).await {
+            Ok(()) => {}
+            Err(error @ RegisterError::Stopped) => return Err(error.into()),
+            Err(error) => return Ok(Err(error.to_string())),
+        }
+    }
     let latest = waiting.first().map(|(signed, _)| Arc::clone(signed));
     loop {
         let (mut refused, mut result) = (Vec::new(), Ok(()));

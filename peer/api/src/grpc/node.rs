@@ -392,6 +392,14 @@ impl Node for NodeService {
         Ok(Response::new(registers::recover(&context, request.into_inner()).await?))
     }
 
+    async fn preview_register_change(
+        &self,
+        request: Request<v1::PreviewRegisterChangeRequest>,
+    ) -> GrpcResult<v1::RegisterChangePreview> {
+        let context = self.context(&request);
+        Ok(Response::new(registers::preview(&context, request.into_inner()).await?))
+    }
+
     async fn leave_register(
         &self,
         request: Request<v1::LeaveRegisterRequest>,

@@ -178,6 +178,7 @@ impl OperateService {
             return Ok(v1::ReportedRegister { name, founder, ..v1::ReportedRegister::default() });
         }
         let numbers = read_store(self.node.store(), move |store| store.last_numbers(id)).await?;
+        let counts = read_store(self.node.store(), move |store| store.count_private(&[id])).await?;
         let numbers: BTreeMap<_, _> = numbers.into_iter().collect();
         let last_numbers = merged.peers().filter_map(|uri| {
             let last = numbers.get(&PeerId::of_uri(uri))?;
@@ -200,6 +201,7 @@ impl OperateService {
             linked: !register.linked.is_empty(),
             last_numbers: last_numbers.collect(),
             pending_removals: Some(register.removals.encode(merged)),
+            transactions: counts.first().copied(),
         })
     }
 

@@ -60,6 +60,7 @@ const METHODS: &[(&str, Permission)] = &[
     ("RemoveFromRegister", Permission::Admin),
     ("SetRegisterRetention", Permission::Admin),
     ("RecoverRegister", Permission::Admin),
+    ("PreviewRegisterChange", Permission::Admin),
     ("LeaveRegister", Permission::Admin),
     ("RejoinRegister", Permission::Admin),
     ("Erase", Permission::Admin),

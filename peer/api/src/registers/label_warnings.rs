@@ -6,13 +6,17 @@ use sorcha_text::excerpt;
 
 use crate::context::RequestContext;
 
-/// The warning for a transaction that was published under an open label.
+/// The warning for a transaction that was published under an open label. Also counts it for the administrator's list of problems.
 pub(crate) fn for_submission(context: &RequestContext, label: &str) -> Option<String> {
     if context.node.is_listed_as_open(label) {
         return None;
     }
     let shown = || excerpt(label);
-    if let Some(name) = find_full_name(context, label) {
+    let names = list_full_names(context, label);
+    if let Some(name) = names.first() {
+        context.node.register_settings().open_namesakes.count_submission(name, label);
+    }
+    if let Some(name) = names.iter().find(|name| context.access.may_know(name)) {
         return Some(format!(
             "'{}' is an open register, which every peer can read: the private one is {name}",
             shown()
@@ -50,9 +54,12 @@ pub(crate) fn for_reader(context: &RequestContext, label: &str) -> Option<String
     ))
 }
 
-/// The private register whose name without its trust domain is this label.
+/// The private register that the caller may know of, and whose name without its trust domain is this label.
 fn find_full_name(context: &RequestContext, label: &str) -> Option<String> {
+    list_full_names(context, label).into_iter().find(|name| context.access.may_know(name))
+}
+
+fn list_full_names(context: &RequestContext, label: &str) -> Vec<String> {
     let short = label.trim_matches(|c: char| !c.is_alphanumeric()).to_ascii_lowercase();
-    let names = context.node.store().private_names().with_short_name(&short);
-    names.into_iter().find(|name| context.access.may_know(name))
+    context.node.store().private_names().with_short_name(&short)
 }

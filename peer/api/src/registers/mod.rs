@@ -4,6 +4,7 @@
 pub(crate) mod condition;
 pub(crate) mod erasures;
 pub(crate) mod label_warnings;
+mod preview;
 mod removals;
 pub(crate) mod warnings;
 
@@ -87,20 +88,27 @@ pub(crate) async fn create(
     context: &RequestContext,
     request: v1::CreateRegisterRequest,
 ) -> Result<v1::RegisterInfo, ApiError> {
-    let v1::CreateRegisterRequest { name, members, writers, only_listed_writers, owners, retention_age_ms } =
-        request;
-    let writers = (only_listed_writers || !writers.is_empty()).then_some(writers);
-    let retention_age = age(retention_age_ms);
-    if members.iter().chain(&owners).chain(writers.iter().flatten()).next().is_some() {
-        let uptime = Duration::from_millis(context.readiness.uptime_ms());
-        tokio::time::sleep(CREATE_AFTER_START.saturating_sub(uptime)).await;
-    }
-    let mut info =
-        apply(context, &name, RegisterChange::Create { members, writers, owners, retention_age }).await?;
+    let (name, change) = prepare_creation(context, request).await;
+    let mut info = apply(context, &name, change).await?;
     if info.members.len() > 1 && info.linked.is_empty() {
         info.warnings.push(NO_MEMBER_ASKED_WARNING.to_owned());
     }
     Ok(info)
+}
+
+/// Waits until the members have had time to bring an earlier register of the name.
+async fn prepare_creation(
+    context: &RequestContext,
+    request: v1::CreateRegisterRequest,
+) -> (String, RegisterChange) {
+    let v1::CreateRegisterRequest { name, members, writers, only_listed_writers, owners, retention_age_ms } =
+        request;
+    let writers = (only_listed_writers || !writers.is_empty()).then_some(writers);
+    if members.iter().chain(&owners).chain(writers.iter().flatten()).next().is_some() {
+        let uptime = Duration::from_millis(context.readiness.uptime_ms());
+        tokio::time::sleep(CREATE_AFTER_START.saturating_sub(uptime)).await;
+    }
+    (name, RegisterChange::Create { members, writers, owners, retention_age: age(retention_age_ms) })
 }
 
 /// Adds members, or gives them roles.
@@ -108,13 +116,18 @@ pub(crate) async fn add(
     context: &RequestContext,
     request: v1::AddToRegisterRequest,
 ) -> Result<v1::RegisterInfo, ApiError> {
-    let v1::AddToRegisterRequest { name, peers, writer, owner } = request;
-    check_peers(&peers)?;
-    let mut info =
-        apply(context, &name, RegisterChange::Add { peers, is_writer: writer, is_owner: owner }).await?;
+    let writer = request.writer;
+    let (name, change) = parse_addition(request)?;
+    let mut info = apply(context, &name, change).await?;
     let warning = removals::returning_writer_warning(&info).filter(|_| writer);
     info.warnings.extend(warning);
     Ok(info)
+}
+
+fn parse_addition(request: v1::AddToRegisterRequest) -> Result<(String, RegisterChange), ApiError> {
+    let v1::AddToRegisterRequest { name, peers, writer, owner } = request;
+    check_peers(&peers)?;
+    Ok((name, RegisterChange::Add { peers, is_writer: writer, is_owner: owner }))
 }
 
 /// Removes members, or takes one role from them.
@@ -122,6 +135,11 @@ pub(crate) async fn remove(
     context: &RequestContext,
     request: v1::RemoveFromRegisterRequest,
 ) -> Result<v1::RegisterInfo, ApiError> {
+    let (name, change) = parse_removal(request)?;
+    apply(context, &name, change).await
+}
+
+fn parse_removal(request: v1::RemoveFromRegisterRequest) -> Result<(String, RegisterChange), ApiError> {
     let v1::RemoveFromRegisterRequest { name, peers, role, force } = request;
     check_peers(&peers)?;
     let word = if role.is_empty() { Role::Member.as_str() } else { role.as_str() };
@@ -131,15 +149,49 @@ pub(crate) async fn remove(
             format!("role '{}' is not known: use member, writer or owner", excerpt(word)),
         )
     })?;
-    apply(context, &name, RegisterChange::Remove { peers, role, force }).await
+    Ok((name, RegisterChange::Remove { peers, role, force }))
 }
 
-/// Sets how long members keep transactions.
+/// Sets how long members keep transactions. A retention that is probably a mistake waits, unless the caller has confirmed it.
 pub(crate) async fn set_retention(
     context: &RequestContext,
     request: v1::SetRegisterRetentionRequest,
 ) -> Result<v1::RegisterInfo, ApiError> {
-    apply(context, &request.name, RegisterChange::SetRetention(age(request.age_ms))).await
+    let v1::SetRegisterRetentionRequest { name, age_ms, confirmed } = request;
+    let view =
+        sorcha_peer_node::registers::set_retention(&context.node, &name, age(age_ms), confirmed).await?;
+    let name = &view.declaration.name;
+    let action = match context.node.register_settings().retention_waits.private(name) {
+        Some(waiting) => waiting.describe(),
+        None => describe_request(&RegisterChange::SetRetention(age(age_ms))),
+    };
+    context.record("register.changed", format!("register {name}: {action}")).await;
+    Ok(describe_changed(context, &view).await)
+}
+
+/// Checks a change, and reports its effect.
+pub(crate) async fn preview(
+    context: &RequestContext,
+    request: v1::PreviewRegisterChangeRequest,
+) -> Result<v1::RegisterChangePreview, ApiError> {
+    use v1::preview_register_change_request::Change as Request;
+
+    let (name, change) = match request.change {
+        Some(Request::Create(request)) => prepare_creation(context, request).await,
+        Some(Request::Add(request)) => parse_addition(request)?,
+        Some(Request::Remove(request)) => parse_removal(request)?,
+        Some(Request::Retention(request)) => {
+            (request.name, RegisterChange::SetRetention(age(request.age_ms)))
+        }
+        Some(Request::Recover(request)) => {
+            return preview::describe_recovery(&context.node, &find(context, &request.name).await?, &request)
+                .await;
+        }
+        None => {
+            return Err(ApiError::invalid("change", "the request names no change: set one of its fields"));
+        }
+    };
+    preview::describe_change(&context.node, &name, change).await
 }
 
 /// Claims a register for this peer, or consents to the claim of another.
@@ -205,7 +257,7 @@ async fn apply(
     let view = RegisterEditor::new(&context.node).change(name, change).await?;
     context.record("register.changed", format!("register {}: {action}", view.declaration.name)).await;
     let mut info = describe_changed(context, &view).await;
-    info.warnings.extend(name_warnings);
+    info.warnings.extend(name_warnings.warnings);
     Ok(info)
 }
 
@@ -267,7 +319,12 @@ async fn describe_all(
     let shut_out = ShutOut::at(&context.node);
     let described = views.iter().zip(counts).map(|(view, count)| {
         let count = if context.access.may_read(&view.declaration.name) { count } else { 0 };
-        describe(view, count, &context.node.identity().uri, &shut_out)
+        let mut info = describe(view, count, &context.node.identity().uri, &shut_out);
+        let waiting = context.node.register_settings().retention_waits.private(&info.name);
+        let waiting = waiting.filter(|_| context.access.may_read(&info.name));
+        info.warnings
+            .extend(waiting.map(|waiting| warnings::for_retention(&view.declaration.name, &waiting)));
+        info
     });
     Ok(described.collect())
 }

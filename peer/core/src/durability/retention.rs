@@ -62,7 +62,11 @@ impl Retention {
 
     /// Asks the store to remove the transactions beyond the retention limits.
     pub(crate) fn expire(&mut self, links: &mut Links, ctx: &mut Context) {
-        let (age, wall) = (ctx.config.retention_age, ctx.clock.undisputed_time());
+        let wall = ctx.clock.undisputed_time();
+        if let Some((_, next)) = ctx.config.next_retention_age.take_if(|(due, _)| *due <= wall) {
+            ctx.config.retention_age = Some(next);
+        }
+        let age = ctx.config.retention_age;
         let is_trusted = ctx.clock.is_steady_for(stable_time_needed(ctx));
         let floor_of = |(id, register): (&RegisterId, &Register)| {
             let (age, floor) = (
@@ -162,7 +166,8 @@ pub(super) fn confirmation_time(links: &Links, ctx: &Context) -> WallTime {
 /// Schedules the first run, if a retention limit is configured.
 pub(super) fn start(ctx: &mut Context) {
     let has_private = ctx.registers.iter().any(|(_, register)| has_limit(register, ctx));
-    if ctx.config.retention_age.is_some() || ctx.config.retention_bytes.is_some() || has_private {
+    let has_age = ctx.config.retention_age.is_some() || ctx.config.next_retention_age.is_some();
+    if has_age || ctx.config.retention_bytes.is_some() || has_private {
         plan(ctx);
     }
 }

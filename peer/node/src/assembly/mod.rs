@@ -27,7 +27,7 @@ use crate::awaited_origins::AwaitedOrigins;
 use crate::bans::{self, BanFile};
 use crate::driver::{Batch, Completions, Driver, Effects, InputChannels, Stop};
 use crate::handle::history::EventHistory;
-use crate::handle::{Command, NodeHandle, OwnLabels};
+use crate::handle::{Command, NodeHandle, OwnLabels, RetentionWaits};
 use crate::members::RosterExchange;
 use crate::neighbours::{self, Neighbours};
 use crate::partners::Partners;
@@ -64,6 +64,7 @@ pub struct SavedState {
     store: Store,
     recovered: RecoveredState,
     own_labels: OwnLabels,
+    retention_waits: RetentionWaits,
     bans: Vec<Ban>,
     neighbours: Neighbours,
 }
@@ -72,14 +73,18 @@ impl SavedState {
     /// Opens the store on a blocking thread, because a repair or an import can take minutes.
     pub async fn open(config: &Config, own: &SpiffeId, open_store: OpenStore) -> Result<Self, AssemblyError> {
         let (options, own) = (settings::store_options(config), own.clone());
+        let retention_age = config.retention_age;
         let open = move || {
             let (store, recovered) = open_store(&options)?;
             let own_labels = OwnLabels::load(&options.directory, &store);
+            let retention_waits =
+                RetentionWaits::load(&options.directory, &store, retention_age, recovered.floor);
             let bans = bans::load_saved(&options.directory, &own);
             Ok(Self {
                 store,
                 recovered,
                 own_labels,
+                retention_waits,
                 bans,
                 neighbours: neighbours::load_saved(&options.directory),
             })
@@ -170,13 +175,13 @@ pub fn connect_parts(
     state: SavedState,
     services: impl FnOnce(PeerPortParts) -> Router,
 ) -> Result<(Parts, MainLoop), AssemblyError> {
-    let SavedState { store, recovered, own_labels, bans, neighbours } = state;
+    let SavedState { store, recovered, own_labels, retention_waits, bans, neighbours } = state;
     let readiness = Readiness::new(Arc::clone(&tls));
 
     let current_bans = watch::Sender::new(bans.clone());
     let ban_file = BanFile::new(&config.state_directory, current_bans.subscribe());
     let (node, commands) = create_handle(config, store, recovered.incarnation);
-    let registers = settings::register_settings(config, &tls, own_labels);
+    let registers = settings::register_settings(config, &tls, own_labels, retention_waits);
     let node = node.with_ban_file(ban_file.clone()).with_registers(registers);
 
     let partners = Partners::new(config.heartbeat_interval);

@@ -1,6 +1,7 @@
 //! Converts the configuration into the settings of each part of a peer.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use sorcha_config::problem::Origin;
 use sorcha_config::{Compression, Config};
@@ -11,12 +12,12 @@ use sorcha_peer_core::path::TraversalConfig;
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
 use sorcha_peer_core::types::bounds::LABEL_BYTES_MAX;
-use sorcha_peer_core::types::{Address, PeerId};
+use sorcha_peer_core::types::{Address, PeerId, WallTime};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{Timeouts, TransportConfig};
 use sorcha_peer_store::StoreOptions;
 
-use crate::handle::{Identity, OwnLabels, RegisterSettings, SubmitSettings};
+use crate::handle::{Identity, OwnLabels, RegisterSettings, RetentionWaits, SubmitSettings};
 
 /// The register of the operator's test transactions.
 pub const TEST_REGISTER: &str = "sorcha.test";
@@ -112,11 +113,14 @@ pub(super) fn register_settings(
     config: &Config,
     tls: &Arc<TlsState>,
     own_labels: OwnLabels,
+    retention_waits: RetentionWaits,
 ) -> RegisterSettings {
     RegisterSettings {
         hold: config.registers.hold.clone(),
         open: config.registers.open.clone(),
         own_labels: Arc::new(own_labels),
+        open_namesakes: Arc::default(),
+        retention_waits: Arc::new(retention_waits),
         is_declared_by_operator: config.registers.is_declared_by_operator,
         tls: Some(Arc::clone(tls)),
     }
@@ -129,6 +133,7 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
         advertise.push(std::net::SocketAddr::new(config.listen_peer.ip(), port).to_string());
     }
     let own_labels = registers.own_labels.list();
+    let waiting = registers.retention_waits.open();
     ProtocolConfig {
         network: config.network_id.clone(),
         advertise: advertise.into_iter().map(Address::new).collect(),
@@ -142,7 +147,12 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
         body_bytes_max: config.body_bytes_max,
         links_max: config.links_max,
         submissions_max: config.submissions_max,
-        retention_age: config.retention_age,
+        retention_age: waiting
+            .as_ref()
+            .map_or(config.retention_age, |waiting| waiting.present_age_ms.map(Duration::from_millis)),
+        next_retention_age: waiting.map(|waiting| {
+            (WallTime::from_unix_ms(waiting.due_unix_ms), Duration::from_millis(waiting.age_ms))
+        }),
         retention_bytes: config.retention_bytes,
         durable: config.durable,
         codings: match config.compression {

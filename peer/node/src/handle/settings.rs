@@ -6,7 +6,9 @@ use sorcha_peer_core::failure_domain::FailureDomains;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_identity::tls::TlsState;
 
+use super::open_namesakes::OpenNamesakes;
 use super::own_labels::OwnLabels;
+use super::retention_waits::RetentionWaits;
 
 /// In `registers.hold`: every open register.
 const ALL_REGISTERS: &str = "*";
@@ -55,6 +57,10 @@ pub struct RegisterSettings {
     pub open: Vec<String>,
     /// The open labels under which this peer has published.
     pub own_labels: Arc<OwnLabels>,
+    /// The open registers under which it has recently published what was probably meant to be private.
+    pub open_namesakes: Arc<OpenNamesakes>,
+    /// The shorter retentions that are not in force yet.
+    pub retention_waits: Arc<RetentionWaits>,
     /// `registers.declaredBy` is `operator`.
     pub is_declared_by_operator: bool,
     /// Signs declarations, and says which trust domains are trusted. Without it the peer cannot change registers.
@@ -67,6 +73,8 @@ impl Default for RegisterSettings {
             hold: vec![ALL_REGISTERS.to_owned()],
             open: Vec::new(),
             own_labels: Arc::default(),
+            open_namesakes: Arc::default(),
+            retention_waits: Arc::default(),
             is_declared_by_operator: false,
             tls: None,
         }

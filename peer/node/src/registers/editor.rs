@@ -45,13 +45,15 @@ impl<'a> RegisterEditor<'a> {
     /// Changes a private register, and waits until that is durable here. `name` may lack the trust domain. A change that changes nothing
     /// makes no declaration.
     pub async fn change(self, name: &str, change: RegisterChange) -> Result<RegisterView, RegisterError> {
-        let name = full_name(name, trust_domain_of(&self.node.identity().uri));
-        let name = name.map_err(|error| RegisterError::Invalid(error.to_string()))?;
+        let name = self.parse_name(name)?;
         let began = Instant::now();
         let removed_writers = loop {
             let attempt = async {
                 if let RegisterChange::Add { peers, .. } = &change {
                     self.lock(&name).await?.remove_predecessors(peers).await?;
+                }
+                if let RegisterChange::Remove { peers, role: Role::Writer, .. } = &change {
+                    self.lock(&name).await?.renew_unlimited_writers(peers).await?;
                 }
                 self.lock(&name).await?.apply(&change, began).await
             };
@@ -68,6 +70,23 @@ impl<'a> RegisterEditor<'a> {
             self.lock(&name).await?.finish_removals(&removed_writers, force).await?;
         }
         self.node.register(name.clone()).await?.ok_or_else(|| not_found(&name))
+    }
+
+    /// Checks a change without making it. Returns the present declaration, and the one that would follow.
+    pub async fn preview(
+        self,
+        name: &str,
+        change: &RegisterChange,
+    ) -> Result<(Arc<Declaration>, Declaration), RegisterError> {
+        let name = self.parse_name(name)?;
+        let (now, edit) = self.lock(&name).await?.plan(change).await?;
+        let next = now.edited(&edit, &self.node.identity().uri, now.issued_unix_ms)?;
+        Ok((now, next))
+    }
+
+    fn parse_name(self, name: &str) -> Result<String, RegisterError> {
+        full_name(name, trust_domain_of(&self.node.identity().uri))
+            .map_err(|error| RegisterError::Invalid(error.to_string()))
     }
 
     /// Gives the linked members a moment to report on these removed writers.
@@ -128,8 +147,24 @@ impl LockedRegister<'_> {
         self.declare(&now, edit).await
     }
 
-    /// Signs a change that was asked for at `began`. Returns the writers that it has cut off.
-    async fn apply(self, change: &RegisterChange, began: Instant) -> Result<Vec<String>, RegisterError> {
+    /// Makes those of these members writers again whose future transactions stay valid, because a removed owner took their role. Only a
+    /// new removal can record their last valid transaction.
+    async fn renew_unlimited_writers(self, named: &[String]) -> Result<(), RegisterError> {
+        let Some(now) = self.view.as_ref().map(|view| Arc::clone(&view.declaration)) else { return Ok(()) };
+        let mut edit = Edit::of(&now);
+        for peer in resolve_members(named, &now, &self.node.identity().uri)? {
+            if let Some(roles) = edit.members.get_mut(peer) {
+                roles.is_writer |= now.last_valid(peer) == Some(TransactionNumber::UNLIMITED);
+            }
+        }
+        if !edit.changes(&now) {
+            return Ok(());
+        }
+        self.declare(&now, edit).await
+    }
+
+    /// The present declaration, and the members, roles and retention after a change.
+    async fn plan(&self, change: &RegisterChange) -> Result<(Arc<Declaration>, Edit), RegisterError> {
         let now = match (change, &self.view) {
             (RegisterChange::Create { .. }, _) => Arc::new(self.first_declaration()?),
             (_, Some(view)) => Arc::clone(&view.declaration),
@@ -138,8 +173,15 @@ impl LockedRegister<'_> {
         let own = self.node.identity().uri.as_str();
         let peers = if change.needs_known_peers() { self.node.peers().await? } else { Vec::new() };
         let known = peers.into_iter().map(|known| known.peer.uri).collect();
-        let mut edit =
+        let edit =
             change.to_edit(&now, &Candidates { own, known, excluded: self.credentials.excluded_peers() })?;
+        Ok((now, edit))
+    }
+
+    /// Signs a change that was asked for at `began`. Returns the writers that it has cut off.
+    async fn apply(self, change: &RegisterChange, began: Instant) -> Result<Vec<String>, RegisterError> {
+        let (now, mut edit) = self.plan(change).await?;
+        let own = self.node.identity().uri.as_str();
         let mut writers = Vec::new();
         if let (RegisterChange::Remove { peers, role, force }, Some(view)) = (change, &self.view) {
             writers = removed_writers(view, &edit).into_iter().map(str::to_owned).collect();

@@ -4,6 +4,7 @@
 //! The core verifies, stores and spreads the declarations (docs/internals/registers.md).
 
 mod change;
+mod duplicate;
 mod editor;
 mod erase;
 mod known_peers;
@@ -11,20 +12,23 @@ mod last_owner;
 mod leave;
 mod name_list;
 mod recovery;
+mod retention;
 mod short_names;
 mod shut_out;
 mod upkeep;
 mod writer_removal;
 
 pub use change::{RegisterChange, RegisterError};
+pub use duplicate::replace_unused_duplicate;
 pub use editor::RegisterEditor;
 pub use erase::{ErasureRequest, prepare_erasure, sign_and_admit_erasure};
 pub use known_peers::DECODED_MAX;
 pub use last_owner::registers_without_other_owner;
 pub use leave::{leave_register, rejoin_register};
 pub use name_list::summarize_names;
-pub use recovery::recover_register;
-pub use short_names::resolve_short_names;
+pub use recovery::{find_offer, recover_register};
+pub use retention::{plan_retention_wait, set_retention};
+pub use short_names::{NameWarnings, resolve_short_names};
 pub use shut_out::ShutOut;
 pub use sorcha_registers::Role;
 pub use upkeep::maintain_declarations;

@@ -1,12 +1,13 @@
 //! Gives a private register an owner again: after its owners were lost or have removed each other, or after it was created a second time.
 //! One peer claims the register, and the administrator of each other member consents (docs/operating/restore.md).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_registers::{
-    Change, Declaration, PeerPattern, Role, TransactionNumber, full_name, trust_domain_of,
+    Change, Declaration, PeerPattern, Role, SignedDeclaration, TransactionNumber, full_name, trust_domain_of,
 };
 
 use super::change::RegisterError;
@@ -92,6 +93,14 @@ fn renew_membership(claim: &mut Declaration) {
 }
 
 async fn consent(locked: LockedRegister<'_>, view: &RegisterView, owner: &str) -> Result<(), RegisterError> {
+    match find_offer(view, owner)? {
+        Some(offered) => locked.admit(offered).await,
+        None => Ok(()),
+    }
+}
+
+/// The declaration that consent to `owner` would admit. `None` if this peer follows that owner already.
+pub fn find_offer(view: &RegisterView, owner: &str) -> Result<Option<Arc<SignedDeclaration>>, RegisterError> {
     let (known, name) = (&view.declaration, &view.declaration.name);
     // Owners are of the register's trust domain, also when a partner names one.
     let pattern = PeerPattern::parse(owner, trust_domain_of(name), &known.network)
@@ -100,10 +109,10 @@ async fn consent(locked: LockedRegister<'_>, view: &RegisterView, owner: &str) -
         return Err(RegisterError::Invalid(format!("{pattern} is a pattern: name one peer as the owner")));
     };
     if let Some(offered) = view.offered.iter().find(|one| &*one.declaration.signer == owner) {
-        return locked.admit(offered.clone()).await;
+        return Ok(Some(Arc::clone(offered)));
     }
     if known.recoveries > 0 && known.has(owner, Role::Owner) {
-        return Ok(());
+        return Ok(None);
     }
     Err(RegisterError::NotReady(
         match summarize_names(view.offered.iter().map(|one| &*one.declaration.signer)) {

@@ -16,13 +16,38 @@ use super::name_list::summarize_names;
 use super::shut_out::ShutOut;
 use crate::handle::{NodeHandle, Stopped};
 
-/// Replaces the short names of partners' peers in a change of `register` by their URIs. Returns warnings for the caller. Leaves what is not
-/// valid to the change itself.
+/// What the caller should know about the peers that a change names.
+#[derive(Debug, Default)]
+pub struct NameWarnings {
+    /// For the answer to the change.
+    pub warnings: BTreeSet<String>,
+    /// Reasons to ask before the change is made.
+    pub doubts: BTreeSet<String>,
+}
+
+/// Replaces the short names of partners' peers in a change of `register` by their URIs, and drops a full stop after the name of a known
+/// peer. Leaves what is not valid to the change itself.
 pub async fn resolve_short_names(
     node: &NodeHandle,
     register: &str,
     change: &mut RegisterChange,
-) -> Result<Vec<String>, RegisterError> {
+) -> Result<NameWarnings, RegisterError> {
+    let known = known_peers(node).await?;
+    let is_unknown = |uri: &String| *uri != node.identity().uri && !known.contains(uri);
+    let added: Vec<&mut String> = match change {
+        RegisterChange::Create { members, writers, owners, .. } => {
+            members.iter_mut().chain(writers.iter_mut().flatten()).chain(owners).collect()
+        }
+        RegisterChange::Add { peers, .. } => peers.iter_mut().collect(),
+        RegisterChange::Remove { .. } | RegisterChange::SetRetention(_) => Vec::new(),
+    };
+    for given in added.into_iter().filter(|given| given.trim_end().ends_with('.')) {
+        // No name ends in a full stop, so it was copied with the end of a sentence.
+        if let Some(uri) = uri_of(node, given.trim_end().trim_end_matches('.')).filter(|uri| !is_unknown(uri))
+        {
+            *given = uri;
+        }
+    }
     // Owners are of this peer's trust domain.
     let (any_domain, own_domain): (Vec<&mut String>, &[String]) = match change {
         RegisterChange::Create { members, writers, owners, .. } => {
@@ -32,15 +57,13 @@ pub async fn resolve_short_names(
         RegisterChange::Add { peers, .. } => (peers.iter_mut().collect(), &[]),
         RegisterChange::Remove { peers, .. } => {
             resolve_members(node, register, peers).await?;
-            return Ok(Vec::new());
+            return Ok(NameWarnings::default());
         }
-        RegisterChange::SetRetention(_) => return Ok(Vec::new()),
+        RegisterChange::SetRetention(_) => return Ok(NameWarnings::default()),
     };
-    let known = known_peers(node).await?;
-    let is_unknown = |uri: &String| *uri != node.identity().uri && !known.contains(uri);
     let owners: BTreeSet<String> = own_domain.iter().filter_map(|given| uri_of(node, given)).collect();
     let mut unknown: BTreeSet<String> = owners.iter().filter(|uri| is_unknown(uri)).cloned().collect();
-    let mut warnings: BTreeSet<String> = BTreeSet::new();
+    let NameWarnings { mut warnings, mut doubts } = NameWarnings::default();
     for given in any_domain {
         let Some(uri) = uri_of(node, given).filter(is_unknown) else { continue };
         if let [partner] = namesakes(known.iter().map(String::as_str), &uri)[..]
@@ -56,18 +79,24 @@ pub async fn resolve_short_names(
                 )));
             }
             warnings.insert(format!("a partner's peer: {} was taken for {partner}", name_of(&uri)));
+            doubts.insert(format!(
+                "{} is taken for the partner's peer {partner}: if you mean a peer of your own that is offline, write {uri}",
+                name_of(&uri)
+            ));
             partner.clone_into(given);
         } else {
             unknown.insert(uri);
         }
     }
-    warnings.extend(unknown.iter().filter_map(|uri| {
-        let error = uri.parse::<SpiffeId>().err()?;
-        Some(format!(
-            "no peer can have this name: {error}; undo this with `sorcha-peer register remove {} {uri}`",
+    for uri in &unknown {
+        let Err(error) = uri.parse::<SpiffeId>() else { continue };
+        let doubt = format!("no peer can have this name: {error}");
+        warnings.insert(format!(
+            "{doubt}; undo this with `sorcha-peer register remove {} {uri}`",
             register.trim()
-        ))
-    }));
+        ));
+        doubts.insert(doubt);
+    }
     warnings.extend(summarize_names(unknown.iter().map(String::as_str)).map(|peers| {
         let similar: BTreeSet<&str> =
             unknown.iter().flat_map(|uri| namesakes(known.iter().map(String::as_str), uri)).collect();
@@ -76,7 +105,7 @@ pub async fn resolve_short_names(
             "unknown peer: this peer has never seen {peers}, or not lately{similar}; take a mistyped name back with `sorcha-peer register remove`"
         )
     }));
-    Ok(warnings.into_iter().collect())
+    Ok(NameWarnings { warnings, doubts })
 }
 
 /// Whether the caller may have meant `uri`, an unknown peer of the own trust domain: it is shut out, or its name begins with the same word

@@ -2,6 +2,7 @@
 //!
 //! - to remove members that are revoked, banned by the configuration, or were removed from the network since their grant,
 //! - to fix the last valid transaction of a removed writer, as the members report what they hold,
+//! - to shorten the retention when its wait is over,
 //! - to repeat the removals of a removed owner,
 //! - to replace a declaration that it signed while its clock was ahead,
 //! - when the root certificate behind the existing signature is being replaced.
@@ -22,6 +23,7 @@ use tokio::time::sleep;
 
 use super::change::RegisterError;
 use super::editor::RegisterEditor;
+use super::retention::sign_due_retentions;
 use super::shut_out::ShutOut;
 use crate::handle::NodeHandle;
 
@@ -58,7 +60,8 @@ pub async fn maintain_declarations(
         }
         // Also in a network without a roster, a restore is partial for as long as it runs.
         let began = partial_restore_began().max(node.running_restore().began_unix_ms(wall_now()));
-        let errors = update_all(&node, tls.current(), began).await;
+        let mut errors = update_all(&node, tls.current(), began).await;
+        errors.extend(sign_due_retentions(&node).await);
         let wait = match errors.first() {
             None | Some(RegisterError::Stopped) => {
                 backoff = BACKOFF.build();

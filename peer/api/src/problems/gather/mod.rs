@@ -88,6 +88,9 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
         quarantine: quarantine.iter().map(describe_quarantined).collect(),
         cursors,
         registers,
+        open_retention: node.register_settings().retention_waits.open().filter(|waiting| !waiting.is_due()),
+        private_retentions: node.register_settings().retention_waits.list_private(),
+        open_namesakes: node.register_settings().open_namesakes.list(),
     })
 }
 

@@ -10,6 +10,7 @@ mod links;
 mod member_command;
 mod process;
 mod registers;
+mod retention;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ pub(super) fn find_problems(facts: &Facts) -> Vec<Problem> {
         transactions::find(facts),
         cursors::find(facts),
         registers::find(facts),
+        retention::find(facts),
         backups::find(facts),
     ]);
     // Messages quote errors of any length, some of them from other machines.

@@ -1,6 +1,7 @@
-//! Problems of private registers. A register has at most one problem, and all of these problems are private.
+//! Problems of private registers. A register has at most one problem about its members, and all of these problems are private.
 
-use sorcha_problems::wording::sentence;
+use sorcha_peer_node::handle::OpenNamesake;
+use sorcha_problems::wording::{count, sentence};
 use sorcha_problems::{Code, Command, Problem};
 use sorcha_proto::v1::status::State;
 use sorcha_registers::trust_domain_of;
@@ -14,7 +15,20 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     }
     let held = facts.registers.iter().filter_map(|register| describe(facts, register));
     let refused = facts.status.refused_registers.iter().filter_map(|line| describe_refusal(facts, line));
-    held.chain(refused).map(|problem| problem.private_if(true)).collect()
+    let open = facts.open_namesakes.iter().map(|namesake| describe_namesake(facts, namesake));
+    held.chain(refused).chain(open).map(|problem| problem.private_if(true)).collect()
+}
+
+fn describe_namesake(facts: &Facts, namesake: &OpenNamesake) -> Problem {
+    let OpenNamesake { private_name, label, transactions } = namesake;
+    let message = format!(
+        "{} has published {} in the open register '{label}', which every peer can read. The private register is {private_name}.",
+        facts.status.name,
+        count(*transactions, "transaction")
+    );
+    Problem::new(Code::RegisterNameOpen, private_name, message).with_step(
+        "Make the program submit to the full name, with the option private. If the open register is intended, list it in registers.open.",
+    )
 }
 
 fn describe(facts: &Facts, register: &RegisterFacts) -> Option<Problem> {

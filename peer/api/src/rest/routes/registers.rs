@@ -85,7 +85,7 @@ pub(super) fn routes() -> Vec<Route> {
             .example(r#"curl --json '{"peers": ["rome"]}' http://HOST/v1/registers/example.org/orders/remove"#),
         Route::post("/v1/registers/{domain}/{name}/retention", "setRegisterRetention", Permission::Admin, set_retention)
             .summary("Set how long members keep the transactions of a private register")
-            .description("The body is JSON: {age}, a time such as `30d`, or `none`. This peer must be an owner.")
+            .description("The body is JSON: {age, confirmed}. `age` is a time such as `30d`, or `none`. This peer must be an owner.")
             .json_body::<RetentionBody>()
             .schema::<v1::RegisterInfo>()
             .parameters(REGISTER_NAME)
@@ -239,14 +239,17 @@ async fn remove_members(
 struct RetentionBody {
     /// How long members keep transactions, such as `30d`. Use `none` to keep them indefinitely.
     age: String,
+    /// Apply it at once. Otherwise a retention that is probably a mistake, and would delete transactions, waits for an hour.
+    #[serde(default)]
+    confirmed: bool,
 }
 
 async fn set_retention(
     context: RequestContext,
     RegisterName(name): RegisterName,
-    JsonBody(RetentionBody { age }): JsonBody<RetentionBody>,
+    JsonBody(RetentionBody { age, confirmed }): JsonBody<RetentionBody>,
 ) -> JsonResult<v1::RegisterInfo> {
-    let request = v1::SetRegisterRetentionRequest { name, age_ms: parse_age("age", &age)? };
+    let request = v1::SetRegisterRetentionRequest { name, age_ms: parse_age("age", &age)?, confirmed };
     let mut register = registers::set_retention(&context, request).await?;
     register.warnings.extend(retention_warning(&age));
     Ok(Json(register))

@@ -1,0 +1,81 @@
+//! Works out what a change of a private register would do, for `--dry-run` and for the question on a terminal.
+
+use sorcha_peer_core::view::RegisterView;
+use sorcha_peer_node::handle::{NodeHandle, count_published_before};
+use sorcha_peer_node::registers::{
+    RegisterChange, RegisterEditor, RegisterError, find_offer, plan_retention_wait, resolve_short_names,
+};
+use sorcha_peer_system::clock::wall_now;
+use sorcha_problems::wording::{count, span};
+use sorcha_proto::v1;
+use sorcha_registers::{Declaration, Role};
+
+use crate::error::ApiError;
+use crate::store_reads::read_store;
+
+/// Fails as the change itself would, apart from the checks that wait for other members.
+pub(super) async fn describe_change(
+    node: &NodeHandle,
+    name: &str,
+    mut change: RegisterChange,
+) -> Result<v1::RegisterChangePreview, ApiError> {
+    let doubts = resolve_short_names(node, name, &mut change).await?.doubts;
+    let (present, next) = RegisterEditor::new(node).preview(name, &change).await?;
+    let mut preview = compare(node, &present, &next).await?;
+    preview.doubts.extend(doubts);
+    if let Some(age_ms) = next.retention.age_ms.filter(|_| next.retention != present.retention) {
+        let id = present.id();
+        let before_unix_ms = wall_now().as_unix_ms().saturating_sub(age_ms);
+        preview.lost_transactions =
+            read_store(node.store(), move |store| count_published_before(store, Some(id), before_unix_ms))
+                .await?;
+        if plan_retention_wait(node, &present, &next).await?.is_some() {
+            let doubt =
+                format!("a retention of {} is probably a mistake, and cannot be undone", span(age_ms));
+            preview.doubts.push(doubt);
+        }
+    }
+    Ok(preview)
+}
+
+/// For a claim, and for the consent to a claim or to another register of the same name.
+pub(super) async fn describe_recovery(
+    node: &NodeHandle,
+    view: &RegisterView,
+    request: &v1::RecoverRegisterRequest,
+) -> Result<v1::RegisterChangePreview, ApiError> {
+    let present = &view.declaration;
+    if request.owner.is_empty() {
+        let claim = view.for_claim.recovered(&node.identity().uri, wall_now().as_unix_ms());
+        return compare(node, present, &claim.map_err(RegisterError::from)?).await;
+    }
+    let offer = find_offer(view, &request.owner)?;
+    let next = offer.as_ref().map_or(present, |offer| &offer.declaration);
+    let mut preview = compare(node, present, next).await?;
+    if next.id() != view.id && preview.transactions > 0 {
+        preview.lost_transactions = preview.transactions;
+        preview.doubts.push(format!(
+            "{} has another register of this name, and {} of this peer's register cannot be read afterwards",
+            next.signer,
+            count(preview.transactions, "transaction")
+        ));
+    }
+    Ok(preview)
+}
+
+async fn compare(
+    node: &NodeHandle,
+    present: &Declaration,
+    next: &Declaration,
+) -> Result<v1::RegisterChangePreview, ApiError> {
+    let id = present.id();
+    let counts = read_store(node.store(), move |store| store.count_private(&[id])).await?;
+    let added = next.with_role(Role::Member).filter(|uri| !present.has(uri, Role::Member));
+    Ok(v1::RegisterChangePreview {
+        name: present.name.clone(),
+        transactions: counts.iter().sum(),
+        members: next.with_role(Role::Member).count() as u32,
+        added_members: added.map(str::to_owned).collect(),
+        ..v1::RegisterChangePreview::default()
+    })
+}
