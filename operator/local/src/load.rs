@@ -37,7 +37,7 @@ impl LocalManifest {
 
     pub(super) fn plan(&self, machine: &ObservedMachine) -> Result<ProcessPlan, String> {
         let mut plan = plan_processes(&self.network, machine).map_err(|error| error.to_string())?;
-        let doubtful = sorcha_crds::doubtful_values(&self.network.spec).into_iter();
+        let doubtful = sorcha_operator_plan::warnings::find_common(&self.network).into_iter();
         plan.notices.extend(doubtful.map(|it| Notice { field: it.path, message: it.message }));
         plan.notices.extend(self.other_objects.iter().map(|object| Notice {
             field: object.clone(),

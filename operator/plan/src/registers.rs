@@ -2,24 +2,29 @@
 //! register is a named series of transactions that only its member peers get. Its declaration is the signed history of its members and
 //! writers. The caller reads the peers' reports, calls `plan_registers`, then signs and sends.
 //!
-//! The operator stores nothing: each declaration continues the merged history that its peers report. If that history was incomplete, the
+//! The operator stores no history: each declaration continues the merged history that its peers report. If that history was incomplete, the
 //! peers keep both declarations, and the next reconcile merges them and signs again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use sorcha_crds::RegisterStatus;
+use sorcha_problems::wording::count;
 use sorcha_registers::{
     Declaration, Edit, PeerPattern, PendingRemovals, Role, Roles, SignedDeclaration, trust_domain_of,
 };
-use sorcha_text::peer_name;
+use sorcha_text::{
+    DOUBTFUL_RETENTION_DELAY, format_duration, format_time, is_doubtful_shortening, peer_name,
+};
 
 use crate::model::backup_state::BackupState;
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 pub use crate::model::registers::{
-    HeldRegister, PeerRegisters, RegisterProblem, RegistersAnswer, RegistersState, VerifiedDeclaration,
+    DelayedRetention, DelayedRetentions, HeldRegister, PeerRegisters, RegisterProblem, RegistersAnswer,
+    RegistersState, VerifiedDeclaration,
 };
 use crate::model::step::PeerAddress;
 use crate::model::wanted_register::{WantedRegister, wanted};
@@ -80,6 +85,8 @@ pub struct RegistersPlan {
     pub to_send: Vec<(String, Arc<SignedDeclaration>)>,
     /// What the operator reports.
     pub state: RegistersState,
+    /// For the next plan.
+    pub delayed: DelayedRetentions,
 }
 
 /// A declaration that is to be signed.
@@ -119,10 +126,16 @@ pub fn plan_registers(
     network: &Validated,
     answers: &[(&PoolPeer, RegistersAnswer)],
     restore_stage: RestoreStage,
+    delayed: &DelayedRetentions,
     now_unix_ms: u64,
 ) -> RegistersPlan {
     let mut planner = Planner::new(network, answers, now_unix_ms);
     let wanted = wanted(network);
+    for register in &wanted {
+        let earlier =
+            delayed.get(&register.name).filter(|earlier| register.retention_age_ms == Some(earlier.age_ms));
+        planner.plan.delayed.extend(earlier.map(|earlier| (register.name.clone(), *earlier)));
+    }
     let held = planner.reports.iter().flat_map(|(_, report)| report.held.keys());
     let dropped: BTreeSet<String> =
         held.filter(|name| wanted.iter().all(|it| it.name != **name)).cloned().collect();
@@ -197,6 +210,8 @@ impl<'a> Planner<'a> {
         } else if !register.members.is_empty() {
             self.keep_absent_writers(register, &merged, &mut edit);
         }
+        self.spare_namesakes(&merged, &mut edit);
+        self.delay_retention(&merged, &holders, &mut edit);
         self.report_obstacles(name, &edit, &holders);
 
         let revoked_before = denied::revoked_before(network, "operator").unwrap_or(i64::MIN);
@@ -222,8 +237,8 @@ impl<'a> Planner<'a> {
             let removal = seen.iter().find(|one| one.is_of_signing_root && removes(&one.signed.declaration));
             self.plan.to_send.extend(removal.map(|one| ((*uri).to_owned(), Arc::clone(&one.signed))));
         }
-        let count = |role| i32::try_from(merged.with_role(role).count()).unwrap_or(i32::MAX);
-        let (members, writers) = (count(Role::Member), count(Role::Writer));
+        let count_role = |role| i32::try_from(merged.with_role(role).count()).unwrap_or(i32::MAX);
+        let (members, writers) = (count_role(Role::Member), count_role(Role::Writer));
         RegisterStatus { name: name.clone(), number: merged.number.into(), members, writers }
     }
 
@@ -300,7 +315,75 @@ impl<'a> Planner<'a> {
         removals
     }
 
-    /// Reports problems that a new declaration cannot fix: members with too old a version, and conflicting registers of the same name.
+    /// Leaves a register alone that was created with a command. Its members would replace it by the operator's register of the same name,
+    /// and could no longer read its transactions.
+    fn spare_namesakes(&mut self, merged: &Declaration, edit: &mut Edit) {
+        let name = &merged.name;
+        let founders: BTreeMap<&str, &String> = self
+            .reports
+            .iter()
+            .filter_map(|&(uri, report)| Some((uri, report.founded_by_peers.get(name)?)))
+            .collect();
+        let Some((uri, founder)) = founders.first_key_value().filter(|_| !edit.members.is_empty()) else {
+            return;
+        };
+        let outcome = if merged.number == 0 {
+            *edit = Edit::default();
+            "leaves that register as it is, and ignores the entry in the manifest"
+        } else {
+            edit.members
+                .retain(|uri, _| !founders.contains_key(uri.as_str()) || merged.has(uri, Role::Member));
+            "does not add that peer to the register of the manifest"
+        };
+        let message = format!(
+            "Peer {} holds a register {name} that was created with a command at {}. The operator {outcome}.",
+            short_name(uri),
+            short_name(founder)
+        );
+        self.report(RegisterProblem::Conflict, message);
+    }
+
+    /// Keeps the present retention for a while if the new one is probably a mistake and would delete transactions. Members apply a signed
+    /// retention at once.
+    fn delay_retention(&mut self, merged: &Declaration, holders: &Holders<'_>, edit: &mut Edit) {
+        let name = &merged.name;
+        let present_ms = merged.retention.age_ms;
+        let has_transactions = holders.iter().any(|(_, held)| {
+            held.transactions.map_or(!held.last_numbers.is_empty(), |transactions| transactions > 0)
+        });
+        let is_member_silent = self
+            .answers
+            .iter()
+            .any(|(peer, answer)| *answer == RegistersAnswer::Silent && merged.has(&peer.uri, Role::Member));
+        let doubtful = edit.retention_age_ms.filter(|age_ms| is_doubtful_shortening(present_ms, *age_ms));
+        let Some(age_ms) = doubtful.filter(|_| has_transactions || is_member_silent) else { return };
+        let new = DelayedRetention {
+            age_ms,
+            due_unix_ms: (self.now_unix_ms / 1000 + DOUBTFUL_RETENTION_DELAY.as_secs()) * 1000,
+            transactions: holders
+                .iter()
+                .filter_map(|(_, held)| held.transactions)
+                .max()
+                .filter(|most| *most > 0),
+        };
+        let delayed = *self.plan.delayed.entry(name.clone()).or_insert(new);
+        if delayed.due_unix_ms <= self.now_unix_ms {
+            return;
+        }
+        edit.retention_age_ms = present_ms;
+        let amount =
+            delayed.transactions.map(|transactions| format!("up to {}", count(transactions, "transaction")));
+        let message = format!(
+            "Register {name}: at {}, a retention of {} will delete {} at {}.",
+            format_time(delayed.due_unix_ms as i64),
+            format_duration(Duration::from_millis(age_ms)),
+            amount.as_deref().unwrap_or("the older transactions"),
+            count(merged.with_role(Role::Member).count() as u64, "member")
+        );
+        self.report(RegisterProblem::RetentionWaits, message);
+    }
+
+    /// Reports problems that a new declaration cannot fix: members with too old a version, and declarations under an unknown authority.
     fn report_obstacles(&mut self, name: &str, edit: &Edit, holders: &Holders<'_>) {
         let old = self.answers.iter().filter(|(_, answer)| *answer == RegistersAnswer::Unsupported);
         let old = old.map(|(peer, _)| peer.uri.as_str()).filter(|uri| edit.members.contains_key(*uri));
@@ -315,12 +398,6 @@ impl<'a> Planner<'a> {
                 "Register {name} at {peers} was declared under an unknown certificate authority, so its members cannot be removed."
             );
             self.report(RegisterProblem::UnknownAuthority, message);
-        }
-        let rival = self.reports.iter().find_map(|&(uri, it)| Some((uri, it.founded_by_peers.get(name)?)));
-        if let Some((uri, founder)) = rival.filter(|_| !edit.members.is_empty()) {
-            let message =
-                format!("Peer {} holds another register {name}, created by {founder}.", short_name(uri));
-            self.report(RegisterProblem::Conflict, message);
         }
     }
 

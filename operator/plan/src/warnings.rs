@@ -17,9 +17,16 @@ use crate::names::{self, CONTAINER};
 /// The prefix of the variables that override a peer's configuration file.
 const VARIABLE_PREFIX: &str = "SORCHA_";
 
+/// The warnings that apply both in a cluster and in local mode.
+pub fn find_common(network: &Validated) -> Vec<Problem> {
+    let mut warnings = sorcha_crds::doubtful_values(&network.spec);
+    warnings.extend(wanted_register::partial_names(network));
+    warnings
+}
+
 /// All warnings about a manifest for a cluster.
 pub fn find(network: &Validated) -> Vec<Problem> {
-    let mut warnings = sorcha_crds::doubtful_values(&network.spec);
+    let mut warnings = find_common(network);
     for (index, pool) in network.pools.iter().enumerate() {
         let path = pool_path(index);
         if let Some(template) = &pool.pod_template {

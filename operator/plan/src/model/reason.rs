@@ -41,6 +41,7 @@ reasons! {
     TransactionsQuarantined: [TransactionsQuarantined, PartnerQuarantined],
     CertificateEnds: [NotRenewed],
     AuthorityEnds: [AuthorityEnds, ApplicationRootExpires],
+    RetentionWaits: [RetentionWaits],
     RegisterSingleHolder: [SingleHolder],
     RegisterConflict: [RegisterConflict],
     ConfigFaulty: [PatternWithoutMatch, PeersShareNode, VolumesDiffer],

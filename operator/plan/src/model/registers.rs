@@ -55,7 +55,21 @@ pub struct HeldRegister {
     pub last_numbers: BTreeMap<String, TransactionNumber>,
     /// Its encoded `sorcha_registers::PendingRemovals`. `None`: its version does not report what it holds of a removed writer.
     pub removal_reports: Option<Vec<u8>>,
+    /// How many of the register's transactions it holds. `None`: its version does not report that.
+    pub transactions: Option<u64>,
 }
+
+/// A shorter retention in the manifest that the operator does not sign yet, because it is probably a mistake.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DelayedRetention {
+    pub age_ms: u64,
+    pub due_unix_ms: u64,
+    /// The most transactions that a member held when the wait began; `None` if no member reports that.
+    pub transactions: Option<u64>,
+}
+
+/// By the register's full name. The caller keeps them from one plan to the next; if it loses them, the waits begin again.
+pub type DelayedRetentions = BTreeMap<String, DelayedRetention>;
 
 /// A declaration that the operator has signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,6 +108,8 @@ pub enum RegisterProblem {
     PeersTooOld,
     /// A declaration has not reached the members yet.
     Pending,
+    /// A shorter retention waits before it is signed. Only a warning.
+    RetentionWaits,
     /// An entry of `members` names no peer. Only a warning.
     PatternWithoutMatch,
     /// The register has one member. Only a warning.
@@ -109,6 +125,7 @@ impl RegisterProblem {
             Self::Conflict | Self::UnknownAuthority => &Reason::RegisterConflict,
             Self::PeersTooOld => &Reason::PeersTooOld,
             Self::Pending => &Reason::DeclarationPending,
+            Self::RetentionWaits => &Reason::RetentionWaits,
             Self::PatternWithoutMatch => &Reason::PatternWithoutMatch,
             Self::SingleHolder => &Reason::SingleHolder,
             Self::RemovalWaiting => &Reason::RemovalWaiting,
@@ -122,7 +139,9 @@ impl RegisterProblem {
             Self::Refused => {
                 advise("Correct the register in spec.registers, or read the log of the peer that refuses it.")
             }
-            Self::Conflict => advise("Remove the peer from that register, or choose another name."),
+            Self::Conflict => advise(
+                "Take it out of spec.registers and keep changing it with commands, or choose another name.",
+            ),
             Self::UnknownAuthority => {
                 let step = if is_local {
                     NextStep::from(
@@ -140,6 +159,7 @@ impl RegisterProblem {
             }
             Self::PeersTooOld => advise("Set a newer spec.image."),
             Self::Pending => advise("If this lasts, check that the members run."),
+            Self::RetentionWaits => advise("If that is a mistake, correct its retention.age before then."),
             Self::PatternWithoutMatch => advise("Correct that entry of members, or start that peer."),
             Self::SingleHolder => advise("Add a member."),
             Self::RemovalWaiting => advise("Run each such member with version 0.3.0 or later.")

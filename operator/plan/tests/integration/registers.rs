@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sorcha_operator_plan::registers::{
-    HeldRegister, PeerRegisters, PeerStage, PoolPeer, RegisterProblem, RegistersAnswer, RegistersPlan,
-    RegistersState, RestoreStage, VerifiedDeclaration, plan_registers,
+    DelayedRetentions, HeldRegister, PeerRegisters, PeerStage, PoolPeer, RegisterProblem, RegistersAnswer,
+    RegistersPlan, RegistersState, RestoreStage, VerifiedDeclaration, plan_registers,
 };
 use sorcha_operator_plan::{Invalid, Validated, validate};
 use sorcha_registers::{Declaration, PendingRemovals, Role, SignedDeclaration, TransactionNumber};
@@ -31,10 +31,21 @@ fn plan_with(
     last: PeerStage,
     answers: [RegistersAnswer; 3],
 ) -> RegistersPlan {
+    plan_at(1, &DelayedRetentions::new(), restore_stage, spec, last, answers)
+}
+
+fn plan_at(
+    now_unix_ms: u64,
+    delayed: &DelayedRetentions,
+    restore_stage: RestoreStage,
+    spec: &str,
+    last: PeerStage,
+    answers: [RegistersAnswer; 3],
+) -> RegistersPlan {
     let peer = |(ordinal, stage)| PoolPeer { uri: uri(ordinal), stage, is_new: false, address: None };
     let peers = [(0, PeerStage::Planned), (1, PeerStage::Planned), (2, last)].map(peer);
     let answers: Vec<_> = peers.iter().zip(answers).collect();
-    plan_registers(&network(spec).expect("it is valid"), &answers, restore_stage, 1)
+    plan_registers(&network(spec).expect("it is valid"), &answers, restore_stage, delayed, now_unix_ms)
 }
 
 fn empty() -> RegistersAnswer {
@@ -276,4 +287,39 @@ fn warnings_leave_the_registers_declared_and_eight_are_spelled_out() {
         assert_eq!(state.message(), message);
         assert!(state.is_declared() && !state.is_pending());
     }
+}
+
+#[test]
+fn a_register_that_was_created_with_a_command_is_left_alone() {
+    let founded_by_peers = [("sorcha.local/orders".to_owned(), uri(2))].into();
+    let creator = RegistersAnswer::Report(PeerRegisters { founded_by_peers, ..PeerRegisters::default() });
+    let planned = plan(ORDERS, PeerStage::Planned, [empty(), empty(), creator]);
+    assert!(planned.to_sign.is_empty() && planned.to_send.is_empty());
+    assert!(planned.state.message().contains("leaves that register as it is"), "{}", planned.state.message());
+}
+
+#[test]
+fn a_doubtful_retention_that_deletes_transactions_is_signed_after_an_hour() {
+    const HOUR_MS: u64 = 3_600_000;
+    let slip = "registers: [{name: orders, members: [net-*], retention: {age: 60}}]";
+    let plan_holding = |transactions, spec, delayed: &DelayedRetentions, now_unix_ms| {
+        let answers = holding_with(|held| held.transactions = Some(transactions));
+        plan_at(now_unix_ms, delayed, RestoreStage::Settled, spec, PeerStage::Planned, answers)
+    };
+    let first = plan_holding(10, slip, &DelayedRetentions::new(), 0);
+    assert!(first.to_sign.is_empty() && first.state.is_declared());
+    assert!(first.state.message().contains("10 transactions at 3 members"), "{}", first.state.message());
+    assert_eq!(plan_holding(11, slip, &first.delayed, HOUR_MS - 1), first);
+    let due = plan_holding(10, slip, &first.delayed, HOUR_MS);
+    assert_eq!(due.to_sign[0].declaration.retention.age_ms, Some(60_000));
+    assert!(plan_holding(10, ORDERS, &first.delayed, 1).delayed.is_empty(), "a correction calls it off");
+    assert_eq!(plan_holding(0, slip, &DelayedRetentions::new(), 0).to_sign.len(), 1, "nothing is deleted");
+}
+
+#[test]
+fn a_member_that_is_only_the_end_of_a_name_gets_a_warning() {
+    let network =
+        network("registers: [{name: a, members: [net-peers-0, peers-1, laptop]}]").expect("it is valid");
+    let warnings = sorcha_operator_plan::warnings::find_common(&network);
+    assert!(matches!(&warnings[..], [only] if only.message.contains("net-peers-1")), "{warnings:?}");
 }

@@ -17,8 +17,8 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use sorcha_operator_plan::Validated;
 use sorcha_operator_plan::registers::{
-    HeldRegister, PeerRegisters, PoolPeer, RegisterProblem, RegistersAnswer, RegistersPlan, RegistersState,
-    RestoreStage, VerifiedDeclaration, plan_registers,
+    DelayedRetentions, HeldRegister, PeerRegisters, PoolPeer, RegisterProblem, RegistersAnswer,
+    RegistersPlan, RegistersState, RestoreStage, VerifiedDeclaration, plan_registers,
 };
 use sorcha_proto::v1::operate_client::OperateClient;
 use sorcha_proto::{declaration, v1};
@@ -52,11 +52,17 @@ pub struct RegistersOutcome {
 pub struct Declarer {
     connections: Connections,
     calls: Semaphore,
+    /// By the namespace and name of each network that has any. An entry is dropped when its manifest changes that retention.
+    delayed: Mutex<BTreeMap<(Option<String>, String), DelayedRetentions>>,
 }
 
 impl Default for Declarer {
     fn default() -> Self {
-        Self { connections: Connections::default(), calls: Semaphore::new(CALLS_MAX) }
+        Self {
+            connections: Connections::default(),
+            calls: Semaphore::new(CALLS_MAX),
+            delayed: Mutex::default(),
+        }
     }
 }
 
@@ -77,7 +83,7 @@ impl Declarer {
             }
         };
         let pass = Pass { declarer: self, identity, key, restore_stage, verified: Mutex::default() };
-        let RegistersPlan { to_sign, to_send, state } = pass.plan(network, peers).await;
+        let RegistersPlan { to_sign, to_send, state, .. } = pass.plan(network, peers).await;
         // A network that is scaled to 0 is not changed either: its declarations would remove every member.
         if network.spec.paused || network.peers() == 0 || (to_sign.is_empty() && to_send.is_empty()) {
             return RegistersOutcome { state, changes: Vec::new() };
@@ -138,7 +144,13 @@ impl Pass<'_> {
         let answers = join_all(reads).await;
         let answers: Vec<_> = peers.iter().zip(answers).collect();
         let now_unix_ms = Timestamp::now().as_millisecond().try_into().unwrap_or_default();
-        plan_registers(network, &answers, self.restore_stage, now_unix_ms)
+        let key = (network.namespace.clone(), network.name.clone());
+        let delayed = self.declarer.delayed.lock().remove(&key).unwrap_or_default();
+        let plan = plan_registers(network, &answers, self.restore_stage, &delayed, now_unix_ms);
+        if !plan.delayed.is_empty() {
+            self.declarer.delayed.lock().insert(key, plan.delayed.clone());
+        }
+        plan
     }
 
     async fn read(&self, peer: &PoolPeer) -> RegistersAnswer {
@@ -195,6 +207,7 @@ impl Pass<'_> {
             is_linked: register.linked,
             last_numbers: register.last_numbers.into_iter().map(number).collect(),
             removal_reports: register.pending_removals.map(Vec::from),
+            transactions: register.transactions,
         };
         report.held.insert(name, held);
     }
