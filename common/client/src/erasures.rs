@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
 use sorcha_pki::{Authority, IssueRequest, SigningKey, SpiffeId, certificates_from_pem};
+use sorcha_problems::wording::count;
 use sorcha_proto::v1::{self, EraseRequest, ErasureInfo, ErasureMember, ListErasuresRequest};
 use sorcha_registers::{Declaration, ERASURE_DOMAIN, Erasure};
 use sorcha_text::environment::split_list;
@@ -14,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::client::{Ask, Client};
 use crate::ids::TypedId;
+use crate::register_effects::shows_effect;
 
 /// Longest list of erasures: 100 with 1,000 ids and 250 members each.
 const LIST_BYTES_MAX: usize = 32 << 20;
@@ -40,6 +43,9 @@ pub struct EraseArgs {
     /// How long to wait for all members to confirm the erasure, such as 2m
     #[arg(long, value_name = "TIME", value_parser = text::duration)]
     pub wait: Option<Duration>,
+    /// `--dry-run` and `--yes`.
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 }
 
 /// `register erase`. `operator` loads the network's authority, and is called only for a register of the operator.
@@ -63,6 +69,18 @@ pub async fn erase(
     }
     let checked =
         client.answer(client.node().erase(EraseRequest { check_only: true, ..request.clone() })).await?;
+    if shows_effect(args.confirm, console) {
+        let members = list(&client, &checked.register, 1).await?.members.len();
+        let effect = Effect::new(format!(
+            "erase the bodies of {} of register {} at {}",
+            count_transactions(&checked),
+            checked.register,
+            count(members as u64, "member")
+        ));
+        if args.confirm.confirm(console, &effect)?.is_dry_run() {
+            return Ok(());
+        }
+    }
     if checked.signer.ends_with("/operator")
         && !checked.transactions.is_empty()
         && let Some(authority) = operator().await?

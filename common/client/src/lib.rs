@@ -23,6 +23,7 @@ pub mod outbox;
 pub mod participation;
 pub mod ping;
 pub mod problems;
+mod register_effects;
 mod register_list;
 mod register_removals;
 pub mod registers;

@@ -1,5 +1,7 @@
 //! Explains names that do not mean what the caller expects: an open register in place of a private one, or only the end of a peer's name.
 
+use std::collections::BTreeSet;
+
 use sorcha_cli::escape::shell_word;
 use sorcha_cli::{Console, Failure, text};
 use sorcha_proto::v1::{GetRegisterRequest, ListOpenRegistersRequest, OpenRegisters, RegisterInfo};
@@ -66,7 +68,27 @@ pub(crate) fn complete_name<'a>(given: &str, names: &'a [String]) -> Option<&'a 
     found.next().filter(|_| found.next().is_none()).map(String::as_str)
 }
 
-/// Warns of new members that were given by the end of a peer's name, with the commands that correct them. The name is not completed,
+/// Replaces each end of a peer's name by the whole name. Returns a sentence about each, which the user must confirm.
+pub(crate) async fn complete_member_names(client: &Client, peers: Vec<&mut String>) -> Vec<String> {
+    if peers.is_empty() {
+        return Vec::new();
+    }
+    let Ok(own_uri) = client.own_uri().await else { return Vec::new() };
+    let names = list_peer_names(client, &own_uri).await;
+    let mut doubts = BTreeSet::new();
+    for peer in peers {
+        let given = peer.trim().to_ascii_lowercase();
+        if let Some(full) = complete_name(&given, &names) {
+            doubts.insert(format!(
+                "no known peer is named {given}, so {full} is taken; for a peer that joins later, write its SPIFFE URI"
+            ));
+            full.clone_into(peer);
+        }
+    }
+    doubts.into_iter().collect()
+}
+
+/// Warns of new members that were given by the end of a peer's name, with the commands that correct them. A script's name is not completed,
 /// because it may belong to a peer that joins later, and a wrong member would get the register's history at once.
 pub(crate) async fn warn_of_partial_names(
     ask: &impl Ask,

@@ -1,10 +1,13 @@
 //! The commands `register leave` and `register rejoin`.
 
 use clap::Subcommand;
+use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure, Format, escape};
-use sorcha_proto::v1::{LeaveRegisterRequest, RejoinRegisterRequest};
+use sorcha_problems::wording::count;
+use sorcha_proto::v1::{GetRegisterRequest, LeaveRegisterRequest, RejoinRegisterRequest};
 
 use crate::client::Ask;
+use crate::register_effects::shows_effect;
 
 /// The subcommands of `register` by which a member decides for itself.
 #[derive(Debug, Subcommand)]
@@ -17,9 +20,9 @@ pub enum ParticipationVerb {
         /// also cannot leave while the manifest lists it as a member
         #[arg(long)]
         force: bool,
-        /// Show what would be deleted, without changing anything
-        #[arg(long)]
-        dry_run: bool,
+        /// `--dry-run` and `--yes`.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Resume receiving a private register that this peer has left. Also resumes a register that the peer suspended because of too many
     /// erasures
@@ -40,9 +43,10 @@ impl ParticipationVerb {
 /// `register leave` and `register rejoin`.
 pub async fn run(ask: &impl Ask, verb: &ParticipationVerb, console: &mut Console<'_>) -> Result<(), Failure> {
     match verb {
-        ParticipationVerb::Leave { name, force, dry_run } => {
-            leave(ask, LeaveRegisterRequest { name: name.clone(), force: *force, dry_run: *dry_run }, console)
-                .await
+        ParticipationVerb::Leave { name, force, confirm } => {
+            let request =
+                LeaveRegisterRequest { name: name.clone(), force: *force, dry_run: confirm.dry_run };
+            leave(ask, request, *confirm, console).await
         }
         ParticipationVerb::Rejoin { name } => rejoin(ask, name.clone(), console).await,
     }
@@ -51,9 +55,18 @@ pub async fn run(ask: &impl Ask, verb: &ParticipationVerb, console: &mut Console
 async fn leave(
     ask: &impl Ask,
     request: LeaveRegisterRequest,
+    flags: ConfirmArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let (client, is_dry_run) = (ask.connect().await?, request.dry_run);
+    // The peer carries out a dry run, whose output scripts read.
+    if !is_dry_run && shows_effect(flags, console) {
+        let lookup = GetRegisterRequest { name: request.name.clone() };
+        let register = client.answer(client.node().get_register(lookup)).await?;
+        let transactions = count(register.transactions, "transaction");
+        let effect = Effect::new(format!("delete {transactions} of register {} at this peer", register.name));
+        let _proceeds = flags.confirm(console, &effect)?;
+    }
     let left = client.answer(client.node().leave_register(request)).await?;
     if ask.output() != Format::Table {
         return console.value(ask.output(), &left);

@@ -11,29 +11,35 @@ use crate::client::Client;
 /// Transactions of each list that a table shows. JSON has them all.
 const ROWS_MAX: usize = 50;
 
-/// Prints which roles a request ends, and which transactions it puts at risk.
+/// Prints which transactions a request puts at risk. Returns the peers that it removes, each with the roles that end.
 pub(crate) async fn announce_removal(
     client: &Client,
     request: &RemoveFromRegisterRequest,
     console: &mut Console<'_>,
-) -> Result<(), Failure> {
+) -> Result<Vec<String>, Failure> {
     let lookup = GetRegisterRequest { name: request.name.clone() };
     let register = client.answer(client.node().get_register(lookup)).await?;
     let status = client.status().await?;
-    for sentence in describe_removal(&register, request, &status.uri) {
+    let (removals, risks) = describe_removal(&register, request, &status.uri);
+    for sentence in risks {
         writeln!(console.err, "{}", escape::text(&sentence))?;
     }
-    Ok(())
+    Ok(removals)
 }
 
-/// `own`: the URI of the peer that gets the request.
-fn describe_removal(register: &RegisterInfo, request: &RemoveFromRegisterRequest, own: &str) -> Vec<String> {
+/// The removed peers with their roles, and the risks. `own`: the URI of the peer that gets the request.
+fn describe_removal(
+    register: &RegisterInfo,
+    request: &RemoveFromRegisterRequest,
+    own: &str,
+) -> (Vec<String>, Vec<String>) {
     if !register.owners.iter().any(|owner| owner == own) {
-        return Vec::new();
+        return (Vec::new(), Vec::new());
     }
     let named = find_named(register, &request.peers, own);
     let takes = |role: &str| request.role == "member" || request.role == role;
     let absent = register.members.iter().filter(|uri| *uri != own && !register.linked.contains(uri));
+    let mut removals = Vec::new();
     let mut sentences = Vec::new();
     for peer in &named {
         let holders =
@@ -41,7 +47,7 @@ fn describe_removal(register: &RegisterInfo, request: &RemoveFromRegisterRequest
         let ended = holders.into_iter().filter(|(role, holders)| takes(role) && holders.contains(peer));
         let ended: Vec<&str> = ended.map(|(role, _)| role).collect();
         if !ended.is_empty() {
-            sentences.push(format!("Removing {peer} from {} as {}.", register.name, ended.join(", ")));
+            removals.push(format!("{peer} ({})", ended.join(", ")));
         }
         if ended.contains(&"owner") && *peer != own && !register.linked.contains(peer) {
             sentences.push(format!(
@@ -70,7 +76,7 @@ fn describe_removal(register: &RegisterInfo, request: &RemoveFromRegisterRequest
             )
         }));
     }
-    sentences
+    (removals, sentences)
 }
 
 /// The present and former members that these names or patterns stand for. A short name means a peer of the own trust domain if there is

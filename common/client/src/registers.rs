@@ -5,12 +5,14 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
+use sorcha_proto::v1::preview_register_change_request::Change;
 use sorcha_proto::v1::{
     AddToRegisterRequest, CreateRegisterRequest, GetRegisterRequest, GetTransactionRequest,
-    ListRegistersRequest, RecoverRegisterRequest, RegisterHistoryEntry, RegisterInfo,
-    RemoveFromRegisterRequest, SetRegisterRetentionRequest,
+    RecoverRegisterRequest, RegisterHistoryEntry, RegisterInfo, RemoveFromRegisterRequest,
+    SetRegisterRetentionRequest,
 };
 use sorcha_text::peer_name;
 
@@ -19,9 +21,10 @@ use crate::erasures::{self, EraseArgs};
 use crate::ids::TypedId;
 use crate::name_hints::{explain_refusal, warn_of_partial_names};
 use crate::participation::{self, ParticipationVerb};
+use crate::register_effects::{confirm_change, list_added_peers};
 pub use crate::register_list::{LIST_BYTES_MAX, ListArgs};
 use crate::register_list::{list, retention};
-use crate::register_removals::{announce_removal, print_removals};
+use crate::register_removals::print_removals;
 
 /// The subcommands of `register`.
 #[derive(Debug, Subcommand)]
@@ -40,9 +43,12 @@ pub enum RegisterVerb {
         /// Additional owners. An owner may change the register's members, roles and retention
         #[arg(long, value_name = "PEERS", value_delimiter = ',')]
         owners: Vec<String>,
-        /// How long members keep transactions, such as 365d. Use `none` to keep them indefinitely
+        /// How long members keep transactions, such as 1y. Use `none` to keep them indefinitely
         #[arg(long, value_name = "TIME", value_parser = parse_age, default_value = "none")]
-        retention_age: u64,
+        retention_age: RetentionAge,
+        /// `--dry-run` and `--yes`.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Add members to a private register. New members receive all its transactions, including earlier ones
     Add {
@@ -57,6 +63,9 @@ pub enum RegisterVerb {
         /// Also give these peers the owner role, which lets them change the register's members, roles and retention
         #[arg(long)]
         owner: bool,
+        /// `--dry-run` and `--yes`.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Remove members from a private register. They keep the transactions that they already have, but receive no new ones
     Remove {
@@ -75,14 +84,21 @@ pub enum RegisterVerb {
         /// a transaction from that writer, the transaction becomes invalid
         #[arg(long)]
         force: bool,
+        /// `--dry-run` and `--yes`.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Change how long the members of a private register keep its transactions
     Set {
         /// Name of the register
         name: String,
-        /// How long members keep transactions, such as 30d. Use `none` to keep them indefinitely
+        /// How long members keep transactions, such as 30d, 6mo or 1y. Use `none` to keep them indefinitely. A time that looks like a
+        /// mistake and deletes transactions needs a confirmation or --yes, and otherwise waits for an hour
         #[arg(long, value_name = "TIME", value_parser = parse_age)]
-        retention_age: u64,
+        retention_age: RetentionAge,
+        /// `--dry-run` and `--yes`.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Give a private register a new owner. First run this command on the new owner to claim the register. Then run it with --owner on
     /// every other member
@@ -96,6 +112,9 @@ pub enum RegisterVerb {
         /// Claim the register even if it still has an owner. The current owner loses its role
         #[arg(long, conflicts_with = "owner")]
         force: bool,
+        /// `--dry-run` and `--yes`.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Permanently erase the bodies of transactions on all members of a private register. The headers are kept
     Erase {
@@ -135,17 +154,6 @@ impl RegisterVerb {
             Self::Erase { args, .. } => Some(&args.register),
             Self::Participation(verb) => Some(verb.register()),
             Self::Read(verb) => verb.register(),
-        }
-    }
-
-    /// The peers that get a role, as they were typed.
-    fn added_peers(&self) -> Vec<String> {
-        match self {
-            Self::Create { members, writers, owners, .. } => {
-                members.iter().chain(writers).chain(owners).cloned().collect()
-            }
-            Self::Add { peers, .. } => peers.clone(),
-            _ => Vec::new(),
         }
     }
 }
@@ -190,14 +198,23 @@ struct Readers<'a> {
     members: BTreeSet<&'a str>,
 }
 
-/// Milliseconds; 0 for `none`.
-fn parse_age(given: &str) -> Result<u64, String> {
+/// The value of `--retention-age`.
+#[derive(Debug, Clone, Copy)]
+pub struct RetentionAge {
+    /// 0 for `none`.
+    ms: u64,
+    /// It has no unit, or is very short.
+    is_doubtful: bool,
+}
+
+fn parse_age(given: &str) -> Result<RetentionAge, String> {
     if given.trim().eq_ignore_ascii_case("none") {
-        return Ok(0);
+        return Ok(RetentionAge { ms: 0, is_doubtful: false });
     }
     // `1,095d` must not become a day: this option refuses a comma that other options take for a decimal point.
     sorcha_text::parse_duration(given).map_err(|error| error.advice().to_owned())?;
-    Ok(u64::try_from(text::retention(given)?.as_millis()).unwrap_or(u64::MAX).max(1))
+    let ms = u64::try_from(text::retention(given)?.as_millis()).unwrap_or(u64::MAX).max(1);
+    Ok(RetentionAge { ms, is_doubtful: sorcha_text::retention_warning(given).is_some() })
 }
 
 fn parse_time(given: &str) -> Result<u64, String> {
@@ -222,47 +239,50 @@ async fn run(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> R
         return participation::run(ask, verb, console).await;
     }
     let client = ask.connect().await?;
-    let added = verb.added_peers();
     let is_new = matches!(verb, RegisterVerb::Create { .. });
     let is_claim = matches!(verb, RegisterVerb::Recover { owner: None, .. });
-    let register = match verb {
-        RegisterVerb::Recover { name, owner, force } => {
-            let request = RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force };
-            client.answer(client.node().recover_register(request)).await?
-        }
+    let is_age_doubtful =
+        matches!(verb, RegisterVerb::Set { retention_age, .. } if retention_age.is_doubtful);
+    let (mut change, flags) = match verb {
+        RegisterVerb::Recover { name, owner, force, confirm } => (
+            Change::Recover(RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force }),
+            confirm,
+        ),
         RegisterVerb::Erase { .. } | RegisterVerb::Participation(_) => unreachable!("handled above"),
         RegisterVerb::Read(verb) => return read_with(&client, ask.output(), &verb, console).await,
-        RegisterVerb::Create { name, members, writers, owners, retention_age } => {
+        RegisterVerb::Create { name, members, writers, owners, retention_age, confirm } => {
             let request = CreateRegisterRequest {
                 name,
                 members,
                 writers,
                 only_listed_writers: false,
                 owners,
-                retention_age_ms: retention_age,
+                retention_age_ms: retention_age.ms,
             };
-            client.answer(client.node().create_register(request)).await?
+            (Change::Create(request), confirm)
         }
-        RegisterVerb::Add { name, peers, writer, owner } => {
-            client
-                .answer(client.node().add_to_register(AddToRegisterRequest { name, peers, writer, owner }))
-                .await?
+        RegisterVerb::Add { name, peers, writer, owner, confirm } => {
+            (Change::Add(AddToRegisterRequest { name, peers, writer, owner }), confirm)
         }
-        RegisterVerb::Remove { name, peers, writer, owner, force } => {
+        RegisterVerb::Remove { name, peers, writer, owner, force, confirm } => {
             let role = match (writer, owner) {
                 (true, _) => "writer",
                 (false, true) => "owner",
                 (false, false) => "member",
             };
-            let request = RemoveFromRegisterRequest { name, peers, role: role.to_owned(), force };
-            announce_removal(&client, &request, console).await?;
-            client.answer(client.node().remove_from_register(request)).await?
+            (Change::Remove(RemoveFromRegisterRequest { name, peers, role: role.to_owned(), force }), confirm)
         }
-        RegisterVerb::Set { name, retention_age } => {
-            let request = SetRegisterRetentionRequest { name, age_ms: retention_age };
-            client.answer(client.node().set_register_retention(request)).await?
+        RegisterVerb::Set { name, retention_age, confirm } => {
+            let request =
+                SetRegisterRetentionRequest { name, age_ms: retention_age.ms, confirmed: confirm.yes };
+            (Change::Retention(request), confirm)
         }
     };
+    if confirm_change(&client, &mut change, is_age_doubtful, flags, console).await?.is_dry_run() {
+        return Ok(());
+    }
+    let added: Vec<String> = list_added_peers(&mut change).into_iter().map(|peer| peer.clone()).collect();
+    let register = send_change(&client, change, console).await?;
     warn_of_partial_names(ask, &client, &register, &added, console).await;
     if ask.output() != Format::Table {
         return console.value(ask.output(), &register);
@@ -286,6 +306,28 @@ async fn run(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> R
         )?;
     }
     Ok(())
+}
+
+async fn send_change(
+    client: &Client,
+    change: Change,
+    console: &mut Console<'_>,
+) -> Result<RegisterInfo, Failure> {
+    let mut node = client.node();
+    match change {
+        Change::Create(request) => client.answer(node.create_register(request)).await,
+        Change::Add(request) => client.answer(node.add_to_register(request)).await,
+        Change::Remove(request) => client.answer(node.remove_from_register(request)).await,
+        Change::Recover(request) => client.answer(node.recover_register(request)).await,
+        Change::Retention(request) => {
+            let age_ms = request.age_ms;
+            let register = client.answer(node.set_register_retention(request)).await?;
+            if register.retention_age_ms != age_ms {
+                console.warn("the new retention deletes transactions and may be a mistake, so it waits: add --yes to apply it now");
+            }
+            Ok(register)
+        }
+    }
 }
 
 /// `register list` and `register show`.
@@ -423,33 +465,6 @@ fn print_history(
     writeln!(console.out)?;
     let head = ["DECLARATION", "TIME", "PEER", "CHANGE", "BY", "LAST VALID TRANSACTION"];
     console.table(&head, history.iter().map(row))
-}
-
-/// Warns if `label` is the name of a private register without its trust domain: every peer could read the transaction. Only a timeout is an
-/// error, because peers of earlier versions do not know the request.
-pub(crate) async fn warn_of_bare_label(
-    client: &Client,
-    label: &str,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    if label.is_empty() || label.contains('/') {
-        return Ok(());
-    }
-    let request = ListRegistersRequest { short_name: label.to_owned() };
-    let registers = match client.answer_within(client.timeout(), client.node().list_registers(request)).await
-    {
-        Ok(answer) => answer.into_inner().registers,
-        Err(failure @ Failure::TimedOut(_)) => return Err(failure),
-        Err(_) => return Ok(()),
-    };
-    if let Some(register) = registers.first() {
-        let (program, label, name) = (console.program, escape::text(label), escape::text(&register.name));
-        writeln!(
-            console.err,
-            "{program}: warning: '{label}' is an open register, which every peer can read; for the private one write --register {name}"
-        )?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

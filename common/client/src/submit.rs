@@ -8,11 +8,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use sorcha_cli::confirm::{ConfirmArgs, Decision, Effect};
 use sorcha_cli::progress;
 use sorcha_cli::text::duration;
 use sorcha_cli::{Console, Failure, Format, escape};
+use sorcha_problems::wording::count;
 use sorcha_proto::v1::submit_part::Part;
-use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
+use sorcha_proto::v1::{
+    CheckLabelsRequest, ListRegistersRequest, RegisterInfo, SubmitEnd, SubmitPart, SubmitResponse,
+    SubmitStart,
+};
 use sorcha_settings::HOLDERS_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
@@ -20,7 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use crate::client::{Ask, Client};
-use crate::{headers, registers};
+use crate::headers;
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 256 * 1024;
@@ -60,6 +65,9 @@ pub struct SubmitArgs {
     /// Text to use as the transaction's body, instead of a file
     #[arg(long, conflicts_with = "file", allow_hyphen_values = true)]
     pub text: Option<String>,
+    /// `--dry-run` and `--yes`.
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 }
 
 /// The other peers that must hold a transaction.
@@ -102,8 +110,10 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
     if !headers.is_empty() {
         headers::check_support(&client).await?;
     }
-    if !args.private {
-        registers::warn_of_bare_label(&client, &args.register, console).await?;
+    let doubt = if args.private { None } else { doubt_bare_label(&client, &args.register).await? };
+    let has_warned = doubt.is_some();
+    if confirm_readers(&client, args, doubt, console).await?.is_dry_run() {
+        return Ok(());
     }
     let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
     let wait = ask.timeout().map_or(args.wait, |timeout| timeout.min(args.wait));
@@ -135,7 +145,7 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
     bar.finish_and_clear();
     let submitted = answered?;
     // A bare label was warned of above, in a way that peers before 0.2.0 support too.
-    let is_repeated = |part: &&str| !args.register.contains('/') && part.contains("is an open register");
+    let is_repeated = |part: &&str| has_warned && part.contains("is an open register");
     let warning =
         submitted.warning.split("; ").filter(|part| !is_repeated(part)).collect::<Vec<_>>().join("; ");
     if !warning.is_empty() {
@@ -186,6 +196,73 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
     Err(Failure::TimedOut(format!(
         "{id} is accepted and durable at this peer, but {holders} hold it so far: replication continues, and {verb} shows its progress"
     )))
+}
+
+/// Shows who will be able to read the transaction, in a dry run or if the register is the short name of a private one.
+async fn confirm_readers(
+    client: &Client,
+    args: &SubmitArgs,
+    doubt: Option<String>,
+    console: &mut Console<'_>,
+) -> Result<Decision, Failure> {
+    let label = &args.register;
+    if doubt.is_none() && !args.confirm.dry_run {
+        return Ok(Decision::Proceed);
+    }
+    let namesakes = match label.split_once('/') {
+        Some((_, short_name)) => list_private_registers(client, short_name).await?,
+        None => Vec::new(),
+    };
+    let action = match namesakes.iter().find(|register| register.name == *label) {
+        Some(register) => {
+            format!(
+                "publish 1 transaction to {} of register {label}",
+                count(register.members.len() as u64, "member")
+            )
+        }
+        None if args.private => {
+            return Err(Failure::Refused(escape::text(&format!(
+                "this peer knows no private register '{label}': write the full name that `register list` shows"
+            ))));
+        }
+        None => "publish 1 transaction to all peers, which cannot be undone".to_owned(),
+    };
+    args.confirm.confirm(console, &Effect::new(action).with_doubts(doubt))
+}
+
+/// The warning if `label` is the name of a private register without its trust domain, and is not listed in `registers.open`.
+async fn doubt_bare_label(client: &Client, label: &str) -> Result<Option<String>, Failure> {
+    let short_name = label.trim_matches(|letter: char| !letter.is_alphanumeric());
+    if label.contains('/') {
+        return Ok(None);
+    }
+    let Some(register) = list_private_registers(client, short_name).await?.into_iter().next() else {
+        return Ok(None);
+    };
+    // The peer has no warning about a listed label. It has none either if the caller may not read the label, but then warns in its answer.
+    let request = CheckLabelsRequest { registers: vec![label.to_owned()] };
+    let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;
+    if checked.is_ok_and(|answer| answer.into_inner().warnings.is_empty()) {
+        return Ok(None);
+    }
+    Ok(Some(format!(
+        "'{label}' is an open register, which every peer can read; for the private one write --register {}",
+        register.name
+    )))
+}
+
+/// The private registers with this name in any trust domain. Only a timeout is an error, because peers of earlier versions do not know the
+/// request.
+async fn list_private_registers(client: &Client, short_name: &str) -> Result<Vec<RegisterInfo>, Failure> {
+    if short_name.is_empty() {
+        return Ok(Vec::new());
+    }
+    let request = ListRegistersRequest { short_name: short_name.to_owned() };
+    match client.answer_within(client.timeout(), client.node().list_registers(request)).await {
+        Ok(answer) => Ok(answer.into_inner().registers),
+        Err(failure @ Failure::TimedOut(_)) => Err(failure),
+        Err(_) => Ok(Vec::new()),
+    }
 }
 
 async fn open(args: &SubmitArgs) -> Result<Source, Failure> {

@@ -43,6 +43,8 @@ fn a_short_name_means_the_one_partner_that_has_it_and_an_unknown_peer_is_pointed
     let [owner, paris, rome, other_rome] =
         &firms([("solo.test", "owner"), ("b.test", "paris"), ("c.test", "rome"), ("d.test", "rome")])?;
     let _running = start_linked([owner, paris, rome, other_rome])?;
+    let planned = owner.cli(&["register", "create", "orders", "--members", "Paris", "--dry-run"])?.ok()?;
+    ensure!(planned.err.contains("is taken for the partner's peer"), "{planned:?}");
     let created = run_register_command(owner, &["create", "orders", "--members", "Paris"])?;
     ensure!(created.contains("was taken for") && !created.contains("unknown peer"), "{created}");
     await_register(paris, ORDERS, |known| known["isMember"] == true)?;

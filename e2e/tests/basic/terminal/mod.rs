@@ -3,4 +3,5 @@
 mod effects;
 mod layout;
 mod mistakes;
+mod registers;
 mod screen;

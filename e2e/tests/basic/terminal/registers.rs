@@ -1,0 +1,135 @@
+//! A slip with a private register gets a question on a terminal. In a script it gets a delay, a problem or a failure.
+
+use anyhow::ensure;
+use serde_json::json;
+use sorcha_e2e::client::{SOON, await_answer, get, items, run_register_command, submit};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::{network, start_linked};
+use sorcha_e2e::programs;
+
+use super::screen::unwrap_lines;
+
+const WAGES: &str = "solo.test/wages";
+
+/// Runs a command on a terminal, types one answer, and returns the screen.
+fn answer(peer: &Solo, command: &str, typed: &str) -> anyhow::Result<String> {
+    let program = programs::directory().join("sorcha-peer");
+    let command = format!("{} --api {} {command}", program.display(), peer.api());
+    let mut shell = programs::command_of("sh".as_ref());
+    shell.args(["-c", r#"echo "$0" | timeout "$1" script -qefc "$2" /dev/null"#, typed]);
+    shell.arg(SOON.as_secs().to_string()).arg(command).env("SHELL", "/bin/sh").env("TERM", "dumb");
+    Ok(unwrap_lines(&programs::run(&mut shell)?.text()))
+}
+
+fn await_problem(peer: &Solo, code: &str, is_expected: bool) -> anyhow::Result<()> {
+    await_answer(peer, "/v1/problems", |list| {
+        items(&list["problems"]).iter().any(|problem| problem["code"] == code) == is_expected
+    })
+    .map(drop)
+}
+
+#[test]
+fn a_retention_without_a_unit_is_questioned_or_waits_until_it_is_called_off() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("owner")?;
+    let running = peer.start()?;
+    run_register_command(peer, &["create", "wages"])?;
+    submit(peer, WAGES, b"Ann")?;
+    let age_ms = || anyhow::Ok(get(peer, &format!("/v1/registers/{WAGES}"))?["retentionAgeMs"].clone());
+    let shown = run_register_command(peer, &["set", "wages", "--retention-age", "1y", "--dry-run"])?;
+    ensure!(shown.contains("This would delete 0 transactions of register"), "{shown}");
+    let screen = answer(peer, "register set wages --retention-age 60", "n")?;
+    ensure!(screen.contains("Continue?") && age_ms()? == 0, "{screen}");
+
+    let shown = run_register_command(peer, &["set", "wages", "--retention-age", "60"])?;
+    ensure!(shown.contains("will delete 1 transaction at"), "{shown}");
+    running.stop()?;
+    let _running = peer.start()?;
+    await_problem(peer, "RetentionWaits", true)?;
+    assert_eq!(age_ms()?, 0);
+    run_register_command(peer, &["set", "wages", "--retention-age", "none"])?;
+    await_problem(peer, "RetentionWaits", false)?;
+
+    answer(peer, "register set wages --retention-age 600", "y")?;
+    assert_eq!(age_ms()?, 600_000);
+    run_register_command(peer, &["set", "wages", "--retention-age", "300", "--yes"])?;
+    assert_eq!(age_ms()?, 300_000);
+    Ok(())
+}
+
+#[test]
+fn the_short_name_of_a_private_register_is_questioned_or_becomes_a_problem() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("owner")?;
+    peer.configure("registers: {open: [news]}\n")?;
+    let _running = peer.start()?;
+    for name in ["wages", "news"] {
+        run_register_command(peer, &["create", name])?;
+    }
+    let screen = answer(peer, "submit --register wages --text Ann", "n")?;
+    ensure!(screen.contains("Continue?") && peer.status()?["transactions"] == 0, "{screen}");
+    let screen = answer(peer, "submit --register news --text listed", "n")?;
+    ensure!(peer.status()?["transactions"] == 1, "{screen}");
+    submit(peer, "wages", b"Ann")?;
+    await_problem(peer, "RegisterNameOpen", true)
+}
+
+#[test]
+fn a_mistyped_member_is_corrected_or_questioned() -> anyhow::Result<()> {
+    let [first, second] = &network(["demo-peers-0", "demo-peers-1"])?;
+    let _running = start_linked([first, second])?;
+    let members =
+        |name: &str| anyhow::Ok(get(first, &format!("/v1/registers/solo.test/{name}"))?["members"].clone());
+    let both = json!([first.uri(), second.uri()]);
+    run_register_command(first, &["create", "orders", "--members", "demo-peers-1."])?;
+    assert_eq!(members("orders")?, both);
+    let screen = answer(first, "register add orders berlin.", "n")?;
+    ensure!(screen.contains("no peer can have this name") && members("orders")? == both, "{screen}");
+    let screen = answer(first, "register create wages --members peers-1", "y")?;
+    ensure!(screen.contains("Continue?") && members("wages")? == both, "{screen}");
+    Ok(())
+}
+
+#[test]
+fn a_dry_run_shows_the_effect_and_changes_nothing() -> anyhow::Result<()> {
+    let [owner, member] = &network(["owner", "member"])?;
+    let _running = start_linked([owner, member])?;
+    run_register_command(owner, &["create", "wages", "--members", "member"])?;
+    let id = submit(owner, WAGES, b"Ann")?;
+    for (command, effect) in [
+        ("register create orders".to_owned(), "create the private register solo.test/orders"),
+        ("register add wages rome".to_owned(), "rome access to 1 transaction"),
+        ("register remove wages member".to_owned(), "member (member, writer) from register"),
+        ("register recover wages --force".to_owned(), "claim register"),
+        (
+            format!("register erase wages {id} --reason test"),
+            "1 transaction of register solo.test/wages at 2 members",
+        ),
+        (format!("submit --register {WAGES} --text Bob"), "to 2 members"),
+    ] {
+        let args: Vec<&str> = command.split(' ').chain(["--dry-run"]).collect();
+        let shown = owner.cli(&args)?.ok()?.text();
+        ensure!(shown.contains(effect), "{command}: {shown}");
+    }
+    let list = get(owner, "/v1/registers")?;
+    ensure!(
+        matches!(items(&list["registers"]), [only] if only["number"] == 1 && only["transactions"] == 1),
+        "{list}"
+    );
+    assert_eq!(owner.cli(&["get", &id])?.ok()?.text(), "Ann");
+    Ok(())
+}
+
+#[test]
+fn a_key_of_another_register_fails_and_one_of_another_body_warns() -> anyhow::Result<()> {
+    let peer = Solo::prepare("shop")?;
+    let _running = peer.start()?;
+    let send = |register, text| {
+        peer.cli(&["submit", "--register", register, "--text", text, "--idempotency-key", "1001"])
+    };
+    for _ in 0..2 {
+        assert_eq!(send("orders", "tea")?.ok()?.err, "");
+    }
+    ensure!(send("orders", "rum")?.ok()?.err.contains("has another body"));
+    let invoice = send("invoices", "tea")?;
+    ensure!(invoice.code == Some(4) && invoice.out.is_empty(), "{invoice:?}");
+    Ok(())
+}
