@@ -205,6 +205,9 @@ fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()
     let before = read_files();
     at_shop(&["join", &invite(&["shop"])?, "--replace"])?.ok()?;
     ensure!(read_files()[..2] == before[..2], "the same peer keeps its settings and data");
+
+    let invited = programs::run(peer_on(&office_host, &["invite", "shop", "--config"]).arg(&office_config))?;
+    ensure!(invited.err.contains("was stolen, run `sorcha-peer remove shop` first"), "{invited:?}");
     Ok(())
 }
 

@@ -163,7 +163,10 @@ async fn create(
     admin_log::record(&config.state_directory, "invitation.created", action, console);
     writeln!(console.out, "{}", invitation.to_text())?;
     let replaced = match roster.member(name) {
-        Some(member) if member.key.is_some() => format!(" It takes the place of the present {name}."),
+        Some(member) if member.key.is_some() => format!(
+            " It takes the place of the present {name}. If that machine was stolen, run `sorcha-peer remove {name}` first and invite \
+             again, so that the stolen key loses its roles."
+        ),
         Some(_) => format!(" It has no role in the private registers of the removed {name}."),
         None => String::new(),
     };
