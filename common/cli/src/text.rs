@@ -4,6 +4,8 @@ use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
+pub use sorcha_problems::wording::count;
+
 /// The system's clock in milliseconds since 1970, or 0 if it is earlier.
 pub fn now_unix_ms() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -25,11 +27,6 @@ pub fn second(unix_ms: u64) -> String {
         Some((seconds, _)) => format!("{seconds}Z"),
         None => text,
     }
-}
-
-/// `1 transaction`, `2 transactions`. The noun must form its plural with `s`.
-pub fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// `812 B`, `1.5 KiB`, `10.0 MiB`.

@@ -351,7 +351,7 @@ pub async fn accept_loss(
 }
 
 fn transactions(count: u64) -> String {
-    text::count(count, "transaction")
+    if count == 1 { "1 transaction".to_owned() } else { format!("{count} transactions") }
 }
 
 /// The publication time of the oldest transaction, if retention has removed older ones.

@@ -187,7 +187,7 @@ fn the_whole_outbox_is_carried_to_another_peer_in_one_directory() -> anyhow::Res
     let directory = isolated.path().join("unsent").display().to_string();
     for _ in 0..2 {
         let exported = isolated.cli(&["outbox", "export", "--all", &directory])?.ok()?.text();
-        ensure!(exported.starts_with("exported 1001 transactions"), "{exported}");
+        ensure!(exported.starts_with("exported 1,001 transactions"), "{exported}");
     }
     std::fs::write(isolated.path().join("unsent/0-damaged.tx"), "not an export")?;
     let imported = other.cli(&["outbox", "import", &directory])?;
