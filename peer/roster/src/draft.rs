@@ -50,6 +50,11 @@ impl Draft {
         Ok(())
     }
 
+    /// Whether changes that only preserve history may be added. They must leave room for new members.
+    pub(crate) fn has_spare_room(&self) -> bool {
+        self.roster.statements().count_changes(&self.issuer.digest) + self.changes.len() < CHANGES_MAX / 2
+    }
+
     /// Signs a change that the list does not show.
     pub(crate) fn state(&mut self, name: &str, change: Change) {
         self.changes.push((name.to_owned(), change.generation, change));

@@ -259,14 +259,15 @@ impl History {
     /// When the removal took effect that ends the signatures of this key.
     pub(crate) fn removal_of_key(&self, key: &PublicKey) -> Option<Timestamp> {
         let admissions = || self.admissions.iter().filter(|it| it.terms.key == *key);
-        // A key that was admitted after a removal is unknown here if its issuer was removed since.
-        let is_known = admissions().next().is_some() || self.current().is_none();
-        let removals = self.lasting_removals().filter(|removal| {
-            removal.is_firm
-                && (is_known || removal.key.as_ref() == Some(key))
-                && !admissions().any(|it| it.undoes(removal))
-        });
-        removals.map(|removal| removal.since).min()
+        let firm = || self.lasting_removals().filter(|removal| removal.is_firm);
+        if admissions().next().is_some() {
+            let in_force = firm().filter(|removal| !admissions().any(|it| it.undoes(removal)));
+            return in_force.map(|removal| removal.since).min();
+        }
+        // The admissions of this key have gone with their issuer. They may have undone earlier removals, so the last removal counts.
+        let of_key = firm().filter(|removal| removal.key.as_ref() == Some(key));
+        let of_name = firm().filter(|_| self.current().is_none());
+        of_key.map(|removal| removal.since).max().or_else(|| of_name.map(|removal| removal.since).max())
     }
 
     /// `None` for the key of the member, also while its removal is doubtful.

@@ -338,6 +338,7 @@ impl Issuer {
         let mut draft = Draft::begin(&after, &self.digest)?;
         let own_key = roster.machine_key(draft.issuer());
         let is_trusted = |since: Timestamp| distrusted_since.is_none_or(|distrusted| since < distrusted);
+        let mut ended = Vec::new();
         for (name, history) in roster.histories() {
             // A thief must not shut out the issuer that removes it.
             let is_own = *name == draft.issuer().peer;
@@ -368,6 +369,17 @@ impl Issuer {
                 }
             }
             let left = after.history(name);
+            for admission in &trusted.admissions {
+                let is_lost = left.admissions.iter().all(|it| it.rank() != admission.rank());
+                let ending = trusted.lasting_removals().find(|it| {
+                    it.is_firm
+                        && !admission.undoes(it)
+                        && (it.origin != removed.digest || is_trusted(it.since))
+                });
+                if is_lost && let Some(removal) = ending {
+                    ended.push((name, admission.to_change(), removal.to_change()));
+                }
+            }
             match (trusted.current(), SpiffeId::new(network.0, network.1, name)) {
                 (Some(kept), Ok(uri)) => {
                     let is_outranked = left
@@ -401,6 +413,17 @@ impl Issuer {
                 }
                 _ => {}
             }
+        }
+        // The admissions of former members say which removal has ended which key, and so which of their transactions stay valid.
+        for (name, admission, removal) in ended {
+            if !draft.has_spare_room() {
+                break;
+            }
+            // A peer that got the admission without the removal would take the former member for a member.
+            if ![self.digest, removed.digest].contains(&removal.origin) {
+                draft.state(name, removal);
+            }
+            draft.state(name, Change { origin: self.digest, ..admission });
         }
         let mut after = draft.sign(&self.key, now)?;
         self.renew(&mut after, network, now)?;

@@ -115,3 +115,43 @@ fn only_the_series_that_know_of_an_issuers_removal_bring_its_removals_in_any_ord
         series.rotate_left(1);
     }
 }
+
+#[test]
+fn each_membership_of_a_name_keeps_its_history_after_the_removal_of_its_issuer() {
+    let (network_key, mut roster, office, paris) = network();
+    let machines = [key(), key(), key()];
+    paris.admit(&mut roster, &uri("kiosk"), &machines[0], day(1)).unwrap();
+    paris.remove(&mut roster, "kiosk", day(2)).unwrap();
+    paris.admit(&mut roster, &uri("kiosk"), &machines[1], day(3)).unwrap();
+    office.remove(&mut roster, "kiosk", day(4)).unwrap();
+    paris.admit(&mut roster, &uri("kiosk"), &machines[2], day(5)).unwrap();
+    paris.remove(&mut roster, "kiosk", day(6)).unwrap();
+    // The first admission of the shop's key outlasts the issuer that has undone its removal.
+    let shop = roster.key_of("shop").unwrap().clone();
+    office.remove(&mut roster, "shop", day(1)).unwrap();
+    paris.readmit(&mut roster, &uri("shop"), day(2)).unwrap();
+    office.remove(&mut roster, "shop", day(3)).unwrap();
+    remove_paris((&office, &network_key), &mut roster, None, day(7));
+
+    for roster in [&roster, &recover(&roster, &network_key)] {
+        let ends = machines.each_ref().map(|key| roster.signatures_end("kiosk", key, &digest_of(&paris)));
+        assert_eq!(ends, [2, 4, 6].map(|number| Some(day(number))));
+        assert_eq!(roster.signatures_end("shop", &shop, &digest_of(&office)), Some(day(3)));
+        assert_eq!((roster.key_of("kiosk"), roster.key_of("shop")), (None, None));
+    }
+}
+
+#[test]
+fn a_roster_that_has_lost_the_admissions_of_a_name_still_tells_its_machines_apart() {
+    let (network_key, mut roster, office, paris) = network();
+    let machines = [key(), key()];
+    for (machine, number) in machines.iter().zip([1, 3]) {
+        paris.admit(&mut roster, &uri("kiosk"), machine, day(number)).unwrap();
+        office.remove(&mut roster, "kiosk", day(number + 1)).unwrap();
+    }
+    // Version 0.3.0 signed no admission of a former member again.
+    roster.set_issuer(&network_key, ("paris", paris.root()), true, day(5)).unwrap();
+    let roster = recover(&roster, &network_key);
+    let ends = machines.map(|key| roster.signatures_end("kiosk", &key, &digest_of(&paris)));
+    assert_eq!(ends, [Some(day(2)), Some(day(4))]);
+}
