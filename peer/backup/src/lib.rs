@@ -45,4 +45,4 @@ mod write;
 pub use self::command::{BackupCommand, run};
 pub use self::configured::{ConfiguredBackup, connect_over, write_configured};
 pub use self::options::LocationArgs;
-pub use self::restore::{BackedUpNetwork, DrillHost, read_networks};
+pub use self::restore::{BackedUpNetwork, DrillHost, DrillTrust, read_networks};

@@ -168,6 +168,17 @@ impl Roster {
         self.replace_statements(statements).map(drop)
     }
 
+    /// The same issuers and members in the network of another key. A drill, which has no recovery code, recovers such a copy.
+    pub fn copy_for_key(&self, key: &NetworkKey) -> Result<Self, RosterError> {
+        let mut statements = self.statements().clone();
+        for issuer in statements.issuers.values_mut() {
+            *issuer = IssuerEntry::sign(key, (&issuer.peer, &issuer.root), issuer.is_removed, issuer.since)?;
+        }
+        let mut copy = Self::new(key.public_key());
+        copy.replace_statements(statements)?;
+        Ok(copy)
+    }
+
     /// Returns whether they differ from the present ones, which stay if it fails.
     pub(crate) fn replace_statements(&mut self, mut statements: Statements) -> Result<bool, RosterError> {
         if statements == *self.statements {

@@ -3,35 +3,46 @@
 use std::path::Path;
 
 use serde_json::json;
-use sorcha_backup::DrillHost;
+use sorcha_backup::{BackedUpNetwork, DrillHost, DrillTrust};
 use sorcha_cli::Failure;
 use sorcha_client::Client;
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_config::Config;
 use sorcha_peer_node::driver::Stop;
 use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_node::members::MemberFiles;
 use sorcha_peer_system::random;
 use sorcha_pki::{SpiffeId, files};
+use sorcha_roster::NetworkKey;
 use sorcha_text::api_address::ApiAddress;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::temporary_peer::{create_directory, delete_directory, prepare_peer};
+use super::membership::{plan_rehearsal, rehearse_recovery};
+use super::temporary_peer::{complete_config, create_directory, delete_directory, prepare_peer};
 use crate::run::{ConfigFile, StopSignals, serve};
 
 /// Runs each peer in a temporary directory.
 pub(super) struct InProcessHost;
 
 impl DrillHost for InProcessHost {
+    fn plan_recovery(
+        &self,
+        series: &[BackedUpNetwork],
+        key: &NetworkKey,
+    ) -> Result<(SpiffeId, Vec<String>), Failure> {
+        plan_rehearsal(series, key)
+    }
+
     async fn with_peer<T>(
         &self,
         uri: &SpiffeId,
-        retired_roots: &str,
+        trust: &DrillTrust,
         work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         sorcha_cli::limits::raise_open_files();
         let directory = create_directory("sorcha-drill-")?;
-        let config = configure(uri, retired_roots, directory.path())?;
+        let config = configure(uri, trust, directory.path())?;
         let token_file = config.token_file.clone();
         let (stop_sender, stop) = oneshot::channel();
         let (address_sender, address) = oneshot::channel();
@@ -58,7 +69,7 @@ impl DrillHost for InProcessHost {
 }
 
 /// The peer holds private data. With a file of applications, other users of this machine need its token too.
-fn configure(uri: &SpiffeId, retired_roots: &str, directory: &Path) -> Result<Config, Failure> {
+fn configure(uri: &SpiffeId, trust: &DrillTrust, directory: &Path) -> Result<Config, Failure> {
     let write = |file: &Path, text: &str| files::write(file, text.as_bytes(), 0o600).map_err(Failure::failed);
     let (token, applications) = (directory.join("token"), directory.join("applications.yaml"));
     write(&token, &hex::encode(random::bytes::<32>()))?;
@@ -67,13 +78,24 @@ fn configure(uri: &SpiffeId, retired_roots: &str, directory: &Path) -> Result<Co
         "networkId": uri.network(),
         "trustDomain": uri.trust_domain(),
         "name": uri.peer(),
+        "discovery": {"lan": false},
         "listen": {
             "api": "127.0.0.1:0",
             "tokenFile": token.display().to_string(),
             "applicationsFile": applications.display().to_string(),
         },
     });
-    let config = prepare_peer(file, directory)?.config;
-    write(&config.tls_directory.join(files::RETIRED_FILE), retired_roots)?;
-    Ok(config)
+    match trust {
+        DrillTrust::RetiredRoots(roots) => {
+            let config = prepare_peer(file, directory)?.config;
+            write(&config.tls_directory.join(files::RETIRED_FILE), roots)?;
+            Ok(config)
+        }
+        DrillTrust::Recovery { series, key } => {
+            let config = complete_config(file, directory)?.config;
+            let member = MemberFiles::new(&config.state_directory, &config.tls_directory, uri.clone());
+            rehearse_recovery(series, key, &member)?;
+            Ok(config)
+        }
+    }
 }

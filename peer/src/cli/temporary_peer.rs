@@ -30,7 +30,14 @@ pub(super) fn delete_directory(directory: TempDir) -> Result<(), Failure> {
 }
 
 /// Completes a configuration that has the peer's identity and `listen.api`, and writes a certificate for it.
-pub(super) fn prepare_peer(mut file: Value, directory: &Path) -> Result<LoadedConfig, Failure> {
+pub(super) fn prepare_peer(file: Value, directory: &Path) -> Result<LoadedConfig, Failure> {
+    let loaded = complete_config(file, directory)?;
+    write_certificate(&loaded.config)?;
+    Ok(loaded)
+}
+
+/// As [`prepare_peer`], but writes nothing.
+pub(super) fn complete_config(mut file: Value, directory: &Path) -> Result<LoadedConfig, Failure> {
     for port in ["peer", "admin"] {
         file["listen"][port] = json!("127.0.0.1:0");
     }
@@ -38,10 +45,7 @@ pub(super) fn prepare_peer(mut file: Value, directory: &Path) -> Result<LoadedCo
         file[section] = json!({"directory": directory.join(section).display().to_string()});
     }
     file["nat"] = json!({"detect": false, "answerStun": false, "portMapping": false});
-    let loaded = sorcha_config::load(&file.to_string(), &Surroundings::default(), Mode::Check)
-        .map_err(Failure::usage)?;
-    write_certificate(&loaded.config)?;
-    Ok(loaded)
+    sorcha_config::load(&file.to_string(), &Surroundings::default(), Mode::Check).map_err(Failure::usage)
 }
 
 /// The CA's key is never stored, so no other peer can join, and the certificate cannot be renewed. It lasts as long as the CA.

@@ -139,6 +139,9 @@ fn a_network_comes_back_from_the_backup_its_key_and_the_recovery_code() -> anyho
     drop(running);
     wipe(&office)?;
 
+    let drill = programs::peer(&["backup", "drill", &backup, "--key-file", &key, "-o", "json"])?.ok()?;
+    ensure!(drill.json()?["stored"] == TRANSACTIONS && drill.err.is_empty(), "{}{}", drill.text(), drill.err);
+
     let recover = |more: &[&str]| {
         let command = ["recover", &backup, "--key-file", &key, "--code-file", &code_file];
         set_up(&office, &[&command[..], more].concat())
@@ -168,6 +171,35 @@ fn a_network_comes_back_from_the_backup_its_key_and_the_recovery_code() -> anyho
     run_register_command(&office, &["add", CUSTOMERS, &depot.uri()])?;
     await_count(&depot, TRANSACTIONS)?;
     await_member(&office, "kiosk", "connected")
+}
+
+#[test]
+fn a_drill_refuses_what_the_recovery_refuses() -> anyhow::Result<()> {
+    let (office, code_file) = init_office()?;
+    let (running, backup) = (office.start()?, path_of(&office, "backup"));
+    let (laptop, laptop_process) = join(&office, "laptop")?;
+    submit(&laptop, "news&ack=1", b"as a member")?;
+    running.stop()?;
+    // The laptop does not learn of its removal, and its own backup has what it signs afterwards.
+    manage(&office, &["remove", "laptop"])?.ok()?;
+    submit(&laptop, "news", b"after its removal")?;
+    laptop.cli(&["backup", "write", &backup])?.ok()?;
+    drop(laptop_process);
+    let running = office.start()?;
+    office.cli(&["backup", "write", &backup])?.ok()?;
+    drop(running);
+    wipe(&office)?;
+
+    let drill = programs::peer(&["backup", "drill", &backup, "-o", "json"])?;
+    set_up(&office, &["recover", &backup, "--code-file", &code_file, "--yes"])?.ok()?;
+    let _running = office.start()?;
+    let restore = office.cli(&["backup", "restore", &backup, "-o", "json"])?;
+    for output in [drill, restore] {
+        let report = output.json().with_context(|| output.err.clone())?;
+        ensure!(report["stored"] == 1 && report["refusals"][0]["cause"] == "untrusted", "{report}");
+        assert_eq!(output.code, Some(4));
+    }
+    Ok(())
 }
 
 #[test]

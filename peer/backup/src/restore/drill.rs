@@ -1,8 +1,8 @@
 //! The command `backup drill`: restores a backup into a temporary peer, and reports what came back.
 //!
-//! The peer has the name of the backed-up peer under a new certificate authority, as after the loss of everything. A private register of
-//! which that peer is no member, or in which its removal as a writer is pending, is restored into a further temporary peer, with the name
-//! of another member.
+//! The peer is set up as after the loss of everything: by the code of `recover` if the backup has a roster, and otherwise under a new
+//! certificate authority. A private register of which that peer is no member, or in which its removal as a writer is pending, is restored
+//! into a further temporary peer, with the name of another member.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -14,22 +14,40 @@ use sorcha_client::Client;
 use sorcha_pki::SpiffeId;
 use sorcha_pki::authority::certificate_to_pem;
 use sorcha_registers::{Declaration, Role, full_name, trust_domain_of};
+use sorcha_roster::{NetworkKey, RecoveryCode, Roster};
 
 use super::backup::Backup;
+use super::networks::{BackedUpNetwork, list_networks};
 use super::outcome::Restored;
 use super::selection::merge_registers;
 use crate::inspect::fingerprint_of;
+use crate::members::restore_members;
 use crate::objects::Repository;
 use crate::options::{LocationArgs, RestoreArgs};
 use crate::progress::Progress;
 
+/// How the temporary peers come to trust the backup's transactions.
+pub enum DrillTrust {
+    /// A new certificate authority, beside which these roots are retired, as PEM.
+    RetiredRoots(String),
+    /// `recover` with these series. `key` stands in for the recovery code, and has signed the issuers in their rosters.
+    Recovery { series: Vec<BackedUpNetwork>, key: Box<NetworkKey> },
+}
+
 /// Runs the temporary peers of a drill. The program implements it, because only the program can assemble a peer.
 pub trait DrillHost {
-    /// Starts an empty peer without links, runs `work` with its API, and then stops the peer and deletes its data. `retired_roots` is PEM.
+    /// The peer that `recover` would set up, and the fingerprints of the roots for which it would need `--trust-root`.
+    fn plan_recovery(
+        &self,
+        series: &[BackedUpNetwork],
+        key: &NetworkKey,
+    ) -> Result<(SpiffeId, Vec<String>), Failure>;
+
+    /// Starts an empty peer without links, runs `work` with its API, and then stops the peer and deletes its data.
     fn with_peer<T>(
         &self,
         uri: &SpiffeId,
-        retired_roots: &str,
+        trust: &DrillTrust,
         work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
     ) -> impl Future<Output = Result<T, Failure>>;
 }
@@ -74,9 +92,21 @@ async fn rehearse(
             "{repository} has no finished backup run: `backup verify` says what is missing"
         )));
     };
-    let plan = plan_restores(&latest.uri, merge_registers(&sources), args);
-    let pem: String = roots.iter().map(|root| certificate_to_pem(root)).collect();
-    let restored = Box::pin(run_restores(host, &repository, &pem, &plan)).await?;
+    let trust = choose_trust(&backup, args)?;
+    let first = match &trust {
+        DrillTrust::RetiredRoots(_) => latest.uri.clone(),
+        DrillTrust::Recovery { series, key } => {
+            let (uri, unconfirmed) = host.plan_recovery(series, key)?;
+            for root in unconfirmed {
+                console.warn(&format!(
+                    "the drill trusts a root that the recovery code does not confirm: a recovery needs --trust-root {root}"
+                ));
+            }
+            uri.to_string()
+        }
+    };
+    let plan = plan_restores(&first, merge_registers(&sources), args);
+    let restored = Box::pin(run_restores(host, &repository, &trust, &plan)).await?;
 
     restored.print(format, console)?;
     restored.check_complete()?;
@@ -94,6 +124,29 @@ async fn rehearse(
         )?;
     }
     Ok(())
+}
+
+/// Without the recovery code, the drill takes the network of the latest roster to be the right one, and gives it a new key.
+fn choose_trust(backup: &Backup<'_>, args: &RestoreArgs) -> Result<DrillTrust, Failure> {
+    let mut series = list_networks(backup, args);
+    if series.iter().all(|network| network.roster.is_empty()) {
+        let pem = backup.roots(args).iter().map(|root| certificate_to_pem(root)).collect();
+        return Ok(DrillTrust::RetiredRoots(pem));
+    }
+    let code = RecoveryCode::generate().ok_or_else(|| Failure::failed("the system has no entropy"))?;
+    let key = Box::new(code.network_key());
+    let read_roster = |network: &BackedUpNetwork| Roster::from_bytes(&network.roster).ok();
+    let dated = series.iter().filter_map(|network| {
+        read_roster(network).map(|roster| (network.written_unix_ms, *roster.network_key()))
+    });
+    let latest_key = dated.max().map(|(_, network_key)| network_key);
+    for network in &mut series {
+        if let Some(roster) = read_roster(network).filter(|roster| Some(*roster.network_key()) == latest_key)
+        {
+            network.roster = roster.copy_for_key(&key).map_err(Failure::failed)?.to_bytes().into();
+        }
+    }
+    Ok(DrillTrust::Recovery { series, key })
 }
 
 /// The URI of each temporary peer, with what it restores.
@@ -134,7 +187,7 @@ fn list_restoring_members(register: &Declaration) -> Vec<String> {
 async fn run_restores(
     host: &impl DrillHost,
     repository: &Repository,
-    roots: &str,
+    trust: &DrillTrust,
     plan: &[(String, RestoreArgs)],
 ) -> Result<Restored, Failure> {
     // Before the first peer starts, so that a signal leaves no private data behind.
@@ -146,10 +199,10 @@ async fn run_restores(
         let work = async move |client: Client| {
             tokio::select! {
                 () = signal => Err(Failure::Interrupted("the drill was interrupted".to_owned())),
-                restored = Box::pin(restore_into(&client, repository, args)) => restored,
+                restored = Box::pin(restore_into(&client, repository, trust, args)) => restored,
             }
         };
-        results.push(host.with_peer(&uri, roots, work).await?);
+        results.push(host.with_peer(&uri, trust, work).await?);
     }
     Ok(results.into_iter().reduce(add_further_peer).unwrap_or_default())
 }
@@ -157,8 +210,13 @@ async fn run_restores(
 async fn restore_into(
     client: &Client,
     repository: &Repository,
+    trust: &DrillTrust,
     args: &RestoreArgs,
 ) -> Result<Restored, Failure> {
+    if let DrillTrust::Recovery { series, .. } = trust {
+        let rosters: Vec<_> = series.iter().map(|network| network.roster.clone()).collect();
+        restore_members(client, &rosters).await?;
+    }
     let mut progress = Progress::start();
     Backup::read(repository).await?.restore(client, args, |message| progress.show(&message)).await
 }

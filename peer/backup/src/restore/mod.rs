@@ -33,8 +33,8 @@ mod tests;
 #[cfg(test)]
 pub(crate) use self::backup::Backup;
 pub(crate) use self::copies::is_restored;
-pub use self::drill::DrillHost;
 pub(crate) use self::drill::drill;
+pub use self::drill::{DrillHost, DrillTrust};
 pub(crate) use self::initial::{InitialRestore, InitialRestoreArgs};
 pub(crate) use self::manual::restore;
 pub use self::networks::{BackedUpNetwork, read_networks};

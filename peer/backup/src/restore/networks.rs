@@ -29,6 +29,15 @@ pub struct BackedUpNetwork {
 pub async fn read_networks(location: &LocationArgs) -> Result<(Vec<BackedUpNetwork>, Vec<String>), Failure> {
     let repository = location.open_read_only()?;
     let backup = Box::pin(Backup::read(&repository)).await?;
+    let verdict = judge(&backup.evidence);
+    // Accepting a loss does not bring a lost roster back.
+    let accepted = verdict.notes.iter().filter(|note| note.kind == "accepted");
+    let problems = verdict.problems.iter().chain(accepted).map(describe_finding).collect();
+    Ok((list_networks(&backup, &RestoreArgs::default()), problems))
+}
+
+/// Describes each series that a restore with these options uses.
+pub(super) fn list_networks(backup: &Backup<'_>, args: &RestoreArgs) -> Vec<BackedUpNetwork> {
     let describe = |source: &LoadedSeries| BackedUpNetwork {
         uri: source.checkpoint.uri.clone(),
         written_unix_ms: source.checkpoint.written_unix_ms,
@@ -36,9 +45,5 @@ pub async fn read_networks(location: &LocationArgs) -> Result<(Vec<BackedUpNetwo
         roster: source.journal.roster.clone(),
         revocations: source.checkpoint.revocations.clone(),
     };
-    let verdict = judge(&backup.evidence);
-    // Accepting a loss does not bring a lost roster back.
-    let accepted = verdict.notes.iter().filter(|note| note.kind == "accepted");
-    let problems = verdict.problems.iter().chain(accepted).map(describe_finding).collect();
-    Ok((backup.sources(&RestoreArgs::default()).into_iter().map(describe).collect(), problems))
+    backup.sources(args).into_iter().map(describe).collect()
 }

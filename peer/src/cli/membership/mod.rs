@@ -41,7 +41,7 @@ pub(super) use create::{InitArgs, JoinArgs, init, join};
 pub(super) use invite::{InviteArgs, invite};
 pub(super) use issuers::{PromoteArgs, promote};
 pub(super) use readmit::{ReadmitArgs, readmit};
-pub(super) use recover::{RecoverArgs, recover};
+pub(super) use recover::{RecoverArgs, plan_rehearsal, recover, rehearse_recovery};
 pub(super) use remove::{RemoveArgs, remove};
 pub(super) use service::{DropIn, STATE_DEFAULT, find_backup_drop_in, find_unhiding_setting, has_service};
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use jiff::Timestamp;
-use sorcha_backup::{LocationArgs, read_networks};
+use sorcha_backup::{BackedUpNetwork, LocationArgs, read_networks};
 use sorcha_cli::{Cell, Console, Failure, escape, progress, text};
 use sorcha_peer_node::members::{MemberFiles, MembersError};
 use sorcha_pki::SpiffeId;
@@ -117,6 +117,30 @@ pub(in crate::cli) async fn recover(
     // Starting the peer may replace this process.
     print_next_steps(&args.location, console)?;
     peer.start(console)
+}
+
+/// The peer that a recovery sets up by default, and the fingerprints of the roots that need `--trust-root`.
+pub(in crate::cli) fn plan_rehearsal(
+    series: &[BackedUpNetwork],
+    key: &NetworkKey,
+) -> Result<(SpiffeId, Vec<String>), Failure> {
+    let lost = LostNetwork::verify(series, key.public_key())?;
+    let unverified = lost.unverified_roots().map(|(fingerprint, _)| fingerprint.clone()).collect();
+    Ok((lost.uri, unverified))
+}
+
+/// Writes the membership of a drill's temporary peer, as a recovery does that removes no member and trusts every root.
+pub(in crate::cli) fn rehearse_recovery(
+    series: &[BackedUpNetwork],
+    key: &NetworkKey,
+    files: &MemberFiles,
+) -> Result<(), Failure> {
+    let lost = LostNetwork::verify(series, key.public_key())?;
+    check_clock(&lost.roster, Timestamp::now())?;
+    let roots: Vec<String> = lost.roots.keys().cloned().collect();
+    let name = files.uri.peer();
+    let plan = RecoveryPlan { lost, has_problems: false, name, removed: Vec::new(), trusted_roots: &roots };
+    Ok(plan.write_membership(files, key)?)
 }
 
 fn print_next_steps(location: &LocationArgs, console: &mut Console<'_>) -> Result<(), Failure> {
