@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::error::{ErrorResponse, RequestError};
 use super::http::Http;
-use super::xml::{DefaultRetention, LockConfiguration, Retention, VersionPage};
+use super::xml::{DefaultRetention, GENERATION_PREFIX, LockConfiguration, Retention, VersionPage};
 use crate::location::storage::Version;
 
 /// A client for the objects below one prefix of a bucket.
@@ -68,32 +68,37 @@ impl S3Client {
     /// Returns `None` if the server ignores the request for versions, and sends another kind of listing.
     pub(super) async fn list_versions(&self, prefix: &str) -> Result<Option<Vec<Version>>, RequestError> {
         let prefix = format!("{}{prefix}", self.prefix);
-        let (mut versions, mut marker) = (Vec::new(), (String::new(), String::new()));
+        let mut all = VersionPage::default();
+        let mut markers: Option<[(&str, String); 2]> = None;
         loop {
-            let mut query = vec![
-                ("prefix", prefix.as_str()),
-                ("key-marker", marker.0.as_str()),
-                ("version-id-marker", marker.1.as_str()),
-            ];
+            let mut query = vec![("prefix", prefix.as_str())];
+            query.extend(markers.iter().flatten().map(|(name, value)| (*name, value.as_str())));
             query.retain(|(_, value)| !value.is_empty());
             query.push(("versions", ""));
             let text = self.send(Method::GET, &Path::default(), &query, None).await?;
-            if !text.contains("<ListVersionsResult") {
+            let page = quick_xml::de::from_str::<VersionPage>(&text);
+            let has_versions = markers.is_some()
+                || text.contains("<ListVersionsResult")
+                || page.as_ref().is_ok_and(VersionPage::has_generations);
+            if !has_versions {
                 return Ok(None);
             }
-            let page: VersionPage = quick_xml::de::from_str(&text).map_err(RequestError::from_library)?;
-            let next = page
-                .is_truncated
-                .then(|| (page.next_key_marker.clone(), page.next_version_id_marker.clone()));
-            for version in page.into_versions() {
-                versions.extend(self.path_of(&version.path).map(|path| Version { path, ..version }));
+            let page = page.map_err(RequestError::from_library)?;
+            let next = page.next_markers();
+            all.append(page);
+            match &next {
+                None => break,
+                Some([(_, key), _]) if key.is_empty() || next == markers => {
+                    return Err(RequestError::Transport(
+                        "its listing of versions does not advance".to_owned(),
+                    ));
+                }
+                Some(_) => {}
             }
-            let Some(next) = next else { return Ok(Some(versions)) };
-            if next.0.is_empty() || next == marker {
-                return Err(RequestError::Transport("its listing of versions does not advance".to_owned()));
-            }
-            marker = next;
+            markers = next;
         }
+        let own = |version: Version| self.path_of(&version.path).map(|path| Version { path, ..version });
+        Ok(Some(all.into_versions().into_iter().filter_map(own).collect()))
     }
 
     /// Lists only the current versions, without their ids.
@@ -122,6 +127,14 @@ impl S3Client {
         id: Option<&str>,
         bytes_max: u64,
     ) -> Result<Bytes, RequestError> {
+        // `object_store` can name a version only as Amazon does.
+        if let Some(generation) = id.filter(|id| id.starts_with(GENERATION_PREFIX)).map(name_version) {
+            let range = Some(("range", format!("bytes=0-{}", bytes_max.saturating_sub(1))));
+            let mut content =
+                self.request(Method::GET, &self.key_of(path)?, &[generation], range, None).await?;
+            content.truncate(bytes_max as usize);
+            return Ok(content);
+        }
         let options = GetOptions::new().with_range(Some(0..bytes_max)).with_version(id);
         let found = self.authenticate().await?.get_opts(&self.key_of(path)?, options).await;
         found.map_err(RequestError::from_library)?.bytes().await.map_err(RequestError::from_library)
@@ -140,7 +153,7 @@ impl S3Client {
 
     /// Without an id, a bucket with versions only hides the object.
     pub(super) async fn delete(&self, path: &str, id: Option<&str>) -> Result<(), RequestError> {
-        let query = id.map(|id| ("versionId", id));
+        let query = id.map(name_version);
         self.send(Method::DELETE, &self.key_of(path)?, query.as_slice(), None).await.map(drop)
     }
 
@@ -194,6 +207,21 @@ impl S3Client {
         query: &[(&str, &str)],
         body: Option<String>,
     ) -> Result<String, RequestError> {
+        let digest = |body: &String| BASE64_STANDARD.encode(&Md5::digest(body.as_bytes())[..]);
+        let header = body.as_ref().map(|body| ("content-md5", digest(body)));
+        let content = self.request(method, key, query, header, body).await?;
+        Ok(String::from_utf8_lossy(&content).into_owned())
+    }
+
+    /// As [`Self::send`], for a response that may be no text.
+    async fn request(
+        &self,
+        method: Method,
+        key: &Path,
+        query: &[(&str, &str)],
+        header: Option<(&'static str, String)>,
+        body: Option<String>,
+    ) -> Result<Bytes, RequestError> {
         let store = self.authenticate().await?;
         let credential = store.credentials().get_credential().await.map_err(RequestError::from_library)?;
         // Only a presigned URL reveals where `object_store` sends the requests for a key.
@@ -206,9 +234,8 @@ impl S3Client {
             url.query_pairs_mut().append_pair(name, value);
         }
         let mut request = http::Request::builder().method(method).uri(url.as_str());
-        if let Some(body) = &body {
-            request =
-                request.header("content-md5", BASE64_STANDARD.encode(&Md5::digest(body.as_bytes())[..]));
+        if let Some((name, value)) = header {
+            request = request.header(name, value);
         }
         let mut request = request
             .body(HttpRequestBody::from(body.unwrap_or_default()))
@@ -220,11 +247,16 @@ impl S3Client {
         let response = self.http.send(&request).await.map_err(RequestError::from_library)?;
         match ErrorResponse::find(&response) {
             Some(error) => Err(RequestError::Response(error)),
-            None => Ok(String::from_utf8_lossy(response.body()).into_owned()),
+            None => Ok(response.into_body()),
         }
     }
 }
 
+/// The parameter that names a version.
+fn name_version(id: &str) -> (&str, &str) {
+    id.strip_prefix(GENERATION_PREFIX).map_or(("versionId", id), |number| ("generation", number))
+}
+
 fn retention_query(id: Option<&str>) -> Vec<(&str, &str)> {
-    std::iter::once(("retention", "")).chain(id.map(|id| ("versionId", id))).collect()
+    std::iter::once(("retention", "")).chain(id.map(name_version)).collect()
 }

@@ -122,6 +122,32 @@ async fn a_deletion_removes_all_versions_and_then_the_markers() {
 }
 
 #[tokio::test]
+async fn the_generations_of_a_google_bucket_are_listed_read_and_deleted() {
+    let (server, location) = start().await;
+    let generation = |number: u64, rest: &str| {
+        let entry = format!("<Key>k</Key><Generation>{number}</Generation><IsLatest>false</IsLatest>");
+        ok(&format!(
+            "<ListBucketResult>{rest}<Version>{entry}{WRITTEN}<Size>4</Size></Version></ListBucketResult>"
+        ))
+    };
+    let more = "<IsTruncated>true</IsTruncated><NextMarker>k</NextMarker><NextGenerationMarker>1</NextGenerationMarker>";
+    server.expect("GET /b/?versions=", generation(1, more));
+    server.expect("GET /b/?marker=k&generation-marker=1&versions=", generation(2, ""));
+    let objects = location.list("").await.unwrap().objects;
+    assert!(matches!(&objects[..], [only] if only.is_hidden && only.sizes == [4, 4]), "{objects:?}");
+
+    server.expect("GET /b/k", error(404, "NoSuchKey", ""));
+    server.expect(LIST_VERSIONS, generation(1, ""));
+    server.expect("GET /b/k?generation=1", ok("good"));
+    assert_eq!(read_good(&location).await, Ok(Some(Ok(()))));
+
+    server.expect(LIST_VERSIONS, generation(1, ""));
+    server.expect("DELETE /b/k?generation=1", ok(""));
+    server.expect("HEAD /b/k", error(404, "NoSuchKey", ""));
+    assert_eq!(location.delete("k".into()).await.unwrap(), Deletion::Deleted);
+}
+
+#[tokio::test]
 async fn a_refused_deletion_names_the_lock_or_the_missing_right() {
     let (server, location) = start().await;
     for (day, refusal) in [
