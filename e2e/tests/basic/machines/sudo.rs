@@ -38,6 +38,21 @@ fn store(command: &str, peer: &Solo) -> anyhow::Result<()> {
 }
 
 #[test]
+fn what_root_adds_to_the_backup_of_a_user_belongs_to_that_user() -> anyhow::Result<()> {
+    if let Err(reason) = sorcha_e2e::needs::root() {
+        skip!("machines::sudo", reason);
+    }
+    let peer = Solo::prepare("alice")?;
+    let backup = peer.path().join("backup");
+    std::fs::create_dir(&backup)?;
+    chown(&backup, Some(SERVICE), Some(SERVICE))?;
+    let _running = peer.start()?;
+    peer.submit("kept")?.ok()?;
+    peer.cli(&["backup", "write", &backup.display().to_string()])?.ok()?;
+    expect_owned(&backup, "a backup")
+}
+
+#[test]
 fn files_that_root_writes_for_a_peer_belong_to_the_peers_user() -> anyhow::Result<()> {
     if let Err(reason) = sorcha_e2e::needs::root() {
         skip!("machines::sudo", reason);

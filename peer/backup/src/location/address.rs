@@ -15,6 +15,18 @@ pub(crate) enum Address {
     Directory(PathBuf),
 }
 
+impl Address {
+    /// The machine that `scp` would take from this address, with any user: `anna@nas` of `anna@nas:backups`. A name with a time of day,
+    /// such as `monday-12:30`, has none.
+    pub(crate) fn remote_machine(&self) -> Option<&str> {
+        let Self::Directory(path) = self else { return None };
+        let (machine, rest) = path.to_str()?.split_once(':')?;
+        let is_digit = |letter: char| letter.is_ascii_digit();
+        let is_time = machine.ends_with(is_digit) && rest.starts_with(is_digit);
+        (!machine.is_empty() && !machine.contains('/') && !is_time).then_some(machine)
+    }
+}
+
 impl FromStr for Address {
     type Err = String;
 
@@ -66,6 +78,19 @@ mod tests {
             assert_eq!(parse(text).as_deref(), Ok("s3://bucket/a/b"));
         }
         assert_eq!(parse("file:///mnt/backup").as_deref(), Ok("/mnt/backup"));
+    }
+
+    #[test]
+    fn only_the_form_of_scp_names_a_machine() {
+        for (text, machine) in [
+            ("anna@nas:backups/ledger", Some("anna@nas")),
+            ("nas:backups", Some("nas")),
+            ("./anna@nas:backups", None),
+            ("ledger@2026-01-31T12:00", None),
+            ("s3://bucket", None),
+        ] {
+            assert_eq!(text.parse::<Address>().unwrap().remote_machine(), machine, "{text}");
+        }
     }
 
     #[test]

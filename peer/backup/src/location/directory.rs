@@ -1,4 +1,6 @@
 //! A backup in a directory. An object is written to `unfinished/`, synced, and renamed.
+//!
+//! What root creates gets the owner of the folder around it, so that one run under `sudo` does not shut that user's writer out.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -8,6 +10,7 @@ use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use sorcha_cli::Failure;
+use sorcha_pki::files::inherit_owner;
 
 use super::storage::{Deletion, Refusal, Storage, Version, VersionList};
 use super::volumes;
@@ -38,7 +41,10 @@ fn create_folder(folder: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(FOLDER_MODE).create(folder) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(error),
-        Ok(()) => File::open(folder.join(".."))?.sync_all(),
+        Ok(()) => {
+            inherit_owner(&File::open(folder)?, folder);
+            File::open(folder.join(".."))?.sync_all()
+        }
     }
 }
 
@@ -153,6 +159,7 @@ impl Directory {
             .and_then(|mut file| {
                 // Some network file systems have no locks.
                 let _locked = file.try_lock();
+                inherit_owner(&file, &unfinished);
                 file.write_all(content)?;
                 file.sync_all()?;
                 fs::rename(&unfinished, folder.join(name))
