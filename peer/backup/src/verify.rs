@@ -23,7 +23,7 @@ pub(crate) async fn verify(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let mut evidence = examine(repository).await?;
-    evidence.now_unix_ms = Some(text::now_unix_ms());
+    evidence.read_locks(repository, text::now_unix_ms()).await;
     let verdict = judge(&evidence);
     if format == Format::Table { print(&verdict, console) } else { console.value(format, &verdict) }?;
     if verdict.is_whole() {

@@ -106,7 +106,7 @@ fn a_locked_object_keeps_an_erased_body_and_the_writer_names_it() -> anyhow::Res
     let written = location.run(peer, "write", &["--erasure-delay=1ms"])?;
     let lines: Vec<&str> = written.err.lines().filter(|line| !is_encryption_warning(line)).collect();
     ensure!(
-        written.code == Some(1) && lines.len() == 2 && lines[0].contains(locked.as_str()),
+        written.code == Some(0) && lines.len() == 1 && lines[0].contains(locked.as_str()),
         "{}",
         written.err
     );
@@ -123,10 +123,13 @@ fn a_locked_object_keeps_an_erased_body_and_the_writer_names_it() -> anyhow::Res
         );
     }
     let verdict = location.verify()?;
-    let is_overdue = |problem: &serde_json::Value| {
-        problem["kind"] == "erasure-overdue" && problem["path"] == locked.as_str()
+    let is_locked = |warning: &serde_json::Value| {
+        warning["kind"] == "erasure-locked" && warning["path"] == locked.as_str()
     };
-    ensure!(matches!(items(&verdict["problems"]), [only] if is_overdue(only)), "{verdict}");
+    ensure!(items(&verdict["warnings"]).iter().any(is_locked), "{verdict}");
+    ensure!(items(&verdict["problems"]).is_empty(), "{verdict}");
+    let status = peer.cli(&["status", "-o", "json"])?.ok()?.json()?;
+    ensure!(items(&status["problems"]).iter().all(|problem| problem["code"] != "BackupNotWhole"), "{status}");
     assert_eq!(verdict["series"][0]["transactions"], 4);
 
     let _running = lose_disks([peer], [running])?;

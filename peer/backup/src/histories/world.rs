@@ -147,7 +147,9 @@ impl World {
         let repository = self.bucket.open(&self.keys, faults);
         let outcome = Box::pin(process.run(&repository, &peer, &mut report)).await;
 
-        let (time, is_whole) = (started..self.bucket.now_unix_ms(), report.problems.is_empty());
+        let time = started..self.bucket.now_unix_ms();
+        // A writer that names locked objects does not claim that the erased bodies are gone.
+        let is_whole = report.problems.is_empty() && report.locked_objects.is_empty();
         let problems: Vec<&str> = report.problems.iter().map(|problem| problem.kind.as_str()).collect();
         self.note(format!("    writer {writer} at {time:?}: {outcome:?}, problems {problems:?}"));
         assert!(outcome.is_ok() || may_fail || !is_new, "a new writer fails without a cause: {outcome:?}");

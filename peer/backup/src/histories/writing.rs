@@ -111,6 +111,10 @@ impl Storage for ScriptedBucket {
         Ok((lock_ms > 0).then_some(Duration::from_millis(lock_ms)))
     }
 
+    async fn locked_until(&self, version: &Version) -> Result<Option<u64>, LockError> {
+        Ok(self.serve().objects.get(&version.path).map(|object| object.locked_until_unix_ms))
+    }
+
     async fn extend_lock(&self, version: &Version, until_unix_ms: u64) -> Result<(), LockError> {
         self.serve().objects.get_mut(&version.path).unwrap().locked_until_unix_ms = until_unix_ms;
         Ok(())
@@ -284,6 +288,21 @@ async fn in_a_locked_bucket_leftovers_cost_little_and_needed_objects_stay_locked
     }
     scene.write_once().await;
     assert!(scene.copy_objects("").values().all(|it| !it.is_hidden));
+}
+
+#[tokio::test]
+async fn an_erased_body_is_a_warning_while_it_is_locked_and_a_problem_afterwards() {
+    let scene = Scene::new();
+    scene.state().lock_ms = 96 * HOUR_MS;
+    scene.write_small_runs(1).await;
+    scene.apply(Change::Erase(0));
+    let report = scene.write_once().await;
+    assert!(report.problems.is_empty() && has_kind(&report.warnings, "erasure-locked"), "{report:?}");
+    assert_eq!((report.locked_objects.len(), report.pending_erasures), (1, 1));
+
+    scene.state().now_unix_ms += 100 * HOUR_MS;
+    scene.state().denies_deletion = true;
+    assert!(has_kind(&scene.write_once().await.problems, "erasure-overdue"));
 }
 
 #[tokio::test]

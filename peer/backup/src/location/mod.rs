@@ -200,6 +200,15 @@ impl Location {
         Ok(Deletion::Deleted)
     }
 
+    /// When the last lock of an object ends. Returns `None` if a version has no lock, or if the location does not tell.
+    pub(crate) async fn find_lock_end(&self, path: &str) -> Option<u64> {
+        let mut end = None;
+        for version in self.list_versions(path).await.ok()?.iter().filter(|version| version.bytes.is_some()) {
+            end = end.max(Some(self.storage.locked_until(version).await.ok()??));
+        }
+        end
+    }
+
     /// Keeps the needed objects below a folder locked for at least three quarters of the lock period. Most calls cost a listing and
     /// one request for each subfolder. Returns a warning if the bucket refuses, because the backup itself still works.
     pub(crate) async fn extend_locks(

@@ -42,6 +42,8 @@ pub(crate) struct Evidence {
     pub(super) remarks: ListingRemarks,
     /// The search for the erased bodies whose delay has passed.
     pub(super) overdue: BodySearch,
+    /// When the locks of the objects with such bodies end, by path.
+    pub(super) lock_ends_unix_ms: BTreeMap<String, u64>,
     /// By path.
     pub(super) checked_packs: BTreeMap<String, CheckedPack>,
     pub(super) journal_faults: BTreeMap<SeriesName, Vec<(u64, String, SignatureFault)>>,
@@ -253,6 +255,25 @@ impl Evidence {
             );
         }
         Ok(found)
+    }
+
+    /// Sets the present time, and asks until when the objects are locked that [`Self::search_erased`] has found and that still exist.
+    pub(crate) async fn read_locks(&mut self, repository: &Repository, now_unix_ms: u64) {
+        self.now_unix_ms = Some(now_unix_ms);
+        let mut paths = Vec::new();
+        for LoadedSeries { series, .. } in &self.series {
+            paths.extend(
+                self.overdue.list_found(series).iter().map(|(object, _)| series.name.path_of(object)),
+            );
+        }
+        let known = std::mem::take(&mut self.lock_ends_unix_ms);
+        for path in paths {
+            let end = match known.get(&path) {
+                Some(end) if *end > now_unix_ms => Some(*end),
+                _ => repository.location.find_lock_end(&path).await,
+            };
+            self.lock_ends_unix_ms.extend(end.filter(|end| *end > now_unix_ms).map(|end| (path, end)));
+        }
     }
 
     /// Notes the objects as hidden that were overwritten with content of the same length. It reads the needed objects that have several

@@ -29,6 +29,9 @@ pub(crate) struct Verdict {
     /// The number of erasures that wait for their delay, or whose bodies are overdue.
     #[serde(skip)]
     pub(super) pending_erasures: u64,
+    /// The paths of the objects that keep erased bodies only because they are locked.
+    #[serde(skip)]
+    pub(super) locked_objects: Vec<String>,
     #[serde(skip)]
     pub(super) has_key: bool,
 }
@@ -85,8 +88,8 @@ impl Verdict {
         report.problems = self.problems.iter().take(FINDINGS_REPORTED_MAX).cloned().collect();
         report.warnings = self.warnings.iter().take(FINDINGS_REPORTED_MAX).cloned().collect();
         let overdue = self.problems.iter().filter(|problem| problem.kind == ERASURE_OVERDUE);
-        report.locked_objects =
-            overdue.take(OBJECTS_REPORTED_MAX).map(|problem| problem.path.clone()).collect();
+        let paths = overdue.map(|problem| &problem.path).chain(&self.locked_objects);
+        report.locked_objects = paths.take(OBJECTS_REPORTED_MAX).cloned().collect();
         report.pending_erasures = self.pending_erasures;
         report.encrypted = self.has_key;
     }

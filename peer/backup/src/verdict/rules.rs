@@ -383,9 +383,14 @@ fn judge_erasures(evidence: &Evidence, verdict: &mut Verdict) {
     for LoadedSeries { series, .. } in &evidence.series {
         for (object, ids) in evidence.overdue.list_found(series) {
             overdue.extend(ids);
+            let path = series.name.path_of(&object);
+            if evidence.lock_ends_unix_ms.contains_key(&path) {
+                verdict.locked_objects.push(path);
+                continue;
+            }
             let message = "has erased bodies whose delay has passed";
             let advice = "`backup write` drops them, unless the object is locked or damaged. A restore does not bring them back.";
-            verdict.problems.push(finding(ERASURE_OVERDUE, &series.name.path_of(&object), message, advice));
+            verdict.problems.push(finding(ERASURE_OVERDUE, &path, message, advice));
         }
         for object in series.damaged.keys() {
             let is_checkpoint = matches!(object, ObjectName::Record(it) if it.kind == RecordKind::Checkpoint);
@@ -401,6 +406,16 @@ fn judge_erasures(evidence: &Evidence, verdict: &mut Verdict) {
                 ));
             }
         }
+    }
+    // A lock ends by itself, and a restore lacks nothing meanwhile.
+    if let Some((first, others)) = verdict.locked_objects.split_first() {
+        let end = text::second(evidence.lock_ends_unix_ms.values().copied().max().unwrap_or(0));
+        let message = match others.len() {
+            0 => format!("keeps erased bodies until its lock ends at {end}"),
+            count => format!("and {count} other objects keep erased bodies until their locks end, by {end}"),
+        };
+        let advice = "`backup write` drops them then. A restore does not bring them back.";
+        verdict.warnings.push(finding("erasure-locked", first, &message, advice));
     }
     let is_dropped = |register, id: &[u8; 32]| {
         evidence.overdue.wanted.contains(register, id) && !overdue.contains(&prefix_of(id))

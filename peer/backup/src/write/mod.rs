@@ -267,7 +267,7 @@ impl Writer {
         let (own, seen_before) = (&open.own().series.name.clone(), self.find_erasure_cutoff());
         let run = UpkeepRun { own, seen_before, is_listed: open.is_listed, tidying_max };
         let upkeep = Box::pin(self.upkeep.run(repo, &mut open.evidence, &mut self.retention, run)).await;
-        open.evidence.now_unix_ms = Some(self.retention.latest_unix_ms());
+        open.evidence.read_locks(repo, self.retention.latest_unix_ms()).await;
         describe_content(open, report);
         let Acknowledgement { copied, complete_unix_ms, warnings } = backed_up?;
         report.completed_unix_ms = report.completed_unix_ms.max(complete_unix_ms);

@@ -8,9 +8,11 @@ use sorcha_proto::v1::{BackupFinding, BackupReport};
 
 use crate::problems::facts::Facts;
 
-/// The kinds of warnings that are no fault of the backup: an old key is no longer needed, or the peer itself lacks transactions.
-const HARMLESS_WARNINGS: [&str; 3] = ["unused-key", BEHIND, "away"];
+/// The kinds of warnings that are no fault of the backup: an old key is no longer needed, the peer itself lacks transactions, or a lock
+/// has not ended yet.
+const HARMLESS_WARNINGS: [&str; 4] = ["unused-key", BEHIND, "away", ERASURE_LOCKED];
 const BEHIND: &str = "behind";
+const ERASURE_LOCKED: &str = "erasure-locked";
 /// How long after its start a peer may take to bring its own backup up to date. Guess: it has caught up, and finished a run.
 const FIRST_RUN_MS: u64 = 60_000;
 
@@ -78,7 +80,8 @@ fn not_whole(facts: &Facts, report: &BackupReport) -> Option<Problem> {
     };
     if let Some(BackupFinding { path, message, .. }) = report.problems.first() {
         Some(problem(format!("is not whole: {path} {message}")).with_command(step, verify))
-    } else if !report.locked_objects.is_empty() {
+    } else if !report.locked_objects.is_empty() && report.warnings.iter().all(|it| it.kind != ERASURE_LOCKED)
+    {
         let objects = count(report.locked_objects.len() as u64, "locked object");
         let step = "Allow the backup's credentials to delete objects and their versions, or wait until the lock ends.";
         Some(problem(format!("keeps erased bodies in {objects}")).with_step(step))
