@@ -6,7 +6,7 @@
 //! | `networks` | what `recover` reads from a backup |
 //! | `backup` | the steps of one restore |
 //! | `copies`, `selection`, `revocations`, `void`, `given_up` | decide which series, registers and transactions come back |
-//! | `records`, `transactions`, `resume` | send them, and record the progress |
+//! | `records`, `transactions`, `replaced`, `resume` | send them, and record the progress |
 //! | `target`, `outcome` | the calls to the peer, and the result |
 
 mod backup;
@@ -20,6 +20,7 @@ mod manual;
 mod networks;
 mod outcome;
 mod records;
+mod replaced;
 mod resume;
 mod revocations;
 mod selection;

@@ -27,7 +27,7 @@ pub(super) struct Selection<'a> {
     pub(super) left: BTreeMap<String, BackedUpRegister>,
     /// The private registers that are restored into other peers.
     elsewhere: BTreeSet<String>,
-    erased: ErasedIds,
+    pub(super) erased: ErasedIds,
     revocations: Revocations<'a>,
     pub(super) removals: FinalRemovals,
     pub(super) given_up: GivenUp,

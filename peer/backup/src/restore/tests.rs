@@ -244,6 +244,22 @@ async fn packs_that_are_merged_during_a_restore_come_back_in_order_and_lost_ones
 }
 
 #[tokio::test]
+async fn replaced_packs_are_read_only_if_their_replacement_is_damaged() {
+    let backup = TestBackup::create().await;
+    let loaded = backup.write_series("root", (10, 20), &[(0, 1), (1, 2), (2, 3), (0, 3), (3, 4)]).await;
+    let merged = *loaded.series.packs.iter().find(|pack| pack.transactions == 3).unwrap();
+    for _ in 0..2 {
+        let peer = RecordingPeer::default();
+        let restored = backup.restore(&peer, &RestoreArgs::default()).await.unwrap();
+        assert!(restored.is_complete() && restored.present == 0, "{restored:?}");
+        assert_eq!(peer.held.take(), [1, 2, 3, 4]);
+        let path = loaded.series.name.path_of(&ObjectName::Pack(merged));
+        let garbage = vec![0_u8; merged.checksum.bytes as usize];
+        backup.repository.location.write(path, garbage.into()).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_test_network_that_wrote_beside_production_adds_no_transaction_and_moves_no_cursor() {
     let skipped = vec![SeriesName::new(PEER, 20, 0).to_string()];
     for (root, args, stored, warnings) in [

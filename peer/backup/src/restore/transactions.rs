@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
 
 use super::outcome::{REMOVED_WRITER, Restored};
+use super::replaced::PackGroup;
 use super::resume::{PackId, SAVE_INTERVAL, TakenPacks};
 use super::selection::Selection;
 use super::target::RestoreTarget;
@@ -35,7 +36,8 @@ pub(super) type PackFault = (SeriesName, PackName, ObjectFault);
 /// A pack on its way from the location to the peer.
 struct Download<'a> {
     source: &'a LoadedSeries,
-    name: PackName,
+    group: PackGroup,
+    /// Of the outer pack.
     content: Result<Result<Pack, ObjectFault>, Failure>,
     _memory: SemaphorePermit<'a>,
 }
@@ -43,17 +45,17 @@ struct Download<'a> {
 /// Reads packs into a queue, until the queue is closed.
 async fn download<'a>(
     repository: &Repository,
-    packs: Vec<(&'a LoadedSeries, PackName)>,
+    groups: Vec<(&'a LoadedSeries, PackGroup)>,
     memory: &'a Semaphore,
     queue: mpsc::Sender<Download<'a>>,
 ) {
-    let admitted = stream::iter(packs).then(move |(source, name)| async move {
-        let bytes = name.checksum.bytes.min(u64::from(READ_AHEAD_BYTES)) as u32;
-        (source, name, memory.acquire_many(bytes).await.expect("the semaphore is never closed"))
+    let admitted = stream::iter(groups).then(move |(source, group)| async move {
+        let bytes = group.outer.checksum.bytes.min(u64::from(READ_AHEAD_BYTES)) as u32;
+        (source, group, memory.acquire_many(bytes).await.expect("the semaphore is never closed"))
     });
-    let reads = admitted.map(move |(source, name, permit)| async move {
-        let content = Pack::read(repository, &source.series.name, name).await;
-        Download { source, name, content, _memory: permit }
+    let reads = admitted.map(move |(source, group, permit)| async move {
+        let content = Pack::read(repository, &source.series.name, group.outer).await;
+        Download { source, group, content, _memory: permit }
     });
     let mut reads = pin!(reads.buffered(READS_MAX).take_until(queue.closed()));
     while let Some(read) = reads.next().await {
@@ -133,9 +135,9 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         selection: &Selection<'_>,
         on_progress: &mut impl FnMut(String),
     ) -> Result<Vec<PackFault>, Failure> {
-        let packs = self.list_unsent(sources, selection);
+        let groups = self.list_unsent(sources, selection);
         let total: u64 = sources.iter().map(|source| source.series.count_transactions()).sum();
-        let mut remaining: u64 = packs.iter().map(|(_, name)| u64::from(name.transactions)).sum();
+        let mut remaining: u64 = groups.iter().map(|(_, group)| u64::from(group.outer.transactions)).sum();
         let mut count = |transactions: u32| {
             remaining -= u64::from(transactions);
             on_progress(format!("restored {} of {total} transactions", total.saturating_sub(remaining)));
@@ -144,8 +146,8 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         let memory = Semaphore::new(READ_AHEAD_BYTES as usize);
         let (queue, downloads) = mpsc::channel(BATCH_TRANSACTIONS_MAX);
         let ((), faults) = tokio::join!(
-            Box::pin(download(repository, packs, &memory, queue)),
-            Box::pin(self.send_downloads(downloads, selection, count))
+            Box::pin(download(repository, groups, &memory, queue)),
+            Box::pin(self.send_downloads(repository, downloads, selection, count))
         );
         // If the location has failed, the next restore begins after all that was read.
         let flushed = self.flush().await;
@@ -166,23 +168,29 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         &mut self,
         sources: &[&'s LoadedSeries],
         selection: &Selection<'_>,
-    ) -> Vec<(&'s LoadedSeries, PackName)> {
+    ) -> Vec<(&'s LoadedSeries, PackGroup)> {
         let mut unsent = Vec::new();
         for &source in sources {
-            for &name in &source.series.packs {
-                let id = PackId::of(&source.series.name, name);
-                if selection.can_resume() && self.taken.contains(id) && self.handled.insert(id) {
-                    self.restored.present += u64::from(name.transactions);
-                } else if !self.handled.contains(&id) {
-                    unsent.push((source, name));
+            let id_of = |name: PackName| PackId::of(&source.series.name, name);
+            let packs = || source.series.packs.iter().copied();
+            if selection.can_resume() {
+                for PackGroup { outer, inner } in PackGroup::arrange(packs()) {
+                    if self.taken.contains(id_of(outer)) && self.handled.insert(id_of(outer)) {
+                        self.restored.present += u64::from(outer.transactions);
+                        self.handled
+                            .extend(inner.into_iter().map(id_of).filter(|id| self.taken.contains(*id)));
+                    }
                 }
             }
+            let groups = PackGroup::arrange(packs().filter(|name| !self.handled.contains(&id_of(*name))));
+            unsent.extend(groups.into_iter().map(|group| (source, group)));
         }
         unsent
     }
 
     async fn send_downloads(
         &mut self,
+        repository: &Repository,
         mut downloads: mpsc::Receiver<Download<'_>>,
         selection: &Selection<'_>,
         mut count: impl FnMut(u32),
@@ -197,29 +205,45 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
             }
             // The timeout lets the progress be saved while the location does not answer.
             let Ok(next) = timeout(SAVE_INTERVAL, downloads.recv()).await else { continue };
-            let Some(Download { source, name, content, .. }) = next else { return Ok(faults) };
-            match content? {
-                Ok(pack) => self.add_pack(source, name, pack, selection).await?,
-                Err(fault) => {
-                    let is_gone = fault == ObjectFault::Gone;
-                    faults.push((source.series.name.clone(), name, fault));
-                    if is_gone {
-                        return Ok(faults);
+            let Some(Download { source, group, content, .. }) = next else { return Ok(faults) };
+            let content = content?;
+            let is_covered = content.as_ref().is_ok_and(|pack| group.is_covered_by(pack, &selection.erased));
+            let (replaced, mut needed) =
+                if is_covered { (group.inner, Vec::new()) } else { (Vec::new(), group.inner) };
+            needed.push(group.outer);
+            needed.sort_unstable();
+            let mut outer = Some(content);
+            for name in needed {
+                let content = match outer.take_if(|_| name == group.outer) {
+                    Some(content) => content,
+                    None => Pack::read(repository, &source.series.name, name).await?,
+                };
+                match content {
+                    Ok(pack) => self.add_pack(source, name, pack, &replaced, selection).await?,
+                    Err(fault) => {
+                        let is_gone = fault == ObjectFault::Gone;
+                        faults.push((source.series.name.clone(), name, fault));
+                        if is_gone {
+                            return Ok(faults);
+                        }
                     }
                 }
             }
-            count(name.transactions);
+            count(group.outer.transactions);
         }
     }
 
+    /// `replaced`: the packs that this one makes needless.
     async fn add_pack(
         &mut self,
         source: &LoadedSeries,
         name: PackName,
         mut pack: Pack,
+        replaced: &[PackName],
         selection: &Selection<'_>,
     ) -> Result<(), Failure> {
-        let (id, missed) = (PackId::of(&source.series.name, name), pack.count_missed());
+        let ids = || replaced.iter().copied().chain([name]).map(|one| PackId::of(&source.series.name, one));
+        let missed = pack.count_missed();
         if name.awaits_signatures() {
             // Other packs have the remaining transactions, with their new signatures.
             let waiting = source.series.incomplete((name.after, name.until));
@@ -231,13 +255,13 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         if !self.pending.has_room_for(name, &pack) {
             self.flush().await?;
         }
-        self.handled.insert(id);
+        self.handled.extend(ids());
         self.restored.missed = self.restored.missed.saturating_add(missed);
         self.restored.present += self.pending.add(name, &pack, selection);
         self.pending.batch.accept_revoked |= has_revoked;
         // A resumed restore must read any other pack again, in order to report on it.
         if missed == 0 && !has_revoked && pack.batch.transactions.len() == name.transactions as usize {
-            self.pending.packs.push(id);
+            self.pending.packs.extend(ids());
         }
         Ok(())
     }
