@@ -43,6 +43,8 @@ struct BucketState {
     lock_ms: u64,
     denies_deletion: bool,
     free_bytes: Option<usize>,
+    /// As in a directory, the writer can tell why a write has failed, and a deletion makes room.
+    is_full_volume: bool,
 }
 
 /// A bucket with one version of each object, whose state a test sets directly.
@@ -102,8 +104,15 @@ impl Storage for ScriptedBucket {
         if until_unix_ms > Some(state.now_unix_ms) {
             return Ok(Deletion::Refused(Refusal::Locked { until_unix_ms }));
         }
-        state.objects.remove(&version.path);
+        let freed = state.objects.remove(&version.path).map_or(0, |object| object.content.len());
+        if state.is_full_volume {
+            state.free_bytes = state.free_bytes.map(|free| free + freed);
+        }
         Ok(Deletion::Deleted)
+    }
+
+    fn is_full(&self) -> bool {
+        self.0.lock().unwrap().is_full_volume
     }
 
     async fn lock_period(&self) -> Result<Option<Duration>, LockError> {
@@ -257,6 +266,24 @@ async fn an_erased_body_leaves_a_full_bucket_and_again_when_an_old_pack_returns(
     scene.state().objects.extend(old);
     scene.write_once().await;
     assert!(!scene.holds(&body_of(3)));
+}
+
+#[tokio::test]
+async fn a_retention_frees_a_volume_that_has_no_room_for_any_object() {
+    let scene = Scene::new();
+    scene.write_small_runs(3).await;
+    scene.apply(Change::Remove { one_in: 1 });
+    scene.state().is_full_volume = true;
+    for is_due in [false, true] {
+        scene.apply(Change::Publish(1));
+        scene.state().free_bytes = Some(0);
+        let _full = scene.run(&mut scene.start_writer("production", false), &scene.peer(0)).await;
+        assert_eq!(scene.holds(&body_of(1)), !is_due);
+        scene.state().now_unix_ms += HOUR_MS;
+    }
+    scene.state().free_bytes = None;
+    let report = scene.write_once().await;
+    assert!(report.transactions == 2 && report.problems.is_empty(), "{report:?}");
 }
 
 #[tokio::test]

@@ -6,6 +6,8 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
@@ -27,6 +29,12 @@ const FILE_MODE: u32 = 0o640;
 #[derive(Debug, Clone)]
 pub(super) struct Directory {
     root: PathBuf,
+    /// Whether the last write has failed for lack of room.
+    is_full: Arc<AtomicBool>,
+}
+
+fn is_lack_of_room(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
 fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
@@ -67,7 +75,7 @@ fn describe_file(path: String, metadata: &fs::Metadata) -> Version {
 
 impl Directory {
     pub(super) fn new(root: &Path) -> Self {
-        Self { root: root.to_owned() }
+        Self { root: root.to_owned(), is_full: Arc::default() }
     }
 
     /// Runs work on a thread that may block.
@@ -84,7 +92,7 @@ impl Directory {
     fn explain(&self, error: &io::Error) -> Failure {
         let root = self.root.display();
         Failure::Failed(match error.kind() {
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            _ if is_lack_of_room(error) => {
                 format!("the volume of {root} is full: enlarge it")
             }
             ErrorKind::NotFound => {
@@ -201,7 +209,16 @@ impl Storage for Directory {
 
     async fn write(&self, path: &str, content: Bytes) -> Result<(), Failure> {
         let path = path.to_owned();
-        self.call(move |it| it.write_file(&path, &content)).await
+        self.call(move |it| {
+            let written = it.write_file(&path, &content);
+            it.is_full.store(written.as_ref().is_err_and(is_lack_of_room), Ordering::Relaxed);
+            written
+        })
+        .await
+    }
+
+    fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
     }
 
     async fn delete(&self, version: &Version) -> Result<Deletion, Failure> {

@@ -180,6 +180,11 @@ impl Location {
         self.writable()?.write(&path, content).await
     }
 
+    /// Whether the last write has failed for lack of room. Only a directory tells.
+    pub(crate) fn is_full(&self) -> bool {
+        self.storage.is_full()
+    }
+
     /// Deletes every version of an object that can be deleted. Its delete markers go only when no version is left behind them.
     pub(crate) async fn delete(&self, path: String) -> Result<Deletion, Failure> {
         let storage = self.writable()?;

@@ -111,6 +111,11 @@ pub(crate) trait Storage: fmt::Debug + Send + Sync {
         Ok(())
     }
 
+    /// Whether the last write has failed for lack of room.
+    fn is_full(&self) -> bool {
+        false
+    }
+
     /// Describes settings that work, but are probably a mistake.
     fn settings_warning(&self) -> Option<String> {
         None

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roaring::RoaringTreemap;
-use sorcha_cli::Failure;
+use sorcha_cli::{Failure, text};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_proto::v1::{BackupExpiry, BackupJournalEntry, BackupSource, DescribeSourceRequest};
 use sorcha_proto::{declaration, erasure};
@@ -32,7 +32,7 @@ pub(super) struct HeldPositions {
 }
 
 impl HeldPositions {
-    fn decode(expiry: &BackupExpiry) -> Result<Self, Failure> {
+    pub(super) fn decode(expiry: &BackupExpiry) -> Result<Self, Failure> {
         let positions = RoaringTreemap::deserialize_from(&expiry.held[..])
             .map_err(|error| Failure::Failed(format!("a list of positions cannot be decoded: {error}")))?;
         Ok(Self { head: expiry.head, positions })
@@ -173,6 +173,20 @@ impl Retention {
         }
         self.asked_unix_ms = self.clock.now_unix_ms();
         Ok(())
+    }
+
+    /// What the administrator can do about a full volume, other than to enlarge it.
+    pub(super) fn advise_on_room(&self, series: &Series) -> String {
+        let next = series.records(RecordKind::Expiry).into_iter().find(|expiry| Some(*expiry) > self.due);
+        match next {
+            _ if self.period == Duration::MAX => "give the backup a retention".to_owned(),
+            Some(expiry) => format!(
+                "shorten the backup's retention, which frees no more room before {}",
+                text::second(expiry.number.saturating_add(self.period.as_millis() as u64))
+            ),
+            None => "shorten the retention of the peers, because the backup keeps all that its peer holds"
+                .to_owned(),
+        }
     }
 
     /// Brings [`Self::held`] up to date.

@@ -48,7 +48,7 @@ use crate::names::SeriesName;
 use crate::objects::Repository;
 use crate::options::{DeletionArgs, RestoreArgs};
 use crate::restore::is_restored;
-use crate::verdict::{Verified, Verifier, describe_finding, judge};
+use crate::verdict::{Evidence, Verified, Verifier, describe_finding, judge};
 
 /// How often a run begins if it finds packs replaced by another writer, or damaged.
 const ATTEMPTS_MAX: usize = 3;
@@ -258,10 +258,16 @@ impl Writer {
         let Some(backed_up) = Box::pin(self.back_up(repo, peer, open)).await.transpose() else {
             return Ok(None);
         };
+        let is_full = backed_up.is_err() && repo.location.is_full();
+        let bytes_before = count_pack_bytes(&open.evidence);
         let tidying_max = match backed_up {
             Err(Failure::Unreachable(reason)) => return Err(Failure::Unreachable(reason)),
             // What is due must go even if the destination has no room for new transactions.
-            Err(_) => Duration::ZERO,
+            Err(_) => {
+                // The run reports its first failure.
+                let _unrecorded = Box::pin(self.expire_without_copy(repo, peer, open, is_full)).await;
+                Duration::ZERO
+            }
             Ok(_) => self.options.every.map_or(Duration::MAX, |every| every.clamp(TIDYING_MIN, TIDYING_MAX)),
         };
         let (own, seen_before) = (&open.own().series.name.clone(), self.find_erasure_cutoff());
@@ -269,7 +275,14 @@ impl Writer {
         let upkeep = Box::pin(self.upkeep.run(repo, &mut open.evidence, &mut self.retention, run)).await;
         open.evidence.read_locks(repo, self.retention.latest_unix_ms()).await;
         describe_content(open, report);
-        let Acknowledgement { copied, complete_unix_ms, warnings } = backed_up?;
+        let Acknowledgement { copied, complete_unix_ms, warnings } = match backed_up {
+            Err(_) if is_full && count_pack_bytes(&open.evidence) < bytes_before => return Ok(None),
+            Err(failure) if is_full => {
+                let advice = self.retention.advise_on_room(&open.own().series);
+                return Err(Failure::Failed(format!("{failure}, or {advice}")));
+            }
+            result => result?,
+        };
         report.completed_unix_ms = report.completed_unix_ms.max(complete_unix_ms);
         report.warnings.splice(..0, self.upkeep.list_warnings(repo).into_iter().chain(warnings));
         report.warnings.truncate(WARNINGS_MAX);
@@ -279,6 +292,34 @@ impl Writer {
         let due_bodies = open.evidence.due_ids(seen_before).ids().count();
         let has_new_due = std::mem::replace(&mut self.due_bodies, due_bodies) < due_bodies;
         Ok(Some((copied, is_stale || has_new_due && !open.is_listed)))
+    }
+
+    /// Records what expires after a run has failed to copy, because only that can make room on a full volume.
+    async fn expire_without_copy(
+        &mut self,
+        repo: &Repository,
+        peer: &impl Peer,
+        open: &mut OpenSeries,
+        is_full: bool,
+    ) -> Result<(), Failure> {
+        if is_full && self.options.deletion.retention.is_some() {
+            records::delete_spare_checkpoints(repo, &mut open.own_mut().series).await?;
+            let source = describe(peer, 0).await?;
+            let own = open.own();
+            let identity = NetworkIdentity::new(&source, self.options.network_instance.as_deref())
+                .with_history(&own.checkpoint);
+            let mut superseded = self.retention.find_superseded(&open.evidence, own, &identity);
+            // A series that went on after the writer's last checkpoint has transactions that are not copied yet.
+            superseded.retain(|other| {
+                other.checkpoint.written_unix_ms < own.checkpoint.written_unix_ms
+                    && find_lacking_register(other, own).is_none()
+            });
+            let expired_series = superseded.iter().map(|other| other.series.name.to_string()).collect();
+            let mut news = BackupJournalEntry { expired_series, ..BackupJournalEntry::default() };
+            carry_erasures(&open.evidence, own, &mut news);
+            open.own_mut().append(repo, news, self.clock.now_unix_ms()).await?;
+        }
+        self.retention.record_removals(repo, &mut open.own_mut().series, peer).await
     }
 
     /// Erasures that were first seen up to this time are due.
@@ -341,6 +382,10 @@ impl Writer {
         let complete_unix_ms = started_unix_ms.saturating_sub(behind_for_ms);
         Ok(Some(Acknowledgement { copied, complete_unix_ms, warnings }))
     }
+}
+
+fn count_pack_bytes(evidence: &Evidence) -> u64 {
+    evidence.series.iter().flat_map(|loaded| &loaded.series.packs).map(|pack| pack.checksum.bytes).sum()
 }
 
 /// A warning for each series that another network has begun after the writer's own.

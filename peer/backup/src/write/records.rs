@@ -7,9 +7,10 @@ use sorcha_peer_wire::{decode_replica, encode_replica};
 use sorcha_proto::v1::BackupCheckpoint;
 
 use super::deleter::Deleter;
+use crate::catalog::Series;
 use crate::journal::ErasedIds;
 use crate::loaded::LoadedSeries;
-use crate::names::{ObjectName, RecordName};
+use crate::names::{ObjectName, RecordKind, RecordName};
 use crate::objects::Repository;
 
 /// Deletes the objects that a restore no longer needs. A refusal holds up only the younger objects of the same kind.
@@ -25,6 +26,16 @@ pub(super) async fn delete_needless(
     }
     for objects in by_kind.into_values() {
         deleter.delete(repo, &mut loaded.series, objects).await?;
+    }
+    Ok(())
+}
+
+/// Deletes all checkpoints and receipts but the latest. On a full volume, that makes room for the records with which data expires.
+pub(super) async fn delete_spare_checkpoints(repo: &Repository, series: &mut Series) -> Result<(), Failure> {
+    for kind in [RecordKind::Receipt, RecordKind::Checkpoint] {
+        for record in series.records(kind).into_iter().rev().skip(1) {
+            series.delete(repo, ObjectName::Record(record)).await?;
+        }
     }
     Ok(())
 }

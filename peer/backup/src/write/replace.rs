@@ -34,10 +34,16 @@ pub(super) struct PackReplacer<'a> {
 }
 
 impl PackReplacer<'_> {
-    /// Writes each pack in use again for which `is_wanted` is true.
+    /// Writes each pack in use again for which `is_wanted` is true. Those of which the least remains come first, and make room for the others.
     pub(super) async fn rewrite(&mut self, is_wanted: impl Fn(&PackName) -> bool) -> Result<(), Failure> {
-        for LivePack { name, .. } in self.rules.find_live_packs(self.series) {
-            if is_wanted(&name) && !self.is_refused(name) {
+        let mut live = self.rules.find_live_packs(self.series);
+        live.retain(|pack| is_wanted(&pack.name));
+        live.sort_by_cached_key(|LivePack { name, .. }| {
+            let transactions = u64::from(name.transactions);
+            name.checksum.bytes / transactions.max(1) * (transactions - self.rules.held.count_removed(name))
+        });
+        for LivePack { name, .. } in live {
+            if !self.is_refused(name) {
                 self.replace(&[name]).await?;
             }
         }
@@ -124,10 +130,17 @@ impl PackReplacer<'_> {
             Ok::<_, String>(pack.encode(&keys, &series_name))
         };
         let (new, content) = compute(encode).await?.map_err(Failure::Failed)?;
-        if !old.contains(&new) {
+        let replaced = old.iter().filter(|pack| may_replace(&new, pack)).map(|pack| ObjectName::Pack(*pack));
+        if !old.contains(&new)
+            && let Err(failure) = self.series.write_pack(repo, (new, content.clone())).await
+        {
+            if new.transactions > 0 || !repo.location.is_full() {
+                return Err(failure);
+            }
+            // Nothing of the old packs stays, so a kill at this point loses nothing, although the verdict then reports a gap.
+            self.deleter.delete(repo, self.series, replaced.clone()).await?;
             self.series.write_pack(repo, (new, content)).await?;
         }
-        let replaced = old.iter().filter(|pack| may_replace(&new, pack)).map(|pack| ObjectName::Pack(*pack));
         self.deleter.delete_replaced(repo, self.series, replaced.collect(), ObjectName::Pack(new)).await?;
         Ok(Some(new))
     }
