@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, escape};
 use sorcha_client::Ask;
 use sorcha_proto::v1::BackupLocationRequest;
@@ -51,6 +52,9 @@ pub enum BackupCommand {
         /// What is restored.
         #[command(flatten)]
         args: RestoreArgs,
+        /// Whether the command asks.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Rehearse a restore in a temporary peer without links, and report the result. Only reads the backup, and does not need a running
     /// peer. Needs room for all transactions in TMPDIR
@@ -103,7 +107,9 @@ pub async fn run(
         BackupCommand::AcceptLoss { location, yes } => {
             Box::pin(accept_loss(&location.open()?, *yes, ask.output(), console)).await
         }
-        BackupCommand::Restore { location, args } => Box::pin(restore(ask, location, args, console)).await,
+        BackupCommand::Restore { location, args, confirm } => {
+            Box::pin(restore(ask, location, args, *confirm, console)).await
+        }
         BackupCommand::Drill { location, args } => {
             Box::pin(drill(host, location, args, ask.output(), console)).await
         }

@@ -11,7 +11,7 @@ use prost::Message as _;
 use sorcha_cli::Failure;
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_proto::erasure;
-use sorcha_proto::v1::{BackedUpRegister, BackupJournalEntry, FinishedRestore};
+use sorcha_proto::v1::{BackedUpRegister, BackupJournalEntry, FinishedRestore, Rollback};
 use sorcha_registers::{RegisterId, SignedErasure};
 
 use crate::catalog::Series;
@@ -44,6 +44,8 @@ pub(crate) struct Journal {
     /// By mark.
     pub(crate) erasures: BTreeMap<u64, JournalErasure>,
     pub(crate) restore: Option<FinishedRestore>,
+    /// By the time at which each was made.
+    pub(crate) rollbacks: BTreeMap<u64, Rollback>,
     /// Marks of the erasures whose delay has passed, including those of other series.
     pub(crate) due: BTreeSet<u64>,
     pub(crate) known_series: BTreeSet<String>,
@@ -136,6 +138,7 @@ impl Journal {
             erasures: self.erasures.values().map(|known| erasure::to_proto(&known.signed)).collect(),
             erasures_seen_unix_ms: self.erasures.values().map(|known| known.seen_unix_ms).collect(),
             restore: self.restore.clone(),
+            rollbacks: self.rollbacks.values().cloned().collect(),
             due: self.due.iter().copied().collect(),
             known_series: self.known_series.iter().cloned().collect(),
             expired_series: self.expired_series.iter().cloned().collect(),
@@ -178,6 +181,7 @@ impl Journal {
         }
         self.registers.extend(entry.registers.into_iter().map(|register| (register.name.clone(), register)));
         self.restore = entry.restore.or(self.restore.take());
+        self.rollbacks.extend(entry.rollbacks.into_iter().map(|rollback| (rollback.made_unix_ms, rollback)));
         self.due.extend(entry.due.into_iter().chain(entry.dropped));
         self.known_series.extend(entry.known_series);
         self.expired_series.extend(entry.expired_series);

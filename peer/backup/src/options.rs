@@ -71,7 +71,7 @@ pub struct RestoreArgs {
     #[arg(long = "register", value_name = "R")]
     pub(crate) registers: Vec<String>,
     /// Restore only transactions published up to this time, such as 2026-01-31T12:00:00Z. Member removals and erasures made after that
-    /// time still apply
+    /// time still apply. A restore removes nothing, so start all peers with empty disks to undo transactions
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub(crate) until: Option<u64>,
     /// Also restore transactions that were deleted by retention. Raise the retention limits first, because the current limits still apply
@@ -96,6 +96,9 @@ pub struct RestoreArgs {
     /// The private registers that a drill restores into other peers.
     #[arg(skip)]
     pub(crate) registers_elsewhere: BTreeSet<String>,
+    /// The rollbacks of the peer's own store, by the time at which they were made. This restore takes their place.
+    #[arg(skip)]
+    pub(crate) replaced_rollbacks: BTreeSet<u64>,
 }
 
 impl RestoreArgs {

@@ -11,10 +11,10 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{figure, load};
+use sorcha_e2e::{figure, load, wait};
 
 use crate::backup::harness::{
-    History, ORDERS, await_membership, create_orders, ensure_delivers, ensure_one_message, ids_of,
+    History, ORDERS, SOON, await_membership, create_orders, ensure_delivers, ensure_one_message, ids_of,
     lose_disks, read_body, tail,
 };
 use crate::backup::location::Location;
@@ -124,6 +124,45 @@ fn register_and_until_select_transactions_and_a_later_removal_applies_all_the_sa
     ensure_delivers(peer, &[&news, &weather, &order, &late_order])?;
     location.restore(peer, &[])?;
     ensure_delivers(peer, &[&news, &weather, &order, &late_order, &late_news])
+}
+
+#[test]
+fn what_until_has_undone_stays_out_of_later_restores_unless_they_ask_for_it() -> anyhow::Result<()> {
+    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
+    let running = peer.start()?;
+    let mark_time = || {
+        let time = Timestamp::now().as_millisecond() + 1;
+        wait::until("the clock moves on", SOON, || (Timestamp::now().as_millisecond() > time).then_some(()))?;
+        anyhow::Ok(Timestamp::from_millisecond(time)?.to_string())
+    };
+    let first = submit(peer, "news", b"1")?;
+    let between = mark_time()?;
+    let second = submit(peer, "news", b"2")?;
+    let deployed = mark_time()?;
+    let rubbish = submit(peer, "news", b"rubbish")?;
+    let noticed = mark_time()?;
+    tail(peer, &["--cursor", "app", "--count", "3"])?;
+    location.back_up(peer, &[])?;
+    let live = location.run(peer, "restore", &["--until", &deployed])?;
+    ensure!(live.code == Some(4) && live.err.contains("empty disks"), "{}", live.err);
+
+    let running = lose_disks([peer], [running])?;
+    location.run(peer, "restore", &["--dry-run"])?.ok()?;
+    // The first time is too early, and is corrected after a writer has recorded it.
+    for until in [&between, &deployed] {
+        assert_eq!(location.restore(peer, &["--until", until])?["stored"], 1);
+        location.back_up(peer, &[])?;
+    }
+    let later = submit(peer, "news", b"3")?;
+    location.back_up(peer, &[])?;
+
+    let _running = lose_disks([peer], running)?;
+    assert_eq!(location.restore(peer, &[])?["leftOut"], 1);
+    ensure_delivers(peer, &[&first, &second, &later])?;
+    peer.cli(&["cursors", "move", "app", "--to", &between])?.ok()?;
+    assert_eq!(get(peer, "/v1/cursors/app")?["behind"], 2);
+    location.restore(peer, &["--until", &noticed])?;
+    ensure_delivers(peer, &[&first, &second, &rubbish, &later])
 }
 
 #[test]

@@ -65,6 +65,7 @@ pub(crate) async fn describe(
         clock_confirmed: clock_offset_ms.is_some_and(|ms| ms.unsigned_abs() <= CLOCK_OFFSET_MS_MAX),
         kept_roots: kept.into_iter().map(|root| root.der.into()).collect(),
         lost_roots,
+        rollbacks: Vec::new(),
     })
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use sorcha_peer_core::delivery::{StartWindow, is_ahead_of_clock};
+use sorcha_peer_core::delivery::{StartWindow, is_ahead_of_clock, position_before_start};
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{CursorReplica, RegisterLabel, Replicas, Selection};
 use sorcha_peer_core::register::RegisterId;
@@ -66,7 +66,11 @@ impl CursorStorage {
         Ok(match read {
             LogRead::Start(start) => {
                 let (state, unassigned) = find_start(store, start)?;
-                LogData::Start(state.position, unassigned)
+                let position = match start {
+                    Start::Time(time) => skip_restored_history(store, state.position, time)?,
+                    _ => state.position,
+                };
+                LogData::Start(position, unassigned)
             }
             LogRead::Window(StartWindow { position, before, after }) => {
                 LogData::Transactions(store.transactions_around(position, before, after)?)
@@ -176,6 +180,28 @@ pub(crate) fn find_start(store: &Store, start: Start) -> Result<StartPosition, S
         Start::Position(position) => return resume_at(store, after(position)),
     };
     Ok((after(position), None))
+}
+
+/// Moves a cursor's start past the first transactions of a store that is younger than `time`, while they were published before that
+/// time. A restore or a catch-up has brought them, so their arrival here says nothing about their age. Blocks.
+fn skip_restored_history(store: &Store, mut position: u64, time: WallTime) -> Result<u64, StoreFault> {
+    /// Index entries that are read at a time.
+    const STEP: usize = 16_384;
+    let head = *store.head().borrow();
+    // Positions count from the time at which the store was opened.
+    let oldest = store.transactions_after(0, 1)?.first().map_or(0, |stored| stored.position);
+    if oldest <= position.max(position_before_start(0, time, 0)) {
+        return Ok(position);
+    }
+    while position < head {
+        let step = store.dated_numbers_in((position + 1, head), STEP)?;
+        let earlier = step.iter().take_while(|(_, published)| *published < time).count();
+        position = step[..earlier].last().map_or(position, |(numbered, _)| numbered.position);
+        if earlier < STEP {
+            break;
+        }
+    }
+    Ok(position)
 }
 
 /// Continues at the client's position. If this store has never assigned it, because the peer has a new store, the subscription

@@ -114,6 +114,9 @@ impl Backup for BackupService {
         if with_roster && let Some(roster) = &self.roster {
             source.roster = roster.export().await.into();
         }
+        if with_roster {
+            source.rollbacks = restore_state::read(&self.node).await.rollbacks;
+        }
         Ok(Response::new(source))
     }
 

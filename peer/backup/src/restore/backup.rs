@@ -152,6 +152,7 @@ impl<'a> Backup<'a> {
         restored
             .warnings
             .extend(remarks.filter(|it| KINDS_SHOWN.contains(&it.kind.as_str())).map(describe_finding));
+        restored.warnings.extend(restored.describe_undone());
         restored.warnings.extend(restored.describe_given_up());
         // A drill restores such registers into further peers.
         if restored.has_limited_cursors && args.registers_elsewhere.is_empty() {

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::backup::Backup;
 use super::outcome::{REMOVED_WRITER, Restored};
+use super::rollback::RollbackPlan;
 use super::target::RestoreTarget;
 use crate::calls::describe;
 use crate::inspect::fingerprint_of;
@@ -137,12 +138,10 @@ impl<'a> InitialRestore<'a> {
             finished
         } else {
             let finished = FinishedRestore { options, ..Box::pin(self.restore(client, report)).await? };
-            client
-                .save_restore_state(RestoreState {
-                    finished: Some(finished.clone()),
-                    ..RestoreState::default()
-                })
-                .await?;
+            let rollbacks = client.read_restore_state().await?.rollbacks;
+            let state =
+                RestoreState { finished: Some(finished.clone()), rollbacks, ..RestoreState::default() };
+            client.save_restore_state(state).await?;
             finished
         };
         report.send_modify(|report| report.restore_incomplete = finished.incomplete);
@@ -200,8 +199,11 @@ impl<'a> InitialRestore<'a> {
             }
         }
         let on_progress = |message: String| report_phase(report, "running", message);
-        let mut restored = restore_awaiting_roles(backup, client, args, &ROLE_PAUSES, on_progress).await?;
-        restored.warnings.extend(notes);
+        let plan = Box::pin(RollbackPlan::read(client, &backup, args)).await?;
+        let mut restored =
+            restore_awaiting_roles(backup, client, &plan.args, &ROLE_PAUSES, on_progress).await?;
+        plan.save(client, &mut restored).await?;
+        restored.warnings.extend(plan.list_doubts().into_iter().chain(notes));
         if restored.of_revoked_signers > 0 {
             self.spread_revoked_history(repository, &mut restored).await;
         }

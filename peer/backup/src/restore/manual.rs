@@ -1,10 +1,12 @@
 //! The command `backup restore`.
 
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_client::Ask;
 
 use super::backup::Backup;
 use super::outcome::print_warnings;
+use super::rollback::RollbackPlan;
 use super::target::RestoreTarget as _;
 use crate::inspect::fingerprint_of;
 use crate::options::{LocationArgs, RestoreArgs};
@@ -18,6 +20,7 @@ pub(crate) async fn restore(
     ask: &impl Ask,
     location: &LocationArgs,
     args: &RestoreArgs,
+    confirm: ConfirmArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let repository = location.open_read_only()?;
@@ -28,6 +31,11 @@ pub(crate) async fn restore(
     client.describe_target().await.map_err(|failure| suggest_recovery(failure, &recover))?;
     let backup = Backup::read(&repository).await?;
     backup.check_skipped_series(args)?;
+    let plan = Box::pin(RollbackPlan::read(&client, &backup, args)).await?;
+    if confirm.confirm(console, &plan.describe_effect(&backup))?.is_dry_run() {
+        return Ok(());
+    }
+    let args = &plan.args;
     let members = backup.restore_access(&client, args).await?;
 
     let remedy = if members.has_roster {
@@ -56,6 +64,7 @@ pub(crate) async fn restore(
     let mut progress = Progress::start();
     let mut restored = Box::pin(backup.restore(&client, args, |message| progress.show(&message))).await?;
     drop(progress);
+    plan.save(&client, &mut restored).await?;
     if restored.of_revoked_signers > 0 && !args.revoked_only {
         restored.warnings.push(format!(
             "{} transactions are signed with revoked certificates. Run `{program} backup restore {location} --revoked-only` on every other peer.",
@@ -80,6 +89,7 @@ pub(crate) async fn restore(
         writeln!(console.out, "At every other peer run: {program} backup accept-expired")?;
     }
     restored.check_complete()?;
+    plan.check_effect(&restored)?;
     if args.revoked_only { Ok(()) } else { restored.check_selection() }
 }
 

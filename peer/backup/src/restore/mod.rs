@@ -5,7 +5,8 @@
 //! | `manual`, `drill`, `initial` | `backup restore`, `backup drill` and `backup write --restore` |
 //! | `networks` | what `recover` reads from a backup |
 //! | `backup` | the steps of one restore |
-//! | `copies`, `selection`, `revocations`, `void`, `given_up` | decide which series, registers and transactions come back |
+//! | `rollback` | has the peer remember what `--until` has undone |
+//! | `copies`, `selection`, `revocations`, `void`, `given_up`, `undone` | decide which series, registers and transactions come back |
 //! | `records`, `transactions`, `replaced`, `resume` | send them, and record the progress |
 //! | `target`, `outcome` | the calls to the peer, and the result |
 
@@ -23,9 +24,11 @@ mod records;
 mod replaced;
 mod resume;
 mod revocations;
+mod rollback;
 mod selection;
 mod target;
 mod transactions;
+mod undone;
 mod void;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! What a restore has done, as text and as an exit code.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use sorcha_cli::{Console, Failure, Format, escape};
+use sorcha_cli::{Console, Failure, Format, escape, text};
 use sorcha_proto::v1::RestoreRefusal;
 
 /// Different reasons that are counted; further ones count as one for each cause.
@@ -21,6 +21,9 @@ pub(crate) struct Restored {
     pub(crate) present: u64,
     /// Transactions that the options have left out.
     pub(crate) left_out: u64,
+    /// The part of those that earlier restores have undone, by the time of each restore. A warning gives their number.
+    #[serde(skip)]
+    pub(crate) undone: BTreeMap<u64, u64>,
     /// At most so many transactions had left their peer before they were copied.
     pub(crate) missed: u64,
     /// Transactions that the present retention no longer keeps.
@@ -88,6 +91,18 @@ impl Restored {
         let cause = "they or the definitions that they need were accepted as lost";
         (self.given_up > 0)
             .then(|| format!("{} transactions were not restored, because {cause}", self.given_up))
+    }
+
+    /// A warning for each earlier restore whose undone transactions were left out.
+    pub(super) fn describe_undone(&self) -> Vec<String> {
+        let describe = |(made_unix_ms, count): (&u64, &u64)| {
+            format!(
+                "{count} transactions were left out, because an earlier restore with --until has undone them: if you need them, also \
+                 restore with --until {}",
+                text::time(made_unix_ms.saturating_sub(1))
+            )
+        };
+        self.undone.iter().map(describe).collect()
     }
 
     pub(crate) fn is_complete(&self) -> bool {

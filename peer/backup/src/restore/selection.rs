@@ -9,6 +9,7 @@ use sorcha_registers::{Declaration, Role, full_name, trust_domain_of};
 use super::given_up::GivenUp;
 use super::outcome::Restored;
 use super::revocations::{Revocations, SignerStanding};
+use super::undone::Rollbacks;
 use super::void::FinalRemovals;
 use crate::journal::ErasedIds;
 use crate::loaded::LoadedSeries;
@@ -29,6 +30,7 @@ pub(super) struct Selection<'a> {
     elsewhere: BTreeSet<String>,
     pub(super) erased: ErasedIds,
     revocations: Revocations<'a>,
+    rollbacks: Rollbacks<'a>,
     pub(super) removals: FinalRemovals,
     pub(super) given_up: GivenUp,
 }
@@ -79,6 +81,7 @@ impl<'a> Selection<'a> {
             elsewhere,
             erased,
             revocations,
+            rollbacks: Rollbacks::of(sources, args),
             removals: FinalRemovals::of(sources),
             given_up: GivenUp::of(sources),
         }
@@ -121,6 +124,11 @@ impl<'a> Selection<'a> {
                     || matches!(standing, SignerStanding::RevokedLater | SignerStanding::Unproven(_)));
             if !is_selected {
                 restored.left_out += u64::from(!self.elsewhere.contains(&header.register));
+                return false;
+            }
+            if let Some(rollback) = self.rollbacks.find(source, header) {
+                restored.left_out += 1;
+                *restored.undone.entry(rollback.made_unix_ms).or_default() += 1;
                 return false;
             }
             if let Some(reason) = standing.describe_refusal() {

@@ -259,9 +259,9 @@ pub(super) fn find_lacking_register<'a>(other: &'a LoadedSeries, own: &LoadedSer
     followed.find(|name| own.journal.registers.get(*name).is_none_or(|it| !it.member))
 }
 
-/// Adds to `news` the erasures of the series that it expires, with the roots that verify them. The remaining series may still have the
-/// erased transactions. Erasures of a register that leaves the backup are not kept, because a peer would refuse them.
-pub(super) fn carry_erasures(evidence: &Evidence, own: &LoadedSeries, news: &mut BackupJournalEntry) {
+/// Adds to `news` the rollbacks and erasures of the series that it expires, with the roots that verify them. The remaining series may
+/// still have those transactions. Erasures of a register that leaves the backup are not kept, because a peer would refuse them.
+pub(super) fn carry_records(evidence: &Evidence, own: &LoadedSeries, news: &mut BackupJournalEntry) {
     if news.expired_series.is_empty() {
         return;
     }
@@ -278,6 +278,7 @@ pub(super) fn carry_erasures(evidence: &Evidence, own: &LoadedSeries, news: &mut
         .collect();
     let mut roots: BTreeSet<Bytes> = BTreeSet::new();
     for LoadedSeries { journal, .. } in expiring {
+        news.rollbacks.extend(journal.rollbacks.values().cloned());
         for (mark, known) in &journal.erasures {
             if !own.journal.erasures.contains_key(mark) && registers.contains(&known.signed.erasure.register)
             {

@@ -34,7 +34,7 @@ use sorcha_cli::Failure;
 use sorcha_proto::v1::{BackupFinding, BackupJournalEntry, BackupReport, DescribeSourceRequest};
 
 pub(crate) use self::copy::Copied;
-use self::expire::{Retention, carry_erasures, find_lacking_register};
+use self::expire::{Retention, carry_records, find_lacking_register};
 pub(crate) use self::findings::AWAY;
 pub(crate) use self::lease::LEASE_CHECK_INTERVAL;
 use self::lease::{LeaseWatch, LocationAccess, choose_lease_ms};
@@ -316,7 +316,7 @@ impl Writer {
             });
             let expired_series = superseded.iter().map(|other| other.series.name.to_string()).collect();
             let mut news = BackupJournalEntry { expired_series, ..BackupJournalEntry::default() };
-            carry_erasures(&open.evidence, own, &mut news);
+            carry_records(&open.evidence, own, &mut news);
             open.own_mut().append(repo, news, self.clock.now_unix_ms()).await?;
         }
         self.retention.record_removals(repo, &mut open.own_mut().series, peer).await
@@ -369,7 +369,7 @@ impl Writer {
                 None => news.expired_series.push(other.series.name.to_string()),
             }
         }
-        carry_erasures(evidence, own, &mut news);
+        carry_records(evidence, own, &mut news);
         open.own_mut().append(repo, news, self.clock.now_unix_ms()).await?;
 
         copied.changed |= open

@@ -11,7 +11,7 @@ use sorcha_proto::v1::{BackupCheckpoint, BackupSource};
 use super::copy::{Copied, Positions, copy_missing};
 use super::lease::{last_position, needs_renewal};
 use super::network::NetworkIdentity;
-use super::news::journal_news;
+use super::news::{find_new_rollbacks, journal_news};
 use crate::calls::{Peer, describe};
 use crate::clock::Clock;
 use crate::loaded::LoadedSeries;
@@ -133,7 +133,9 @@ impl OpenSeries {
         seen_before: u64,
     ) -> Result<Option<Copied>, Failure> {
         let erased = Arc::new(self.evidence.due_ids(seen_before));
+        let rollbacks = find_new_rollbacks(&self.evidence, self.own(), source, self.clock.now_unix_ms());
         let own = &mut self.evidence.series[self.index];
+        own.append(repo, rollbacks, self.clock.now_unix_ms()).await?;
         // Declarations and roots come first, because no transaction can be restored without them.
         journal_news(repo, own, peer, source, &mut self.erasures_page, &self.clock).await?;
         let positions = Positions {
