@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
+use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, Format, escape, text};
 use sorcha_client::{Ask, Client};
 use sorcha_proto::v1::{BackupFinding, BackupLocationRequest, BackupReport};
@@ -20,7 +21,7 @@ use crate::options::{DeletionArgs, LocationArgs};
 use crate::peer_port::PeerPort;
 use crate::restore::{InitialRestore, InitialRestoreArgs};
 use crate::verdict::describe_finding;
-use crate::write::{AWAY, Copied, LEASE_CHECK_INTERVAL, Outcome, Writer, WriterOptions};
+use crate::write::{AWAY, Copied, LEASE_CHECK_INTERVAL, Outcome, Writer, WriterOptions, confirm_writing};
 
 /// The first and the longest pause after a failed run.
 const RETRY_MIN: Duration = Duration::from_secs(1);
@@ -47,6 +48,8 @@ pub struct WriteArgs {
     every: Duration,
     #[command(flatten)]
     deletion: DeletionArgs,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
     /// Connect to the peer's TLS port instead of its local API. To restore expired or revoked transactions, repeat this option for the
     /// other peers, so that they accept those transactions. Only the first peer is backed up
     #[arg(long, value_name = "NAME=HOST:PORT", requires = "certificates", help_heading = OPERATOR_OPTIONS)]
@@ -91,6 +94,11 @@ pub(crate) async fn write(
 ) -> Result<(), Failure> {
     args.restore.check()?;
     let session = Session::new(ask, args);
+    let asking =
+        confirm_writing(args.confirm, &args.location, args.deletion.retention, session.connect(), console);
+    if Box::pin(asking).await?.is_dry_run() {
+        return Ok(());
+    }
     if !args.follow {
         return session.write_once(&mut args.start_writer(), console).await;
     }
@@ -113,6 +121,7 @@ pub(crate) async fn follow_configured(
         follow: true,
         every,
         deletion,
+        confirm: ConfirmArgs::default(),
         peer_port: Vec::new(),
         certificates: None,
         network_instance: None,

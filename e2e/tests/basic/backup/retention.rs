@@ -110,6 +110,8 @@ fn a_backup_deletes_a_transaction_only_when_its_retention_has_passed_since_the_p
     configure(&peers, "retention: {bytes: 1Mi}\n")?;
     let running = start_linked(peers)?;
     await_count(first, 1)?;
+    let preview = location.run(first, "write", &["--retention=1ms", "--dry-run"])?.ok()?.text();
+    ensure!(preview.contains("delete up to 2 transactions"), "{preview}");
     let noticed = Instant::now();
     for _ in 0..2 {
         location.back_up(first, &["--retention=10m"])?;

@@ -6,6 +6,7 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `preview` | what a retention would delete |
 //! | `lease`, `network` | which series the writer continues, and whether another network keeps it out |
 //! | `open_series`, `news`, `copy`, `validity` | add to that series |
 //! | `upkeep` | the order of all that follows |
@@ -21,6 +22,7 @@ mod lease;
 mod network;
 mod news;
 mod open_series;
+mod preview;
 mod records;
 mod replace;
 mod tiers;
@@ -40,6 +42,7 @@ pub(crate) use self::lease::LEASE_CHECK_INTERVAL;
 use self::lease::{LeaseWatch, LocationAccess, choose_lease_ms};
 use self::network::{NetworkIdentity, NetworkRelation};
 use self::open_series::OpenSeries;
+pub(crate) use self::preview::confirm_writing;
 use self::upkeep::{Upkeep, UpkeepRun};
 use crate::calls::{Peer, describe};
 use crate::clock::Clock;
