@@ -3,7 +3,7 @@
 //! Peers have their short names, and registers their full names. An *order* is one submission of an application, with a number that is
 //! unique in the run. Times are milliseconds since the journal was created, by the machine's true clock.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -211,26 +211,41 @@ pub(crate) struct Problem {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Restore {
     pub(crate) location: String,
+    /// The peer that was restored into. A drill's peer has the name of the backed-up peer.
+    pub(crate) peer: String,
     /// When `verify` began.
     pub(crate) began_ms: u64,
     /// Whether `verify` said that the backup is whole.
     pub(crate) whole: bool,
     /// The output of a drill or restore whose exit code was not 0.
     pub(crate) failure: Option<String>,
-    /// The transactions that it reported as restored, or as there already.
-    pub(crate) transactions: u64,
-    /// All that the restored peer lists afterwards, erased or not. After a drill, that is a spare peer with the same backup.
+    pub(crate) summary: RestoreSummary,
+    /// All that the restored peer lists afterwards, erased or not. After a drill, that is the peer of the recovery.
     pub(crate) ids: Option<BTreeSet<String>>,
-    pub(crate) obstacle: Option<RestoreObstacle>,
+    /// Whether the running peer had a mishap during the restore.
+    pub(crate) had_mishap: bool,
+    /// The recovery that has followed a drill.
+    pub(crate) recovery: Option<Recovery>,
 }
 
-/// Why a running peer may have been unable to take a whole backup.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) enum RestoreObstacle {
-    /// The peer had a mishap during the restore.
-    Mishap,
-    /// The peer has refused transactions for a documented cause.
-    ExpectedRefusal,
+/// What a drill or a restore reports.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RestoreSummary {
+    pub(crate) exit_code: Option<i32>,
+    /// The transactions that were restored, or were there already.
+    pub(crate) transactions: u64,
+    pub(crate) void: u64,
+    /// How much the peer has refused, by cause.
+    pub(crate) refused: BTreeMap<String, u64>,
+}
+
+/// `recover` and `backup restore` on a spare machine, beside a drill of the same content.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Recovery {
+    pub(crate) drilled: RestoreSummary,
+    pub(crate) recovered: RestoreSummary,
+    /// If the recovery has refused anything: the orders whose markers are in the backup, but not on the spare machine.
+    pub(crate) refused_orders: BTreeSet<u64>,
 }
 
 /// Records events in memory and as JSON lines. All clones write to the same journal.

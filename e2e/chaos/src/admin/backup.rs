@@ -8,27 +8,57 @@ use anyhow::Result;
 use serde_json::Value;
 use sorcha_e2e::client::{items, text};
 use sorcha_e2e::programs::ProgramOutput;
+use tempfile::TempDir;
 
-use super::spare::SparePeer;
+use super::spare::SpareMachine;
 use super::terminal::{Terminal, describe_failure};
 use crate::cast::Peer;
 use crate::history::step::Mishap;
-use crate::journal::{Entry, Event, Impairment, Restore, RestoreObstacle};
+use crate::journal::{Event, Recovery, Restore, RestoreSummary};
 use crate::marker;
 
 /// How often the writer looks for new signatures before their loss is accepted, and the pause before each attempt (guesses).
 const SIGNATURE_ATTEMPTS: usize = 6;
 const SIGNATURE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Verifies the backup, and drills it. A drill reports only a count, so a spare peer then shows which transactions come back.
+/// Verifies the backup and drills it. If the backup is whole, a real recovery follows.
 pub(super) fn drill(terminal: Terminal<'_>) -> Result<()> {
     let location = terminal.world.backup().location();
-    let (result, _) = verify_and_run(terminal, || {
-        terminal.run_on_workstation(&["backup", "drill", &location, "-o", "json"])
-    })?;
-    let spare = if result.failure.is_none() { SparePeer::restore(terminal, &location)? } else { None };
-    let ids = spare.and_then(|spare| list_ids(|path| spare.get(path)));
-    terminal.journal.record(Event::Restored(Restore { ids, ..result }));
+    let (mut result, output) = verify_and_run(terminal, Peer::BACKED_UP, || run_drill(terminal, &location))?;
+    if result.whole {
+        add_recovery(terminal, &mut result, &output.err)?;
+    }
+    terminal.journal.record(Event::Restored(result));
+    Ok(())
+}
+
+fn run_drill(terminal: Terminal<'_>, location: &str) -> Result<ProgramOutput> {
+    terminal.run_on_workstation(&["backup", "drill", location, "-o", "json"])
+}
+
+/// Recovers from a copy of the backup, and adds the result to that of the drill.
+fn add_recovery(terminal: Terminal<'_>, drill: &mut Restore, drill_warnings: &str) -> Result<()> {
+    let folder = TempDir::new_in(terminal.world.folder())?;
+    let copy = folder.path().join("backup");
+    terminal.world.backup().copy_to(&copy)?;
+    let location = copy.display().to_string();
+    let mut spare = SpareMachine::new(terminal, folder.path());
+    let recovered = summarize(&spare.recover(&location, drill_warnings)?);
+    let mut drilled = drill.summary.clone();
+    if drilled != recovered {
+        // The writer or a mishap may have changed the backup since the drill.
+        if terminal.run_on_workstation(&["backup", "verify", &location])?.code != Some(0) {
+            return Ok(());
+        }
+        drilled = summarize(&run_drill(terminal, &location)?);
+    }
+    let refused_orders = if recovered.refused.is_empty() {
+        BTreeSet::new()
+    } else {
+        &marker::search(&copy)? - &marker::search(&spare.state_directory())?
+    };
+    drill.ids = list_ids(|path| spare.get(path));
+    drill.recovery = Some(Recovery { drilled, recovered, refused_orders });
     Ok(())
 }
 
@@ -36,40 +66,34 @@ pub(super) fn drill(terminal: Terminal<'_>) -> Result<()> {
 pub(super) fn restore(terminal: Terminal<'_>, peer: Peer) -> Result<()> {
     let had_mishap = terminal.world.mishaps().iter().any(|mishap| mishap.peer() == Some(peer));
     let line = format!("sorcha-peer backup restore '{}' -o json", terminal.world.backup().location());
-    let (result, report) = verify_and_run(terminal, || terminal.run(peer, &line))?;
+    let (result, _) = verify_and_run(terminal, peer, || terminal.run(peer, &line))?;
     let ids = list_ids(|path| terminal.get(peer, path));
-    let is_partial = terminal.journal.inspect(|entries| {
-        items(&report["refusals"]).iter().any(|refusal| is_expected_refusal(refusal, entries))
-    });
-    let obstacle = if had_mishap || was_impaired(terminal, peer, result.began_ms) {
-        Some(RestoreObstacle::Mishap)
-    } else {
-        is_partial.then_some(RestoreObstacle::ExpectedRefusal)
-    };
-    terminal.journal.record(Event::Restored(Restore { ids, obstacle, ..result }));
+    let had_mishap = had_mishap || was_impaired(terminal, peer, result.began_ms);
+    terminal.journal.record(Event::Restored(Restore { ids, had_mishap, ..result }));
     Ok(())
 }
 
-/// Whether a running peer may refuse a part of a whole backup for this cause (docs/operating/backup.md).
-fn is_expected_refusal(refusal: &Value, entries: &[Entry]) -> bool {
-    match text(&refusal["cause"]) {
-        // The peer or the publisher has lost a role.
-        "register" | "writer" => true,
-        // The backed-up peer keeps what it accepted before it learned of a removal (docs/operating/machines.md).
-        "untrusted" => text(&refusal["reason"]).contains("after it or its issuer was removed"),
-        // Ordinary expiry is no refusal. A run never changes a retention, so only a clock that was ahead expires anything early.
-        "retention" => entries.iter().any(|entry| {
-            matches!(entry.event, Event::Impaired { impairment: Impairment::Clock { ahead_ms: 1.. }, .. })
-        }),
-        _ => false,
+fn summarize(output: &ProgramOutput) -> RestoreSummary {
+    let report = output.json().unwrap_or_default();
+    let count = |value: &Value| value.as_u64().unwrap_or(0);
+    let mut summary = RestoreSummary {
+        exit_code: output.code,
+        transactions: count(&report["stored"]) + count(&report["present"]),
+        void: count(&report["void"]),
+        ..RestoreSummary::default()
+    };
+    for refusal in items(&report["refusals"]) {
+        *summary.refused.entry(text(&refusal["cause"]).to_owned()).or_default() += count(&refusal["count"]);
     }
+    summary
 }
 
-/// Returns the result for the journal, and the command's own report.
+/// Returns the result for the journal, and the command's output.
 fn verify_and_run(
     terminal: Terminal<'_>,
+    peer: Peer,
     command: impl Fn() -> Result<ProgramOutput>,
-) -> Result<(Restore, Value)> {
+) -> Result<(Restore, ProgramOutput)> {
     let began_ms = terminal.journal.now_ms();
     let mishaps = terminal.world.backup().count_mishaps();
     let mut whole = verify(terminal)?.code == Some(0);
@@ -78,15 +102,23 @@ fn verify_and_run(
     if whole && failure.is_some() {
         if terminal.world.backup().count_mishaps() > mishaps {
             // The writer may have repaired the damage already, so only another attempt tells whether the two commands agree.
-            return verify_and_run(terminal, command);
+            return verify_and_run(terminal, peer, command);
         }
         // The backup may have changed between the two commands.
         whole = is_mounted(terminal) && verify(terminal)?.code == Some(0);
     }
-    let report = output.json().unwrap_or_default();
-    let transactions = ["stored", "present"].into_iter().filter_map(|field| report[field].as_u64()).sum();
-    let location = terminal.world.backup().location();
-    Ok((Restore { location, began_ms, whole, failure, transactions, ids: None, obstacle: None }, report))
+    let result = Restore {
+        location: terminal.world.backup().location(),
+        peer: peer.to_string(),
+        began_ms,
+        whole,
+        failure,
+        summary: summarize(&output),
+        ids: None,
+        had_mishap: false,
+        recovery: None,
+    };
+    Ok((result, output))
 }
 
 /// Records the time as of which the writer says that the backup is complete.
@@ -173,22 +205,5 @@ fn list_ids(get: impl Fn(&str) -> Value) -> Option<BTreeSet<String>> {
             return Some(ids);
         }
         after = next;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_refusal_for_retention_is_expected_only_after_a_clock_was_ahead() {
-        let refusal = serde_json::json!({"cause": "retention"});
-        let wrong_clock = |ahead_ms| {
-            let event = Event::Impaired { peer: "depot".into(), impairment: Impairment::Clock { ahead_ms } };
-            [Entry { at_ms: 0, event }]
-        };
-        assert!(!is_expected_refusal(&refusal, &[]));
-        assert!(!is_expected_refusal(&refusal, &wrong_clock(-60_000)));
-        assert!(is_expected_refusal(&refusal, &wrong_clock(60_000)));
     }
 }

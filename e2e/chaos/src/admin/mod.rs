@@ -14,6 +14,9 @@ mod roles;
 mod spare;
 mod terminal;
 
+use std::thread::sleep;
+use std::time::Duration;
+
 use anyhow::Result;
 
 use self::bans::Bans;
@@ -25,6 +28,11 @@ use crate::cast::{Firm, Peer, Register, WEEK, WEEKS_MAX};
 use crate::history::step::{Action, Role};
 use crate::journal::{Event, Journal};
 use crate::world::World;
+
+/// A readmitted peer "reconnects within about a minute" (docs/operating/remove-access.md).
+const RETURN_SECONDS_MAX: usize = 75;
+/// The time in which an application publishes a few orders in each register (guess).
+const PUBLISHING_TIME: Duration = Duration::from_secs(8);
 
 /// The administrator, who does one thing at a time.
 pub(crate) struct Admin<'a> {
@@ -59,6 +67,7 @@ impl<'a> Admin<'a> {
             Action::Invite { at, peer } => self.members.invite(at, peer),
             Action::Remove { at, peer } => self.members.remove(at, peer),
             Action::Readmit { at, peer } => self.members.readmit(at, peer).map(drop),
+            Action::AwaitReturn { peer } => self.await_return(peer),
             Action::Ban { at, peer, seconds } => self.bans.ban_peer(at, peer, seconds),
             Action::Grant { register: manifest::REGISTER, peer, role, .. } => {
                 manifest::grant(terminal, peer, role)
@@ -121,6 +130,18 @@ impl<'a> Admin<'a> {
         backup::write_once(self.terminal).map(drop)
     }
 
+    fn await_return(&mut self, peer: Peer) -> Result<()> {
+        for _ in 0..RETURN_SECONDS_MAX {
+            if !self.members.is_returning(peer) {
+                sleep(PUBLISHING_TIME);
+                break;
+            }
+            sleep(Duration::from_secs(1));
+            self.follow_up()?;
+        }
+        Ok(())
+    }
+
     /// Looks at what has happened since the last action.
     fn follow_up(&mut self) -> Result<()> {
         self.bans.note_expired();
@@ -143,6 +164,7 @@ impl<'a> Admin<'a> {
             Action::Readmit { peer, .. } if !self.members.is_removed(peer) => {
                 Some(format!("{peer} is not removed"))
             }
+            Action::AwaitReturn { peer } => absent(peer),
             Action::Upgrade { peer } if !terminal.can_upgrade(peer) => {
                 Some(format!("{peer} does not run a release"))
             }

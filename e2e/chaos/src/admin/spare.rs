@@ -1,71 +1,62 @@
-//! Restores the backup into an empty peer on the workstation, as after the loss of everything. Unlike the peer of a drill, this spare
-//! peer can be asked what it holds.
+//! Recovers Acme's network on a spare machine, as after the loss of all machines (docs/operating/restore.md). Unlike the peer of a drill,
+//! the spare peer can be asked what it holds.
 
-use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use serde_json::{Value, json};
-use sorcha_e2e::client::{SOON, items, text};
+use serde_json::Value;
+use sorcha_e2e::client::SOON;
+use sorcha_e2e::programs::ProgramOutput;
 use sorcha_e2e::wait;
 use sorcha_e2e::worker::Worker;
-use tempfile::TempDir;
 
 use super::terminal::Terminal;
-use crate::cast::Peer;
 
 const API: &str = "127.0.0.1:7451";
 
-/// A peer without links that has the name of [`Peer::BACKED_UP`] under a new CA. Dropping it deletes it.
-pub(super) struct SparePeer<'a> {
+/// The spare machine, with its files in a folder. Dropping it ends its peer.
+pub(super) struct SpareMachine<'a> {
     terminal: Terminal<'a>,
-    _process: Worker,
-    _folder: TempDir,
+    folder: &'a Path,
+    peer: Option<Worker>,
 }
 
-impl<'a> SparePeer<'a> {
-    /// Returns `None` unless the restore reports a complete success.
-    pub(super) fn restore(terminal: Terminal<'a>, location: &str) -> Result<Option<Self>> {
-        let folder = TempDir::new_in(terminal.world.folder())?;
-        let config = configure(terminal, folder.path(), location)?;
-        let process = terminal.world.start_on_workstation(&["run", "--config", &config])?;
-        let spare = Self { terminal, _process: process, _folder: folder };
-        wait::until("the spare peer answers", SOON, || spare.get("/v1/status").is_object().then_some(()))?;
-        let output = terminal.run_on_workstation(&["backup", "restore", location, "--api", API])?;
-        Ok((output.code == Some(0)).then_some(spare))
+impl<'a> SpareMachine<'a> {
+    pub(super) fn new(terminal: Terminal<'a>, folder: &'a Path) -> Self {
+        Self { terminal, folder, peer: None }
+    }
+
+    /// Runs `recover` and `backup restore`, and returns the output of the last command that has run. It trusts only the further roots
+    /// that the warnings of a drill name.
+    pub(super) fn recover(&mut self, location: &str, drill_warnings: &str) -> Result<ProgramOutput> {
+        let config = format!("--config={}", self.folder.join("peer.yaml").display());
+        let state = format!("--state={}", self.state_directory().display());
+        let code = format!("--code-file={}", self.terminal.world.recovery_code_file().display());
+        let mut arguments = vec!["recover", location, &config, &state, &code];
+        arguments.extend(["--advertise=127.0.0.1", "--no-start", "--yes"]);
+        let roots = drill_warnings.split("--trust-root ").skip(1).filter_map(|rest| rest.lines().next());
+        arguments.extend(roots.flat_map(|root| ["--trust-root", root]));
+        let output = self.run(&arguments)?;
+        if output.code != Some(0) {
+            return Ok(output);
+        }
+        self.peer = Some(self.terminal.world.start_on_spare(&["run", &config])?);
+        wait::until("the spare peer answers", SOON, || self.get("/v1/status").is_object().then_some(()))?;
+        self.run(&["backup", "restore", location, "--api", API, "-o", "json"])
     }
 
     /// The answer of the peer's API, or null if there is none.
     pub(super) fn get(&self, path: &str) -> Value {
-        self.terminal.world.get_on_workstation(API, path).unwrap_or_default()
+        self.terminal.world.get_on_spare(API, path).unwrap_or_default()
     }
-}
 
-/// Writes the peer's files, and returns the path of its configuration.
-fn configure(terminal: Terminal<'_>, folder: &Path, location: &str) -> Result<String> {
-    let (world, name, firm) = (terminal.world, Peer::BACKED_UP.name(), Peer::BACKED_UP.firm().name());
-    let path = |name: &str| folder.join(name).display().to_string();
-    let uri = format!("spiffe://{firm}/{firm}/{name}");
-    world.run(&["cert", "create-ca", "--trust-domain", firm, "--out", &path("ca")])?.ok()?;
-    world.run(&["cert", "issue", "--ca", &path("ca"), "--uri", &uri, "--out", &path("tls")])?.ok()?;
-
-    let roots = world.run(&["backup", "roots", location, "-o", "json"])?.json().unwrap_or_default();
-    let mut retired = String::new();
-    for root in items(&roots) {
-        retired +=
-            &world.run(&["backup", "roots", location, "--confirm", text(&root["fingerprint"])])?.text();
+    pub(super) fn state_directory(&self) -> PathBuf {
+        self.folder.join("state")
     }
-    fs::write(path("tls/retired.crt"), retired)?;
 
-    let config = json!({
-        "networkId": firm,
-        "trustDomain": firm,
-        "name": name,
-        "listen": {"api": API, "peer": "127.0.0.1:0", "admin": "127.0.0.1:0"},
-        "nat": {"detect": false, "answerStun": false, "portMapping": false},
-        "tls": {"directory": path("tls")},
-        "state": {"directory": path("state")},
-    });
-    fs::write(path("peer.yaml"), config.to_string())?;
-    Ok(path("peer.yaml"))
+    fn run(&self, arguments: &[&str]) -> Result<ProgramOutput> {
+        let output = self.terminal.world.run_on_spare(arguments)?;
+        self.terminal.record_command("spare", &format!("sorcha-peer {}", arguments.join(" ")), &output);
+        Ok(output)
+    }
 }

@@ -39,6 +39,7 @@ pub(crate) enum Kind {
     // The actions begin here.
     Invite,
     Remove,
+    Turnover,
     Ban,
     Grant,
     Revoke,
@@ -191,6 +192,7 @@ impl Chooser {
             Kind::LostBackupFile => self.add_mishap(Mishap::LostBackupFile { pick: pick as usize }),
             Kind::Invite => self.add_invitation(),
             Kind::Remove => self.add_removal(),
+            Kind::Turnover => self.add_turnover(),
             Kind::Ban => {
                 let at = self.pick(self.peers_of(firm).into_iter().filter(|other| *other != peer));
                 let seconds = self.pick_duration();
@@ -238,6 +240,22 @@ impl Chooser {
         };
         self.add_action(Action::Remove { at, peer });
         self.usually_undo(Action::Readmit { at, peer });
+    }
+
+    /// Gives a shop a second membership that rests on the depot, ends it, and removes the depot. The shop's history must stay valid.
+    fn add_turnover(&mut self) {
+        let peer = self.pick_peer(&[Peer::Shop1, Peer::Shop2]);
+        let last_remover = self.pick(Peer::ISSUERS);
+        let actions = [
+            Action::Remove { at: Peer::Depot, peer },
+            Action::Readmit { at: Peer::Depot, peer },
+            Action::AwaitReturn { peer },
+            Action::Remove { at: last_remover, peer },
+            Action::Remove { at: Peer::Office, peer: Peer::Depot },
+        ];
+        for (delay_seconds, action) in [0, 3, 3, 4, 6].into_iter().zip(actions) {
+            self.push(delay_seconds, Step::Action(action));
+        }
     }
 
     fn add_scaling(&mut self) {

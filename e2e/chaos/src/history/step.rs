@@ -96,6 +96,10 @@ pub(crate) enum Action {
         at: Peer,
         peer: Peer,
     },
+    /// Waits until a readmitted peer is connected, has its roles again, and has published with them.
+    AwaitReturn {
+        peer: Peer,
+    },
     /// Bans a peer until the ban expires.
     Ban {
         at: Peer,
@@ -144,7 +148,7 @@ pub(crate) enum Action {
     },
     /// Lets a week pass on all wall clocks, so that certificates are renewed and expire.
     PassWeek,
-    /// Verifies the backup, and rehearses a restore.
+    /// Verifies the backup, drills it, and recovers the network from it on a spare machine.
     Drill,
     /// Restores the backup into a running peer.
     Restore {
@@ -202,6 +206,7 @@ impl fmt::Display for Action {
             Self::Invite { at, peer } => write!(f, "{at} invites {peer}"),
             Self::Remove { at, peer } => write!(f, "{at} removes {peer} from the network"),
             Self::Readmit { at, peer } => write!(f, "{at} readmits {peer}"),
+            Self::AwaitReturn { peer } => write!(f, "the administrator waits until {peer} publishes again"),
             Self::Ban { at, peer, seconds } => write!(f, "{at} bans {peer} for {seconds} s"),
             Self::Grant { at, register, peer, role } => write!(f, "{at} adds {peer} to {register} as {role}"),
             Self::Revoke { at, register, peer, role, force } => {

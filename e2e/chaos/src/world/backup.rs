@@ -1,15 +1,16 @@
 //! The backup's volume, and the writer that follows a peer. The backup is not encrypted, so that a search can find erased bodies in it.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use sorcha_e2e::programs;
+use sorcha_e2e::client::SOON;
 use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::worker::Worker;
+use sorcha_e2e::{programs, wait};
 
 use super::layout::Layout;
 use super::machine::Machine;
@@ -69,6 +70,19 @@ impl Backup {
         *self.mishaps()
     }
 
+    /// Copies the location to a new folder, at a moment when the writer does not change it.
+    pub(crate) fn copy_to(&self, folder: &Path) -> Result<()> {
+        let try_copy = || -> Result<bool> {
+            if folder.exists() {
+                fs::remove_dir_all(folder)?;
+            }
+            let before = self.list_files()?;
+            programs::run(Command::new("cp").arg("-aT").arg(self.location()).arg(folder))?.ok()?;
+            Ok(before == self.list_files()?)
+        };
+        wait::for_answer("a copy of the backup", SOON, try_copy, |is_unchanged| *is_unchanged).map(drop)
+    }
+
     /// Restarts the writer, unless a mishap keeps it down.
     pub(crate) fn restart(&self) -> Result<()> {
         let mut writer = self.writer();
@@ -101,13 +115,18 @@ impl Backup {
 
     /// Deletes a file, and returns its path. `None` if there is no file, or the writer has just deleted the chosen one.
     pub(super) fn delete_file(&self, pick: usize) -> Result<Option<String>> {
-        let listing = programs::run(Command::new("find").arg(self.location()).args(["-type", "f"]))?.text();
-        let mut files: Vec<&str> = listing.lines().collect();
-        files.sort_unstable();
-        let file = pick.checked_rem(files.len()).map(|index| files[index].to_owned());
+        let files = self.list_files()?;
+        let file = pick.checked_rem(files.len()).map(|index| files[index].clone());
         let mut mishaps = self.mishaps();
         *mishaps += 1;
         Ok(file.filter(|file| fs::remove_file(file).is_ok()))
+    }
+
+    fn list_files(&self) -> Result<Vec<String>> {
+        let listing = programs::run(Command::new("find").arg(self.location()).args(["-type", "f"]))?.text();
+        let mut files: Vec<String> = listing.lines().map(str::to_owned).collect();
+        files.sort_unstable();
+        Ok(files)
     }
 
     fn mishaps(&self) -> MutexGuard<'_, usize> {

@@ -63,6 +63,8 @@ pub(crate) struct World {
     active: Mutex<BTreeMap<Mishap, Ending>>,
     machines: Machines,
     workstation: Host,
+    /// A machine in a lab of its own, because a recovered peer takes over any network that it reaches.
+    spare: Host,
     /// The right time of the run, which the operator and the commands on the workstation have.
     clock: Clock,
     layout: Layout,
@@ -95,6 +97,7 @@ impl World {
             active: Mutex::default(),
             machines,
             workstation: lab.public.host()?,
+            spare: Lab::new()?.public.host()?,
             clock,
             layout,
             journal: journal.clone(),
@@ -158,6 +161,11 @@ impl World {
         self.layout.firm(Firm::Bank).join("ca")
     }
 
+    /// The file with the recovery code of Acme's network.
+    pub(crate) fn recovery_code_file(&self) -> PathBuf {
+        self.layout.recovery_code()
+    }
+
     /// The bank's manifest.
     pub(crate) fn manifest(&self) -> Value {
         self.bank.manifest()
@@ -191,20 +199,30 @@ impl World {
 
     /// Runs `sorcha-peer` on the workstation. A command that hangs is killed, and has no exit code.
     pub(crate) fn run(&self, arguments: &[&str]) -> Result<ProgramOutput> {
-        let mut command = commands::with_deadline(&self.workstation, peer_program());
+        self.run_on(&self.workstation, arguments)
+    }
+
+    /// As [`Self::run`], on the spare machine.
+    pub(crate) fn run_on_spare(&self, arguments: &[&str]) -> Result<ProgramOutput> {
+        self.run_on(&self.spare, arguments)
+    }
+
+    fn run_on(&self, host: &Host, arguments: &[&str]) -> Result<ProgramOutput> {
+        let mut command = commands::with_deadline(host, peer_program());
         programs::run(command.envs(self.clock.variables()).args(arguments))
     }
 
-    /// Starts `sorcha-peer` on the workstation, with its output in `workstation.log`.
-    pub(crate) fn start_on_workstation(&self, arguments: &[&str]) -> Result<Worker> {
-        let mut command = self.command("sh");
-        command.args(["-c", r#"exec "$@" >>"$0" 2>&1"#]).arg(self.folder().join("workstation.log"));
-        Worker::start(command.envs(self.clock.variables()).arg(peer_program()).args(arguments))
+    /// Starts `sorcha-peer` on the spare machine, with its output in `spare.log`.
+    pub(crate) fn start_on_spare(&self, arguments: &[&str]) -> Result<Worker> {
+        let mut command = commands::on_host(&self.spare, "sh");
+        command.args(["-c", r#"exec "$@" >>"$0" 2>&1"#]).arg(self.folder().join("spare.log"));
+        command.envs(self.clock.variables()).env("SORCHA_NAT_PORT_MAPPING", "false");
+        Worker::start(command.arg(peer_program()).args(arguments))
     }
 
-    /// The JSON that an API on the workstation answers.
-    pub(crate) fn get_on_workstation(&self, api: &str, path: &str) -> Result<Value> {
-        let answer = self.workstation.enter(|| plain::request(api, "GET", path, None, &[], SOON))??;
+    /// The JSON that an API on the spare machine answers.
+    pub(crate) fn get_on_spare(&self, api: &str, path: &str) -> Result<Value> {
+        let answer = self.spare.enter(|| plain::request(api, "GET", path, None, &[], SOON))??;
         Ok(serde_json::from_str(&answer.body)?)
     }
 

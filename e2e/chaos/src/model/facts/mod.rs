@@ -13,6 +13,7 @@ pub(super) use peer::PeerFacts;
 pub(super) use period::Period;
 use period::Timeline;
 
+use super::verdict::Excuse;
 use crate::journal::{Entry, Event, Role};
 
 /// "A peer that has to reconnect can take a minute" (docs/operating/status.md).
@@ -21,6 +22,8 @@ pub(super) const RECONNECT_MS: u64 = 60_000;
 pub(super) const NOTICE_MS: u64 = 10_000;
 /// Peers hold back a transaction that is dated further ahead (docs/operating/status.md).
 pub(super) const CLOCK_TOLERANCE_MS: u64 = 300_000;
+/// The date of a removal may be rounded down to a second.
+const REMOVAL_PRECISION_MS: u64 = 1_000;
 
 /// A survey of a network that has had the time to converge.
 pub(super) struct CalmCheck<'a> {
@@ -295,6 +298,28 @@ impl<'a> Facts<'a> {
                 && order.submission.peers.contains(removal.writer)
                 && !removal.reported.contains(member.name)
         })
+    }
+
+    /// Why a removal of this origin, up to the end of `life`, may have an earlier date than the order.
+    pub(super) fn excuse_by_removal_date(
+        &self,
+        order: &Order,
+        origin: &PeerFacts,
+        life: Period,
+    ) -> Option<Excuse> {
+        let dated_ms = order.call.to_ms + origin.clock_ahead_ms(order.call) + REMOVAL_PRECISION_MS;
+        if !origin.was_in_network(order.life_until(dated_ms)) {
+            return Some("dated after its origin's removal");
+        }
+        // An issuer cannot always tell that its clock is behind (docs/internals/clocks.md).
+        let is_backdated = |at_ms: u64| {
+            let command = Period::new(at_ms, at_ms + NOTICE_MS);
+            let mut issuers = self.network(order.firm).filter(|peer| peer.name != origin.name);
+            issuers.any(|peer| at_ms <= dated_ms + peer.clock_behind_ms(command))
+        };
+        let may_be_backdated =
+            origin.removals_ms.iter().any(|at_ms| life.contains(*at_ms) && is_backdated(*at_ms));
+        may_be_backdated.then_some("a slow clock may have backdated its origin's removal")
     }
 
     /// Whether all clocks jumped forward in the period. The jump follows its event within a second.

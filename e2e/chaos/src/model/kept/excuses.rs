@@ -7,9 +7,6 @@ use crate::model::facts::{
 };
 use crate::model::verdict::{Excuse, RELEASED};
 
-/// The date of a removal may be rounded down to a second.
-const REMOVAL_PRECISION_MS: u64 = 1_000;
-
 /// Why the member may lack the order.
 pub(super) fn excuse_copy(case: &OrderCase, member: &PeerFacts) -> Option<Excuse> {
     if case.facts.may_have_expired(case.order, case.life.to_ms) {
@@ -85,19 +82,7 @@ fn excuse_date(case: &OrderCase, origin: &PeerFacts) -> Option<Excuse> {
     if facts.is_private(order) || origin.was_in_network(calm.period) {
         return None;
     }
-    let dated_ms = latest_date_ms + REMOVAL_PRECISION_MS;
-    if !origin.was_in_network(order.life_until(dated_ms)) {
-        return Some("dated after its origin's removal");
-    }
-    // An issuer cannot always tell that its clock is behind (docs/internals/clocks.md).
-    let is_backdated = |at_ms: u64| {
-        let command = Period::new(at_ms, at_ms + NOTICE_MS);
-        let mut issuers = facts.network(order.firm).filter(|peer| peer.name != origin.name);
-        issuers.any(|peer| at_ms <= dated_ms + peer.clock_behind_ms(command))
-    };
-    let may_be_backdated =
-        origin.removals_ms.iter().any(|at_ms| life.contains(*at_ms) && is_backdated(*at_ms));
-    may_be_backdated.then_some("a slow clock may have backdated its origin's removal")
+    facts.excuse_by_removal_date(order, origin, life)
 }
 
 /// Why no member may have a copy left that it can pass on.

@@ -1,8 +1,12 @@
 //! The promise "restorable": a backup that says "whole" restores without an error, and with all that its writer has reported as written.
+//! A drill has the same result as a recovery.
 
+mod refusals;
+
+use self::refusals::{excuse_refusal, has_expected_refusal, is_dated_within};
 use super::facts::{Facts, NOTICE_MS, Order, PeerFacts, Period};
 use super::verdict::{Excuse, Verdict};
-use crate::journal::{Entry, Event, Restore, RestoreObstacle, Role};
+use crate::journal::{Entry, Event, Recovery, Restore, Role, RoleChange};
 
 /// A certificate lasts 30 days and is renewed after 10, so only a clock that is this far ahead can find it expired.
 const CERTIFICATE_REST_MS: u64 = 20 * 86_400_000;
@@ -33,21 +37,39 @@ pub(super) fn check(facts: &Facts) -> Verdict {
 
 fn check_restore(facts: &Facts, restore: &Restore, ended_ms: u64, verdict: &mut Verdict) {
     let backup = format!("The backup {} says that it is whole", restore.location);
-    if let Some(failure) = &restore.failure {
-        verdict.fail(ended_ms, &format!("{backup}, but restoring it fails: {failure}"));
-        return;
+    if let Some(recovery) = &restore.recovery {
+        compare_with_drill(facts, restore, recovery, ended_ms, verdict);
     }
-    verdict.pass();
+    match &restore.failure {
+        None => verdict.pass(),
+        Some(_) if has_expected_refusal(facts, restore, ended_ms) => {
+            verdict.excuse("a refusal, whose orders are judged one by one");
+        }
+        Some(failure) => {
+            return verdict.fail(ended_ms, &format!("{backup}, but restoring it fails: {failure}"));
+        }
+    }
     let runs = list_writer_runs(facts, restore);
     let mut unlisted = 0;
     for order in facts.stored_before(restore.began_ms) {
+        if restore
+            .recovery
+            .as_ref()
+            .is_some_and(|recovery| recovery.refused_orders.contains(&order.submission.order))
+        {
+            match excuse_backed_up_order(facts, restore, order, ended_ms) {
+                Some(excuse) => verdict.excuse(excuse),
+                None => verdict.fail(ended_ms, &format!("{backup}, but a recovery refuses {order}.")),
+            }
+            continue;
+        }
         let mut copying = runs.iter().rev().filter(|run| {
             facts.may_hold(run.peer, order, ended_ms) && held_during(facts, run.peer, order, run.period)
         });
         let Some(last_run) = copying.next() else { continue };
         if restore.ids.as_ref().zip(order.id()).is_some_and(|(ids, id)| ids.contains(id)) {
             verdict.pass();
-        } else if let Some(excuse) = excuse_order(facts, order, ended_ms) {
+        } else if let Some(excuse) = excuse_order(facts, restore, order, ended_ms) {
             verdict.excuse(excuse);
         } else if let Some(excuse) = excuse_run(facts, order, last_run, ended_ms)
             && copying.all(|run| excuse_run(facts, order, run, ended_ms).is_some())
@@ -60,12 +82,38 @@ fn check_restore(facts: &Facts, restore: &Restore, ended_ms: u64, verdict: &mut 
             unlisted += 1;
         }
     }
-    let restored = restore.transactions;
+    let restored = restore.summary.transactions;
     if restored < unlisted {
         verdict.fail(
             ended_ms,
             &format!("{backup}, but restores {restored} of at least {unlisted} transactions."),
         );
+    }
+}
+
+fn compare_with_drill(
+    facts: &Facts,
+    restore: &Restore,
+    recovery: &Recovery,
+    ended_ms: u64,
+    verdict: &mut Verdict,
+) {
+    let Recovery { drilled, recovered, .. } = recovery;
+    let takes_role = |entry: &Entry| {
+        entry.at_ms <= ended_ms
+            && matches!(&entry.event, Event::Role { peer, change: RoleChange::Withdrawn, .. } if *peer == restore.peer)
+    };
+    let period = Period::new(restore.began_ms, ended_ms);
+    if drilled == recovered {
+        verdict.pass();
+    } else if !recovered.refused.is_empty() && facts.entries.iter().any(takes_role) {
+        // The drill then uses a second peer, and a recovery needs a second restore (docs/operating/restore.md).
+        verdict.excuse("the drill may have restored a register on another member");
+    } else if facts.orders.values().any(|order| is_dated_within(facts, order, period)) {
+        verdict.excuse("a fast clock dated an order between the drill and the recovery");
+    } else {
+        verdict
+            .fail(ended_ms, &format!("A drill reports {drilled:?}, but a recovery reports {recovered:?}."));
     }
 }
 
@@ -97,27 +145,34 @@ fn list_writer_runs<'a>(facts: &'a Facts<'a>, restore: &Restore) -> Vec<WriterRu
 
 /// Why the promise says nothing about this restore.
 fn excuse_restore(restore: &Restore) -> Option<Excuse> {
-    if !restore.whole {
-        return Some("reported as not whole");
+    if restore.whole {
+        restore.had_mishap.then_some("restored into a peer that had a mishap")
+    } else {
+        Some("reported as not whole")
     }
-    restore.obstacle.map(|obstacle| match obstacle {
-        RestoreObstacle::Mishap => "restored into a peer that had a mishap",
-        RestoreObstacle::ExpectedRefusal => "the running peer refused a part, as documented",
-    })
 }
 
 /// Why a restore may lack an order that the writer has copied.
-fn excuse_order(facts: &Facts, order: &Order, ended_ms: u64) -> Option<Excuse> {
-    let life = order.life_until(ended_ms);
+fn excuse_order(facts: &Facts, restore: &Restore, order: &Order, ended_ms: u64) -> Option<Excuse> {
     if facts.may_have_expired(order, ended_ms) {
         Some("expired")
     } else if facts.may_be_erased(order, ended_ms) {
         Some("erased")
-    } else if !facts.origins(order).all(|peer| facts.had_role(peer, order, Role::Writer, life)) {
-        // A removal of its origin can make an order invalid, which the promise "kept" judges.
-        Some("its origin was not always a writer")
     } else {
-        None
+        excuse_refusal(facts, restore, order, ended_ms)
+    }
+}
+
+/// Why a recovery may lack an order whose body is in the backup. Expiry is no reason, because the spare peer has no retention.
+fn excuse_backed_up_order(facts: &Facts, restore: &Restore, order: &Order, ended_ms: u64) -> Option<Excuse> {
+    let life = order.life_until(ended_ms);
+    let accepts_loss =
+        |entry: &Entry| life.contains(entry.at_ms) && matches!(entry.event, Event::BackupLossAccepted { .. });
+    if facts.may_be_erased(order, ended_ms) {
+        Some("erased")
+    } else {
+        excuse_refusal(facts, restore, order, ended_ms)
+            .or_else(|| facts.entries.iter().any(accepts_loss).then_some("its loss was accepted"))
     }
 }
 
@@ -156,8 +211,8 @@ fn held_during(facts: &Facts, peer: &PeerFacts, order: &Order, write: Period) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::{Ack, Impairment};
-    use crate::model::script::{Script, set};
+    use crate::journal::{Ack, Impairment, RestoreSummary};
+    use crate::model::script::{REGISTER, Script, set};
 
     fn back_up(script: Script) -> Script {
         let script = script.submit(Ack::Local).wait(20);
@@ -173,20 +228,74 @@ mod tests {
         let began_ms = script.now_ms;
         let mut restore = Restore {
             location: "vault".into(),
+            peer: "b".into(),
             began_ms,
             whole: true,
             failure: None,
-            transactions: 0,
+            summary: RestoreSummary::default(),
             ids: None,
-            obstacle: None,
+            had_mishap: false,
+            recovery: None,
         };
         change(&mut restore);
         script.then(Event::Restored(restore)).judge(check)
     }
 
+    fn refuse(result: &mut Restore, cause: &str) {
+        result.failure = Some("exit code 4".into());
+        result.summary = RestoreSummary {
+            exit_code: Some(4),
+            refused: [(cause.into(), 1)].into(),
+            ..RestoreSummary::default()
+        };
+        result.ids = Some(set(&[]));
+    }
+
+    #[test]
+    fn a_drill_must_report_what_the_recovery_reports() {
+        assert_eq!(restore(Script::new(), |result| result.recovery = Some(Recovery::default())), 0);
+        let differ = |result: &mut Restore| {
+            let drilled = RestoreSummary { transactions: 4, ..RestoreSummary::default() };
+            result.recovery = Some(Recovery { drilled, ..Recovery::default() });
+        };
+        assert_eq!(restore(Script::new(), differ), 1);
+    }
+
+    #[test]
+    fn a_removal_excuses_no_refusal_of_confirmed_history() {
+        let remove = |script: Script| script.impair("a", Impairment::Removed).wait(20);
+        let untrusted = |result: &mut Restore| refuse(result, "untrusted");
+        let holders = ["a", "b", "c"];
+        assert_eq!(restore(remove(back_up(Script::new())).calm(&holders), untrusted), 1);
+        assert_eq!(restore(remove(back_up(Script::new())).calm(&["a"]), untrusted), 0, "it is void");
+        assert_eq!(restore(remove(back_up(Script::new())), untrusted), 0, "it may become void");
+        assert_eq!(
+            restore(back_up(remove(Script::new())).calm(&holders), untrusted),
+            0,
+            "it is dated too late"
+        );
+    }
+
+    #[test]
+    fn a_recovery_owes_an_expired_order_that_is_in_the_backup() {
+        let retention = Event::Retention { register: REGISTER.into(), age_ms: Some(60_000) };
+        let refuse_order = |result: &mut Restore| {
+            result.recovery = Some(Recovery { refused_orders: [1].into(), ..Recovery::default() });
+        };
+        assert_eq!(restore(Script::new().then(retention).submit(Ack::Local).wait(100), refuse_order), 1);
+    }
+
+    #[test]
+    fn a_refusal_for_retention_is_expected_only_after_a_clock_was_ahead() {
+        for (ahead_ms, broken) in [(0, 1), (-60_000, 1), (60_000, 0)] {
+            let script = Script::new().impair("c", Impairment::Clock { ahead_ms });
+            assert_eq!(restore(script, |result| refuse(result, "retention")), broken);
+        }
+    }
+
     #[test]
     fn a_whole_backup_restores_what_its_peer_held() {
-        assert_eq!(restore(back_up(Script::new()), |result| result.transactions = 1), 0);
+        assert_eq!(restore(back_up(Script::new()), |result| result.summary.transactions = 1), 0);
         assert_eq!(restore(back_up(Script::new()).lose_disk("b"), |_| {}), 1);
         assert_eq!(restore(back_up(Script::new()), |result| result.ids = Some(set(&["id"]))), 0);
         assert_eq!(restore(back_up(Script::new()), |result| result.ids = Some(set(&["other"]))), 1);
@@ -217,11 +326,8 @@ mod tests {
         let accepted = || back_up(Script::new()).then(Event::BackupLossAccepted { location: "vault".into() });
         assert_eq!(count(accepted(), |result| result.ids = Some(set(&["id"]))), 0);
         assert_eq!(count(accepted(), |result| result.ids = Some(set(&[]))), 1);
-        assert_eq!(count(back_up(Script::new()), |result| result.transactions = 1), 1);
-        assert_eq!(
-            count(back_up(Script::new()), |result| result.obstacle = Some(RestoreObstacle::Mishap)),
-            1
-        );
+        assert_eq!(count(back_up(Script::new()), |result| result.summary.transactions = 1), 1);
+        assert_eq!(count(back_up(Script::new()), |result| result.had_mishap = true), 1);
     }
 
     #[test]
