@@ -140,10 +140,14 @@ impl<'a> Facts<'a> {
                     peer.restores_ms.push(at_ms);
                 }
             }
-            Event::Problems { peer, problems, .. }
-                if problems.iter().any(|problem| problem.code == "TransactionsMissed") =>
-            {
-                self.peer_mut(peer).misses_ms.push(at_ms);
+            Event::Problems { peer, problems, .. } => {
+                for problem in problems {
+                    if problem.code == "TransactionsMissed" {
+                        self.peer_mut(peer).misses_ms.push(at_ms);
+                    } else if problem.code == "RetentionWaits" && problem.subject == *peer {
+                        self.peer_mut(peer).retention_waits_ms.push(at_ms);
+                    }
+                }
             }
             Event::AdviceFollowed { peer, problem, .. } if problem.code == "TransactionsMissed" => {
                 self.peer_mut(peer).misses_ms.push(at_ms);
