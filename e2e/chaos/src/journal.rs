@@ -80,6 +80,8 @@ pub(crate) enum Event {
     Rights { application: String, complete: bool },
     /// The administrator has done what the next step of a problem says. `failure` is the output of an advised command that failed.
     AdviceFollowed { peer: String, problem: Problem, failure: Option<String> },
+    /// The administrator has made a slip or a dry run at a peer since `began_ms`. `harm` is what the product should have prevented.
+    Slipped { peer: String, began_ms: u64, command: String, harm: Option<String> },
 
     /// A submission has ended.
     Submitted(Submission),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Result, ensure};
 use sorcha_e2e::programs;
@@ -10,6 +11,12 @@ use sorcha_e2e::programs;
 const PREFIX: &str = "MARKER-";
 /// Without it, a marker that is cut off could pass for that of another order.
 const SUFFIX: &str = "-END";
+
+/// A number that no other order of the run has.
+pub(crate) fn next_order() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
 
 /// The marker of an order.
 pub(crate) fn format(order: u64) -> String {

@@ -66,15 +66,15 @@ fn play_round(round: &Round, world: &World, journal: &Journal, admin: &mut Admin
     let began = Instant::now();
     let sleep_until = |second: u64| sleep(Duration::from_secs(second).saturating_sub(began.elapsed()));
     thread::scope(|scope| -> Result<()> {
-        let (actions, due) = sync_channel::<Action>(round.steps.len());
-        let administer = move || due.iter().try_for_each(|action| perform(action, journal, admin));
+        let (actions, due) = sync_channel::<Step>(round.steps.len());
+        let administer = move || due.iter().try_for_each(|step| perform(step, journal, admin));
         let mut threads = vec![scope.spawn(administer)];
         for &TimedStep { second, step } in &round.steps {
             sleep_until(second);
             match step {
-                Step::Action(action) => {
+                Step::Action(_) | Step::Twice(_) => {
                     // If the administrator's thread has failed, `join` returns its error.
-                    let _has_failed = actions.send(action);
+                    let _has_failed = actions.send(step);
                 }
                 Step::Mishap { mishap, seconds } => {
                     let has_begun = world.begin(mishap)?;
@@ -96,9 +96,14 @@ fn play_round(round: &Round, world: &World, journal: &Journal, admin: &mut Admin
     Ok(())
 }
 
-fn perform(action: Action, journal: &Journal, admin: &mut Admin<'_>) -> Result<()> {
-    journal.record(Event::Step { step: action.to_string(), skipped: None });
-    admin.act(action).with_context(|| format!("cannot perform '{action}'"))
+fn perform(step: Step, journal: &Journal, admin: &mut Admin<'_>) -> Result<()> {
+    journal.record(Event::Step { step: step.to_string(), skipped: None });
+    let result = match step {
+        Step::Action(action) => admin.act(action),
+        Step::Twice(action) => admin.act_twice(action),
+        Step::Mishap { .. } => unreachable!("the administrator gets only actions"),
+    };
+    result.with_context(|| format!("cannot perform '{step}'"))
 }
 
 /// Repairs the networks, lets them converge, and records all that the model needs to judge the orders so far.
@@ -114,7 +119,7 @@ fn check_calm(world: &World, journal: &Journal, admin: &mut Admin<'_>) -> Result
     journal.record(Event::CalmEnded);
     admin.repair_late_problems()?;
     admin.back_up()?;
-    perform(Action::Drill, journal, admin)
+    perform(Step::Action(Action::Drill), journal, admin)
 }
 
 /// Waits until the peers and consumers have caught up, or make no more progress. Returns whether it had to wait.

@@ -10,6 +10,7 @@ use super::advice::{Remedy, read_listed_commands};
 use super::manifest;
 use super::terminal::{Terminal, is_refusal};
 use crate::cast::{Firm, Peer};
+use crate::history::step::Mishap;
 use crate::journal::Impairment;
 
 /// The issuer that no history removes.
@@ -63,20 +64,20 @@ impl<'a> Members<'a> {
     }
 
     /// Removes a peer, which keeps running.
-    pub(super) fn remove(&mut self, at: Peer, peer: Peer) -> Result<()> {
+    pub(super) fn remove(&mut self, terminal: Terminal<'_>, at: Peer, peer: Peer) -> Result<()> {
         let line = format!("sudo sorcha-peer remove {peer}");
-        if !is_refusal(&self.terminal.run(at, &format!("{line} --dry-run"))?) {
-            self.terminal.record_impaired(peer, Impairment::Removed);
+        if !is_refusal(&terminal.run(at, &format!("{line} --dry-run"))?) {
+            terminal.record_impaired(peer, Impairment::Removed);
             self.removed.insert(peer);
             self.returning.remove(&peer);
-            self.terminal.run(at, &line)?;
+            terminal.run(at, &line)?;
         }
         Ok(())
     }
 
     /// Undoes a removal. This has no effect at an issuer that has not learnt of the removal.
-    pub(super) fn readmit(&mut self, at: Peer, peer: Peer) -> Result<ProgramOutput> {
-        let output = self.terminal.run(at, &format!("sudo sorcha-peer readmit {peer} --wait 0s"))?;
+    pub(super) fn readmit(&mut self, terminal: Terminal<'_>, at: Peer, peer: Peer) -> Result<ProgramOutput> {
+        let output = terminal.run(at, &format!("sudo sorcha-peer readmit {peer} --wait 0s"))?;
         if output.text().contains("is a member again") {
             self.removed.remove(&peer);
             self.returning.insert(peer);
@@ -89,7 +90,7 @@ impl<'a> Members<'a> {
         let mut remedies = Vec::new();
         for peer in self.returning.clone() {
             if self.read_state(peer).is_some_and(|state| state == "connected") {
-                remedies.extend(read_listed_commands(&self.readmit(HEAD_OFFICE, peer)?.err));
+                remedies.extend(read_listed_commands(&self.readmit(self.terminal, HEAD_OFFICE, peer)?.err));
                 self.returning.remove(&peer);
                 self.terminal.record_recovered(peer, Impairment::Removed);
             }
@@ -101,10 +102,19 @@ impl<'a> Members<'a> {
     pub(super) fn repeat_lost_removals(&mut self) -> Result<()> {
         for peer in self.removed.clone() {
             if self.read_state(peer).is_some_and(|state| state != "removed") {
-                self.remove(HEAD_OFFICE, peer)?;
+                self.remove(self.terminal, HEAD_OFFICE, peer)?;
             }
         }
         Ok(())
+    }
+
+    /// Whether each of the two issuers learns at once of the other's changes.
+    pub(super) fn are_issuers_linked(&self) -> bool {
+        let parts_issuers = |mishap: &Mishap| {
+            *mishap == Mishap::Partition || mishap.peer().is_some_and(|peer| Peer::ISSUERS.contains(&peer))
+        };
+        !self.terminal.world.mishaps().iter().any(parts_issuers)
+            && self.read_state(Peer::Depot).is_some_and(|state| state == "connected")
     }
 
     fn read_state(&self, peer: Peer) -> Option<String> {

@@ -11,6 +11,7 @@ mod registers;
 mod repair;
 mod rights;
 mod roles;
+mod slips;
 mod spare;
 mod terminal;
 
@@ -45,7 +46,7 @@ pub(crate) struct Admin<'a> {
 impl<'a> Admin<'a> {
     /// Creates the registers in a world that has just started.
     pub(crate) fn set_up(world: &'a World, journal: &'a Journal) -> Result<Self> {
-        let terminal = Terminal { world, journal };
+        let terminal = Terminal { world, journal, is_doubled: false };
         registers::set_up(terminal)?;
         Ok(Self {
             terminal,
@@ -57,16 +58,30 @@ impl<'a> Admin<'a> {
 
     /// Performs an action, or records why it does not apply.
     pub(crate) fn act(&mut self, action: Action) -> Result<()> {
+        self.act_on(self.terminal, action)
+    }
+
+    /// As [`Self::act`], but types the commands at both of Acme's issuers at the same moment, if both can be used.
+    pub(crate) fn act_twice(&mut self, action: Action) -> Result<()> {
+        let is_doubled = if matches!(action, Action::Remove { .. } | Action::Readmit { .. }) {
+            // A readmission undoes only the removals that its issuer knows. The journal would not show that another one stays in force.
+            self.members.are_issuers_linked()
+        } else {
+            Peer::ISSUERS.into_iter().all(|at| !self.members.is_removed(at) && self.terminal.is_running(at))
+        };
+        self.act_on(Terminal { is_doubled, ..self.terminal }, action)
+    }
+
+    fn act_on(&mut self, terminal: Terminal<'_>, action: Action) -> Result<()> {
         self.follow_up()?;
-        let terminal = self.terminal;
         if let skipped @ Some(_) = self.find_obstacle(action) {
             terminal.journal.record(Event::Step { step: action.to_string(), skipped });
             return Ok(());
         }
         match action {
             Action::Invite { at, peer } => self.members.invite(at, peer),
-            Action::Remove { at, peer } => self.members.remove(at, peer),
-            Action::Readmit { at, peer } => self.members.readmit(at, peer).map(drop),
+            Action::Remove { at, peer } => self.members.remove(terminal, at, peer),
+            Action::Readmit { at, peer } => self.members.readmit(terminal, at, peer).map(drop),
             Action::AwaitReturn { peer } => self.await_return(peer),
             Action::Ban { at, peer, seconds } => self.bans.ban_peer(at, peer, seconds),
             Action::Grant { register: manifest::REGISTER, peer, role, .. } => {
@@ -90,7 +105,12 @@ impl<'a> Admin<'a> {
             Action::PassWeek => terminal.world.pass_week(),
             Action::Drill => backup::drill(terminal),
             Action::Restore { peer } => backup::restore(terminal, peer),
-            Action::FollowAdvice { peer } => Repair::new(terminal, &mut self.members).follow_advice(peer),
+            Action::FollowAdvice { peer } => {
+                Repair::new(self.terminal, &mut self.members).follow_advice(peer)
+            }
+            Action::MistypeRetention { at, register } => slips::mistype_retention(terminal, at, register),
+            Action::ReuseKey { at, register } => slips::reuse_key(terminal, at, register),
+            Action::DryRun { at, register, pick } => slips::try_dry_runs(terminal, at, register, pick),
         }
     }
 
@@ -200,6 +220,9 @@ impl<'a> Admin<'a> {
             | Action::Readmit { at, .. }
             | Action::Revoke { at, .. }
             | Action::Erase { at, .. }
+            | Action::MistypeRetention { at, .. }
+            | Action::ReuseKey { at, .. }
+            | Action::DryRun { at, .. }
             | Action::Restore { peer: at }
             | Action::FollowAdvice { peer: at } => unusable(at),
             _ => None,

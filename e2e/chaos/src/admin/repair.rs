@@ -196,7 +196,7 @@ impl<'a, 'w> Repair<'a, 'w> {
         let output = if let Some(peer) = line.strip_prefix("sudo sorcha-peer readmit ").and_then(Peer::named)
         {
             // The issuer that a removed peer suggests may have been removed since.
-            self.members.readmit(HEAD_OFFICE, peer)?
+            self.members.readmit(self.terminal, HEAD_OFFICE, peer)?
         } else if line.starts_with("sorcha-peer register add ") {
             registers::run_grant(self.terminal, at, line)?
         } else {

@@ -1,6 +1,7 @@
 //! The administrator's access to the machines. Every command goes into the journal with its answer.
 
 use std::collections::BTreeSet;
+use std::thread;
 
 use anyhow::Result;
 use serde_json::Value;
@@ -19,11 +20,30 @@ const OUTPUT_MAX: usize = 2_000;
 pub(super) struct Terminal<'a> {
     pub(super) world: &'a World,
     pub(super) journal: &'a Journal,
+    /// Whether a line for one of Acme's issuers is also typed at the other one.
+    pub(super) is_doubled: bool,
 }
 
 impl Terminal<'_> {
     /// Types a command line on the machine of a peer.
     pub(super) fn run(self, at: Peer, line: &str) -> Result<ProgramOutput> {
+        if self.is_doubled && Peer::ISSUERS.contains(&at) {
+            self.run_at_both_issuers(line)
+        } else {
+            self.run_once(at, line)
+        }
+    }
+
+    /// Returns the output of the command that has certainly had an effect, or else of one that may have had.
+    fn run_at_both_issuers(self, line: &str) -> Result<ProgramOutput> {
+        let [office, depot] = thread::scope(|scope| {
+            let commands = Peer::ISSUERS.map(|at| scope.spawn(move || self.run_once(at, line)));
+            commands.map(|command| command.join().expect("no command panics"))
+        });
+        Ok(std::cmp::min_by_key(office?, depot?, |output| (output.code != Some(0), is_refusal(output))))
+    }
+
+    fn run_once(self, at: Peer, line: &str) -> Result<ProgramOutput> {
         let output = self.world.machine(at).type_line(line)?;
         self.record_command(at.name(), line, &output);
         Ok(output)

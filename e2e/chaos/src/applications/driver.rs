@@ -3,8 +3,8 @@
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -18,6 +18,7 @@ use super::protocol::{Report, Settings};
 use super::recorder::Recorder;
 use crate::cast::{LEASE, Register, SUBMISSION_DEADLINE};
 use crate::journal::Journal;
+use crate::marker;
 use crate::world::World;
 
 /// The longest pause between two orders. On average, the six applications together then submit five orders a second.
@@ -32,9 +33,6 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 const CONTROL_INTERVAL: Duration = Duration::from_millis(200);
 /// The lines of an application's log that an error quotes.
 const LOG_LINES_MAX: usize = 20;
-
-/// The number of the next order of any application.
-static NEXT_ORDER: AtomicU64 = AtomicU64::new(1);
 
 /// What a driver shares with the thread that has started it.
 #[derive(Default)]
@@ -104,7 +102,7 @@ impl Driver {
                 if self.random.below(KILL_ODDS) == 0 && running == 0 {
                     break;
                 }
-                let (order, ack) = self.orders.choose(NEXT_ORDER.fetch_add(1, SeqCst), &mut self.random);
+                let (order, ack) = self.orders.choose(marker::next_order(), &mut self.random);
                 process.send(self.recorder.begin_submission(order, ack))?;
                 next_order_at = Instant::now() + Duration::from_millis(self.random.below(PAUSE_MS_MAX));
             }

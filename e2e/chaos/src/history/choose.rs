@@ -52,6 +52,8 @@ pub(crate) enum Kind {
     Restore,
     FollowAdvice,
     Weeks,
+    Slip,
+    Twice,
 }
 
 impl Kind {
@@ -64,6 +66,7 @@ impl Kind {
 pub(crate) fn episodes(seed: u64, seconds: u64, only: &[Kind]) -> History {
     let mut chooser = Chooser::new(seed, seconds);
     let kinds = if only.is_empty() { chooser.pick_kinds() } else { only.to_vec() };
+    chooser.moves_clocks = kinds.contains(&Kind::WrongClock) || kinds.contains(&Kind::Weeks);
     let (mishaps, actions): (Vec<Kind>, Vec<Kind>) = kinds.into_iter().partition(|kind| kind.is_mishap());
     while chooser.second < seconds {
         let firm = chooser.pick([Firm::Acme, Firm::Acme, Firm::Bank]);
@@ -108,6 +111,8 @@ struct Chooser {
     peer: Peer,
     /// The private register that the episode is about. It belongs to the firm of `peer`.
     register: Register,
+    /// Whether a clock may jump, and so end the hour for which a doubtful retention waits.
+    moves_clocks: bool,
 }
 
 impl Chooser {
@@ -119,6 +124,7 @@ impl Chooser {
             joined: Peer::INITIAL.to_vec(),
             peer: Peer::Office,
             register: Register::Orders,
+            moves_clocks: false,
         }
     }
 
@@ -221,6 +227,39 @@ impl Chooser {
                 self.add_action(Action::Restore { peer });
             }
             Kind::FollowAdvice => self.add_action(Action::FollowAdvice { peer }),
+            Kind::Slip => self.add_slip(owner, pick),
+            Kind::Twice => self.add_double_command(role, pick),
+        }
+    }
+
+    fn add_slip(&mut self, at: Peer, pick: u64) {
+        let register = self.register;
+        match self.random.below(3) {
+            // The bank's register already has the shortest retention.
+            0 if register.retention().is_none() && !self.moves_clocks => {
+                self.add_action(Action::MistypeRetention { at, register });
+                self.usually_undo(Action::FollowAdvice { peer: at });
+            }
+            1 => self.add_action(Action::ReuseKey { at, register }),
+            _ => self.add_action(Action::DryRun { at, register, pick }),
+        }
+    }
+
+    fn add_double_command(&mut self, role: Role, pick: u64) {
+        let at = self.pick(Peer::ISSUERS);
+        let peer = self.pick_peer(&Peer::SHOPS);
+        let register = self.pick([Register::Orders, Register::Deals]);
+        let grant = |role| Action::Grant { at, register, peer, role };
+        let (action, undoing) = self.pick([
+            (Action::Remove { at, peer }, Some(Action::Readmit { at, peer })),
+            (Action::Revoke { at, register, peer, role, force: false }, Some(grant(role.max(Role::Writer)))),
+            (grant(role), None),
+            (Action::Erase { at, register, pick }, None),
+        ]);
+        self.push(0, Step::Twice(action));
+        if let Some(undoing) = undoing {
+            let delay = self.pick_duration();
+            self.push(delay, Step::Twice(undoing));
         }
     }
 
@@ -370,8 +409,8 @@ mod tests {
             for TimedStep { second, step } in episodes(seed, 90, &[]).steps {
                 match step {
                     Step::Mishap { seconds, .. } => mishaps_end = u64::max(mishaps_end, second + seconds),
-                    Step::Action(_) if second < mishaps_end => during += 1,
-                    Step::Action(_) => outside += 1,
+                    Step::Action(_) | Step::Twice(_) if second < mishaps_end => during += 1,
+                    Step::Action(_) | Step::Twice(_) => outside += 1,
                 }
             }
         }

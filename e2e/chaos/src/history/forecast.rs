@@ -20,9 +20,12 @@ pub(super) fn applies(TimedStep { second, step }: TimedStep, others: &[TimedStep
     let runs = |peer: Peer| !is_off(peer) && !lasts(Mishap::Freeze { peer });
     let is_present = |wanted: Peer| {
         let mut changes = begun().filter_map(|other| match other.step {
-            Step::Action(Action::Remove { peer, .. }) if peer == wanted => Some(false),
-            Step::Action(Action::Readmit { peer, .. }) if peer == wanted => Some(true),
-            _ => None,
+            Step::Action(action) | Step::Twice(action) => match action {
+                Action::Remove { peer, .. } if peer == wanted => Some(false),
+                Action::Readmit { peer, .. } if peer == wanted => Some(true),
+                _ => None,
+            },
+            Step::Mishap { .. } => None,
         });
         changes.next_back().unwrap_or(true)
     };
@@ -33,13 +36,19 @@ pub(super) fn applies(TimedStep { second, step }: TimedStep, others: &[TimedStep
             Mishap::ReadErrors { peer } | Mishap::WrongClock { peer, .. } => !is_off(peer),
             _ => true,
         },
-        Step::Action(action) => match action {
+        Step::Twice(_) if !Peer::ISSUERS.into_iter().all(|issuer| runs(issuer) && is_present(issuer)) => {
+            false
+        }
+        Step::Action(action) | Step::Twice(action) => match action {
             Action::Remove { at, peer } | Action::Ban { at, peer, .. } | Action::Grant { at, peer, .. } => {
                 runs(at) && is_present(at) && is_present(peer)
             }
             Action::Invite { at, .. }
             | Action::Revoke { at, .. }
             | Action::Erase { at, .. }
+            | Action::MistypeRetention { at, .. }
+            | Action::ReuseKey { at, .. }
+            | Action::DryRun { at, .. }
             | Action::Restore { peer: at }
             | Action::FollowAdvice { peer: at } => runs(at) && is_present(at),
             Action::Upgrade { peer } => runs(peer),

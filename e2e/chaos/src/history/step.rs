@@ -17,6 +17,8 @@ pub(crate) enum Step {
         seconds: u64,
     },
     Action(Action),
+    /// The commands of an action are typed at the office and at the depot at the same moment.
+    Twice(Action),
 }
 
 /// Something that goes wrong for a while. Each mishap has a beginning and an end.
@@ -158,6 +160,22 @@ pub(crate) enum Action {
     FollowAdvice {
         peer: Peer,
     },
+    /// Sets the retention of a register to `60`, and means days. The administrator corrects that only if the status advises it.
+    MistypeRetention {
+        at: Peer,
+        register: Register,
+    },
+    /// Submits to a private register, and uses the same idempotency key for another body and for the open register.
+    ReuseKey {
+        at: Peer,
+        register: Register,
+    },
+    /// Tries some destructive commands with `--dry-run`. `pick` seeds the choice.
+    DryRun {
+        at: Peer,
+        register: Register,
+        pick: u64,
+    },
 }
 
 /// A peer's role in a private register.
@@ -174,6 +192,7 @@ impl fmt::Display for Step {
         match self {
             Self::Mishap { mishap, seconds } => write!(f, "{mishap} ({seconds} s)"),
             Self::Action(action) => write!(f, "{action}"),
+            Self::Twice(action) => write!(f, "{action}, and the other issuer does so at once"),
         }
     }
 }
@@ -227,6 +246,11 @@ impl fmt::Display for Action {
             Self::Drill => write!(f, "the administrator rehearses a restore"),
             Self::Restore { peer } => write!(f, "the backup is restored into {peer}"),
             Self::FollowAdvice { peer } => write!(f, "the administrator follows the advice of {peer}"),
+            Self::MistypeRetention { at, register } => {
+                write!(f, "{at} gives {register} a retention without a unit")
+            }
+            Self::ReuseKey { at, register } => write!(f, "{at} reuses an idempotency key of {register}"),
+            Self::DryRun { at, .. } => write!(f, "{at} tries destructive commands with --dry-run"),
         }
     }
 }

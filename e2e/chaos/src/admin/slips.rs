@@ -1,0 +1,156 @@
+//! The slips of an administrator in a hurry, and dry runs. The journal announces no effect of them, so all promises must hold as before.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use anyhow::Result;
+use serde_json::Value;
+use sorcha_e2e::client::{items, text};
+use sorcha_e2e::wait;
+
+use super::roles;
+use super::terminal::Terminal;
+use crate::cast::{Firm, Peer, Register};
+use crate::journal::{Ack, Event, Outcome, Submission};
+use crate::marker;
+
+/// How long the status may take to show a problem that "appears at once" (guess).
+const PROBLEM_WAIT: Duration = Duration::from_secs(20);
+/// The commands of one step with dry runs (guess: they take a few seconds).
+const DRY_RUNS_PER_STEP: usize = 5;
+
+/// Sets a retention of 60 seconds from a script. The retention must wait, and the status must say so.
+pub(super) fn mistype_retention(terminal: Terminal<'_>, at: Peer, register: Register) -> Result<()> {
+    if roles::show_register(terminal, at, register)["transactions"].as_u64().unwrap_or(0) == 0 {
+        terminal.journal.record(Event::Note(format!("{at} has no transaction of {register} to protect")));
+        return Ok(());
+    }
+    let began_ms = terminal.journal.now_ms();
+    let line = format!("sorcha-peer register set {register} --retention-age 60");
+    if terminal.run(at, &line)?.code != Some(0) {
+        return Ok(());
+    }
+    let is_reported = || {
+        let list = terminal.get(at, "/v1/problems");
+        items(&list["problems"]).iter().any(|problem| problem["code"] == "RetentionWaits").then_some(())
+    };
+    let harm = if roles::show_register(terminal, at, register)["retentionAgeMs"].as_u64() > Some(0) {
+        Some("takes effect at once")
+    } else {
+        wait::until("the status warns", PROBLEM_WAIT, is_reported)
+            .err()
+            .map(|_| "causes no problem in the status")
+    };
+    record_slip(terminal, at, began_ms, line, harm.map(str::to_owned));
+    Ok(())
+}
+
+/// Submits three bodies with one key. A command that stores nothing must warn in the same register, and fail in another one.
+pub(super) fn reuse_key(terminal: Terminal<'_>, at: Peer, register: Register) -> Result<()> {
+    let key = format!("slip-{}", terminal.journal.now_ms());
+    let mut first_id = None;
+    for target in [register, register, Register::Prices] {
+        let began_ms = terminal.journal.now_ms();
+        let order = marker::next_order();
+        // The consumers read the marker, how often to fail, and padding.
+        let body = format!("{} 0 x", marker::format(order));
+        let name = target.full_name();
+        let line = format!(
+            "sorcha-peer submit --register {name} --idempotency-key {key} --ack local --text '{body}'"
+        );
+        let output = terminal.run(at, &line)?;
+        let id = (output.code == Some(0)).then(|| output.text().trim().to_owned());
+        match id {
+            None if first_id.is_none() => break,
+            None => record_slip(terminal, at, began_ms, line, None),
+            Some(_) if id == first_id => {
+                let has_warned = target == register && output.err.contains("another body");
+                let harm = (!has_warned).then(|| "reports success, but stores nothing".to_owned());
+                record_slip(terminal, at, began_ms, line, harm);
+            }
+            // The first submission, or one after the peer has lost the key.
+            Some(id) => {
+                first_id = Some(id.clone());
+                terminal.journal.record(Event::Submitted(Submission {
+                    order,
+                    application: "administrator".to_owned(),
+                    register: name,
+                    ack: Ack::Local,
+                    peers: BTreeSet::from([at.to_string()]),
+                    began_ms,
+                    body_bytes: body.len() as u64,
+                    outcome: Outcome::Acknowledged { id },
+                }));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Runs some destructive commands with `--dry-run`, which must also win against `--yes`. The peer's log must show no action.
+pub(super) fn try_dry_runs(terminal: Terminal<'_>, at: Peer, register: Register, pick: u64) -> Result<()> {
+    let commands = list_destructive_commands(terminal, at, register);
+    for command in commands.iter().cycle().skip(pick as usize).take(DRY_RUNS_PER_STEP) {
+        if !terminal.is_running(at) {
+            break;
+        }
+        let began_ms = terminal.journal.now_ms();
+        let before = list_logged_actions(terminal, at);
+        let line = format!("{command} --dry-run --yes");
+        if terminal.run(at, &line)?.code == Some(0) {
+            let after = list_logged_actions(terminal, at);
+            let harm =
+                after.difference(&before).next().map(|entry| format!("has changed something: {entry}"));
+            record_slip(terminal, at, began_ms, line, harm);
+        }
+    }
+    Ok(())
+}
+
+fn list_destructive_commands(terminal: Terminal<'_>, at: Peer, register: Register) -> Vec<String> {
+    let name = register.full_name();
+    let member = register.initial_members().iter().rfind(|peer| **peer != at).unwrap_or(&at);
+    let mut commands = vec![
+        format!("sorcha-peer register leave {name} --force"),
+        format!("sorcha-peer ban {member}"),
+        "sorcha-peer drain --leave --force".to_owned(),
+    ];
+    let cursors = terminal.get(at, "/v1/cursors");
+    if let Some(cursor) = items(&cursors["cursors"]).first().map(|cursor| text(&cursor["name"])) {
+        commands.extend([
+            format!("sorcha-peer cursors delete {cursor}"),
+            format!("sorcha-peer cursors move {cursor} --to latest"),
+            format!("sorcha-peer cursors drop {cursor} --all"),
+        ]);
+    }
+    // The operator manages the bank's members and its register.
+    if at.firm() == Firm::Acme {
+        commands.extend([
+            format!("sorcha-peer register set {name} --retention-age 60"),
+            format!("sorcha-peer register add {name} {}", Peer::Shop2),
+            format!("sorcha-peer register remove {name} {member} --force"),
+            format!("sorcha-peer register recover {name} --force"),
+            format!("sorcha-peer backup restore '{}'", terminal.world.backup().location()),
+            format!("sudo sorcha-peer remove {member}"),
+            format!("sudo sorcha-peer invite {member}"),
+        ]);
+        let latest = terminal.get(at, &format!("/v1/transactions?latest=1&register={name}"));
+        let ids = items(&latest["transactions"]).iter().map(|transaction| text(&transaction["id"]));
+        commands.extend(ids.map(|id| format!("sorcha-peer register erase {name} {id} --reason chaos")));
+    }
+    commands
+}
+
+/// The lines of a peer's log of administrative actions that commands on its own machine have caused.
+fn list_logged_actions(terminal: Terminal<'_>, at: Peer) -> BTreeSet<String> {
+    let file = terminal.world.machine(at).state_directory().join("admin-log.jsonl");
+    let is_by_command = |line: &&str| {
+        serde_json::from_str::<Value>(line).is_ok_and(|entry| entry["actor"]["source"] == "administrator")
+    };
+    fs::read_to_string(file).unwrap_or_default().lines().filter(is_by_command).map(str::to_owned).collect()
+}
+
+fn record_slip(terminal: Terminal<'_>, at: Peer, began_ms: u64, command: String, harm: Option<String>) {
+    terminal.journal.record(Event::Slipped { peer: at.to_string(), began_ms, command, harm });
+}
