@@ -71,6 +71,12 @@ impl NewPeerArgs {
         occupied_state::check_vacant(&state, new.uri).map(|()| None)
     }
 
+    /// The warning about another peer that `--replace` displaces.
+    pub(super) fn describe_loss(&self, new: NewIdentity<'_>) -> Result<Option<String>, Failure> {
+        let replacement = if self.replace { self.plan_replacement(new)? } else { None };
+        Ok(replacement.as_ref().and_then(Replacement::describe_loss))
+    }
+
     /// Shows what `action` does to this machine, and asks before it displaces another peer.
     fn confirm(
         &self,

@@ -84,6 +84,10 @@ pub(in crate::cli) async fn recover(
     for warning in plan.list_warnings() {
         writeln!(console.err, "Warning: {}", escape::text(&warning))?;
     }
+    let new = NewIdentity { uri: &uri, network_key: Some(plan.lost.roster.network_key()) };
+    if let Some(loss) = args.peer.describe_loss(new)? {
+        console.warn(&loss);
+    }
     let signs_of_life = find_signs_of_life(&plan.lost, &args.peer.advertise).await;
     if let Err(refusal) = plan.check_confirmed(args.yes || args.dry_run) {
         for sign in &signs_of_life {
@@ -96,7 +100,6 @@ pub(in crate::cli) async fn recover(
         return Ok(None);
     }
 
-    let new = NewIdentity { uri: &uri, network_key: Some(plan.lost.roster.network_key()) };
     let peer = NewPeer::prepare_first(&args.peer, new, console)?;
     plan.write_membership(&peer.files, &key)?;
     peer.write(&uri, &[], console)?;

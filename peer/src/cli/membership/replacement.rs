@@ -84,22 +84,27 @@ impl Replacement {
         })
     }
 
-    /// `action` is what the command does besides.
-    pub(super) fn describe(&self, action: &str) -> Effect {
-        let Some(displaced) = &self.displaced else {
-            if !self.config.exists() {
-                return Effect::new(action);
-            }
-            return Effect::new(format!("stop this machine's peer, keep its transactions, and {action}"));
-        };
-        let doubt = format!(
+    /// Names the peer that loses its place, if there is one.
+    pub(super) fn describe_loss(&self) -> Option<String> {
+        let displaced = self.displaced.as_ref()?;
+        Some(format!(
             "this machine is {} in the network {}, and the new peer gets none of its transactions or keys",
             displaced.peer(),
             displaced.network()
-        );
-        let folder = self.state.join(format!("{MARK}TIME"));
-        Effect::new(format!("stop this machine's peer, move its files to {}, and {action}", folder.display()))
-            .with_doubts([doubt])
+        ))
+    }
+
+    /// `action` is what the command does besides.
+    pub(super) fn describe(&self, action: &str) -> Effect {
+        let action = if self.displaced.is_some() {
+            let folder = self.state.join(format!("{MARK}TIME"));
+            format!("stop this machine's peer, move its files to {}, and {action}", folder.display())
+        } else if self.config.exists() {
+            format!("stop this machine's peer, keep its transactions, and {action}")
+        } else {
+            action.to_owned()
+        };
+        Effect::new(action).with_doubts(self.describe_loss())
     }
 
     /// Stops the present peer, and moves aside what the new one cannot use.
