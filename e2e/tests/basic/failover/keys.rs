@@ -84,5 +84,8 @@ fn status_names_a_peer_with_another_key_and_a_list_that_is_not_valid() -> anyhow
     await_warning(0, "failover key", false)?;
     await_warning(2, "failover key", false)?;
     std::fs::write(own.join("applications.yaml"), "applications: [{name: app, wirte: orders}]")?;
+    await_warning(2, "one application is refused", true)?;
+    await_warning(2, "refuses all callers", false)?;
+    std::fs::write(own.join("applications.yaml"), "applications: [")?;
     await_warning(2, "refuses all callers", true)
 }
