@@ -77,6 +77,21 @@ pub(crate) async fn describe_reading(client: &Client, name: &str) -> Result<Effe
         .with_doubts(doubt))
 }
 
+/// The warning for a reader that names a register which the cursor has passed over so far, as after a mistyped name.
+pub(crate) fn describe_added_register(cursor: &Cursor, registers: &[String]) -> Option<String> {
+    let earlier = select_registers(cursor);
+    if earlier.is_empty() || cursor.position == 0 {
+        return None;
+    }
+    let added = registers.iter().find(|register| !earlier.contains(register))?;
+    let name = &cursor.name;
+    Some(format!(
+        "cursor {name} last read only {}, so it may have passed transactions of {added}: to get all transactions again, run \
+         `cursors move {name} --to earliest`",
+        earlier.join(", ")
+    ))
+}
+
 /// `cursors delete`.
 pub(crate) async fn describe_deletion(client: &Client, name: &str) -> Result<Effect, Failure> {
     let cursor = get_cursor(client, name).await?;

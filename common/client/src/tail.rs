@@ -151,6 +151,12 @@ pub async fn tail(ask: &impl Ask, args: &TailArgs, console: &mut Console<'_>) ->
         if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
             return Ok(());
         }
+        if !args.registers.is_empty()
+            && let Ok(Some(cursor)) = cursor_effects::find_cursor(&client, &args.cursor).await
+            && let Some(warning) = cursor_effects::describe_added_register(&cursor, &args.registers)
+        {
+            console.warn(&warning);
+        }
     }
     let args = if args.peek { start_at_cursor(&client, args, console).await? } else { args.clone() };
     Box::pin(print_transactions(ask, client, &args, console)).await

@@ -99,6 +99,27 @@ fn tail_asks_before_it_takes_the_cursor_of_a_worker_and_peek_takes_nothing() -> 
 }
 
 #[test]
+fn correcting_the_register_of_a_cursor_names_the_command_that_delivers_what_it_has_passed()
+-> anyhow::Result<()> {
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    for register in ["orders", "order"] {
+        peer.cli(&["submit", "--register", register, "--text", register])?.ok()?;
+    }
+    let tail = |register: &str| {
+        peer.cli(&["tail", "--cursor", "billing", "--register", register, "--no-follow", "--raw"])?.ok()
+    };
+    assert_eq!(tail("order")?.text(), "order");
+    let corrected = tail("orders")?;
+    ensure!(corrected.err.contains("cursors move billing --to earliest"), "{corrected:?}");
+
+    peer.cli(&["cursors", "move", "billing", "--to", "earliest"])?.ok()?;
+    let repeated = tail("orders")?;
+    ensure!(repeated.text() == "orders" && !repeated.err.contains("cursors move"), "{repeated:?}");
+    Ok(())
+}
+
+#[test]
 fn a_dry_run_counts_what_a_cursor_would_skip_or_repeat_and_changes_nothing() -> anyhow::Result<()> {
     let peer = Solo::prepare("alice")?;
     let _running = peer.start()?;
