@@ -184,7 +184,6 @@ impl<'a> Admin<'a> {
             Action::Readmit { peer, .. } if !self.members.is_removed(peer) => {
                 Some(format!("{peer} is not removed"))
             }
-            Action::AwaitReturn { peer } => absent(peer),
             Action::Upgrade { peer } if !terminal.can_upgrade(peer) => {
                 Some(format!("{peer} does not run a release"))
             }
@@ -209,7 +208,9 @@ impl<'a> Admin<'a> {
             | Action::Revoke { register: manifest::REGISTER, role: Role::Owner, .. } => {
                 Some("the operator is the only owner".to_owned())
             }
-            Action::Grant { register: manifest::REGISTER, peer, .. } => absent(peer),
+            Action::AwaitReturn { peer } | Action::Grant { register: manifest::REGISTER, peer, .. } => {
+                absent(peer)
+            }
             Action::Revoke { register: manifest::REGISTER, peer, .. } => {
                 (!manifest::can_spare(terminal, peer)).then(|| format!("the register needs {peer}"))
             }
