@@ -289,11 +289,7 @@ fn foreign_objects_in_the_way_are_reported_and_left_alone() -> anyhow::Result<()
         // Once the conflicting object is deleted, the network recovers automatically.
         rest.delete(&space.path("configmaps", "a-peers"), &json!({}))?.ok()?;
         space.await_ready("a")?;
-        let held = space.held("sorchapeernetworks", "a")?;
-        anyhow::ensure!(
-            condition(&held, "Degraded").is_none_or(|found| found["status"] == "False"),
-            "{held}"
-        );
+        space.await_condition("a", "Degraded", "False", None)?;
         drop(operator);
         Ok(())
     })
