@@ -18,6 +18,9 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
     /// <summary>How long a peer counts as old, because it may be upgraded. Guess.</summary>
     private static readonly TimeSpan OldPeriod = TimeSpan.FromMinutes(1);
 
+    /// <summary>An abandoned attempt to connect may go on beside the next request, and must not touch that request's watchdog.</summary>
+    private static readonly HttpRequestOptionsKey<Watchdog> WatchdogKey = new(nameof(Watchdog));
+
     private readonly Line line = endpoint.Lines.GetOrAdd(address, _ => new Line());
     private HttpMessageInvoker? http;
     private Socket? socket;
@@ -55,6 +58,7 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         var watchdog = current = new Watchdog(silence, line, socket);
         using var ended = CancellationTokenSource.CreateLinkedTokenSource(cancellation, watchdog.Token);
         using var message = new HttpRequestMessage(request.Method, address + request.Path);
+        message.Options.Set(WatchdogKey, watchdog);
         message.Content = request.Body?.ToContent(watchdog);
         if (token.Length > 0)
         {
@@ -112,6 +116,8 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         }
     }
 
+    private static Watchdog? FindWatchdog(HttpRequestMessage message) => message.Options.TryGetValue(WatchdogKey, out var watchdog) ? watchdog : null;
+
     private PeerException Explain(Exception error, Watchdog watchdog)
     {
         if (error.InnerException is AuthenticationException { InnerException: null } untrusted)
@@ -122,7 +128,7 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         {
             HttpRequestError: HttpRequestError.NameResolutionError or HttpRequestError.ConnectionError or HttpRequestError.SecureConnectionError,
         };
-        var isSilent = watchdog.Token.IsCancellationRequested;
+        var isSilent = watchdog.HasExpired;
         var problem = isSilent ? "it is silent for too long" : error.GetBaseException().Message;
         if (isSilent && watchdog.ConnectTimeout is { } timeout)
         {
@@ -134,11 +140,12 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
 
     private async ValueTask<Stream> ConnectAsync(SocketsHttpConnectionContext context, CancellationToken cancellation)
     {
-        var opened = socket = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-        // Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network.
-        current?.NoteSocket(opened, endpoint.IsSecure ? endpoint.ConnectTimeout.BeginAttempt() : null);
+        var opened = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
         try
         {
+            // Connecting to a dead machine hangs, so the timeout is short. It adapts to a slow network.
+            FindWatchdog(context.InitialRequestMessage)?.NoteSocket(opened, endpoint.IsSecure ? endpoint.ConnectTimeout.BeginAttempt() : null);
+            socket = opened;
             await opened.ConnectAsync(context.DnsEndPoint, cancellation).ConfigureAwait(false);
             return new NetworkStream(opened, ownsSocket: true);
         }
@@ -156,8 +163,8 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         {
             handler.PlaintextStreamFilter = (connected, _) =>
             {
+                FindWatchdog(connected.InitialRequestMessage)?.NoteSocket(socket, connectTimeout: null);
                 endpoint.ConnectTimeout.NoteSuccess(Stopwatch.GetElapsedTime(began));
-                current?.NoteSocket(socket, connectTimeout: null);
                 return ValueTask.FromResult(connected.PlaintextStream);
             };
         }

@@ -46,16 +46,26 @@ internal sealed class Watchdog : IDisposable
 
     public CancellationToken Token => expiry.Token;
 
+    /// <summary>Becomes true just before <see cref="Token"/> is cancelled.</summary>
+    public bool HasExpired { get; private set; }
+
     /// <summary>Replaces the limit of silence while a connection is being opened.</summary>
     public TimeSpan? ConnectTimeout { get; private set; }
 
     public void Dispose() => timer.Dispose();
 
-    /// <summary>Is called with a timeout before connecting, and without one afterwards.</summary>
+    /// <summary>
+    /// Is called with a timeout before connecting, and without one afterwards. A handshake can end after its timeout. This method then throws,
+    /// so that the request stays unsent and is reported as such.
+    /// </summary>
     public void NoteSocket(Socket? current, TimeSpan? connectTimeout)
     {
         lock (guard)
         {
+            if (HasExpired)
+            {
+                throw new OperationCanceledException();
+            }
             socket = current;
             ConnectTimeout = connectTimeout;
             waitingSince = Stopwatch.GetTimestamp();
@@ -100,38 +110,40 @@ internal sealed class Watchdog : IDisposable
 
     private void Check()
     {
-        if (HasExpired())
-        {
-            expiry.Cancel();
-        }
-    }
-
-    private bool HasExpired()
-    {
         lock (guard)
         {
-            var counters = ReadCounters();
-            if (packets is not null && counters is not null && counters.Value.Packets != packets)
+            HasExpired = HasExpired || IsOverdue();
+            if (!HasExpired)
             {
-                movedAt = Stopwatch.GetTimestamp();
-                if (++moves >= SlowChecks)
-                {
-                    line.NoteBusy();
-                }
+                return;
             }
-            packets = counters?.Packets;
-            if (waitingSince is not { } began)
-            {
-                return false;
-            }
-            var since = Math.Max(began, movedAt);
-            if (ConnectTimeout is { } timeout)
-            {
-                return Stopwatch.GetElapsedTime(began) >= (line.IsBusy ? QueueDelayMax : timeout);
-            }
-            var delay = counters?.ResendAfter ?? TimeSpan.FromSeconds(unansweredBytes / SlowestBytesPerSecond);
-            return Stopwatch.GetElapsedTime(Math.Max(since, line.BusyAt)) >= silence + delay
-                || Stopwatch.GetElapsedTime(since) >= silence + QueueDelayMax;
         }
+        expiry.Cancel();
+    }
+
+    private bool IsOverdue()
+    {
+        var counters = ReadCounters();
+        if (packets is not null && counters is not null && counters.Value.Packets != packets)
+        {
+            movedAt = Stopwatch.GetTimestamp();
+            if (++moves >= SlowChecks)
+            {
+                line.NoteBusy();
+            }
+        }
+        packets = counters?.Packets;
+        if (waitingSince is not { } began)
+        {
+            return false;
+        }
+        var since = Math.Max(began, movedAt);
+        if (ConnectTimeout is { } timeout)
+        {
+            return Stopwatch.GetElapsedTime(began) >= (line.IsBusy ? QueueDelayMax : timeout);
+        }
+        var delay = counters?.ResendAfter ?? TimeSpan.FromSeconds(unansweredBytes / SlowestBytesPerSecond);
+        return Stopwatch.GetElapsedTime(Math.Max(since, line.BusyAt)) >= silence + delay
+            || Stopwatch.GetElapsedTime(since) >= silence + QueueDelayMax;
     }
 }

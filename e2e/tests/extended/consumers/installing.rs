@@ -87,8 +87,12 @@ pub(crate) fn the_tests_of_the_library_pass(client: &Client) -> anyhow::Result<(
         Language::DotNet => {
             std::fs::write(directory.path().join("Xunit.cs"), include_str!("Xunit.cs"))?;
             // The package hides its internal classes, so the tests compile the source.
-            let sources = "Xunit.cs clients/dotnet/tests/*.cs clients/dotnet/src/Transport/ConnectTimeout.cs";
-            format!("mkdir tests; cp {sources} tests; cd tests; {RUN_DOTNET_TESTS}")
+            let sources = ["ConnectTimeout", "Line", "Watchdog"]
+                .map(|class| format!("clients/dotnet/src/Transport/{class}.cs"))
+                .join(" ");
+            format!(
+                "mkdir tests; cp Xunit.cs clients/dotnet/tests/*.cs {sources} tests; cd tests; {RUN_DOTNET_TESTS}"
+            )
         }
     };
     client.run_script(&script, directory.path())?.ok()?;
