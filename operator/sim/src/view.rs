@@ -140,8 +140,7 @@ impl View {
         }
         for set in self.sets.values() {
             let Some(pool) = pools.get_mut(&set.pool) else { continue };
-            let is_short = pool.is_settled && pool.pods.len() < set.replicas as usize;
-            let failed = cluster.failed_creates.get(&set.uid).filter(|_| is_short);
+            let failed = cluster.failed_creates.get(&set.uid).filter(|_| pool.lacks_pods());
             let lasting = failed.filter(|failed| cluster.now_ms - failed.first_ms >= LASTING_MS);
             pool.trouble = lasting.map(|failed| failed.trouble.clone());
         }

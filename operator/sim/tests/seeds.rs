@@ -26,6 +26,13 @@ fn a_pool_that_is_removed_with_a_broken_image_and_a_long_drain_deadline_can_be_p
 }
 
 #[test]
+fn a_quota_is_reported_while_a_surplus_pod_stands_in_the_place_of_a_missing_one() {
+    let outcome = run(27_010_812, None);
+    assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
+    assert!(outcome.events.iter().any(|event| event.contains("raises the quota")));
+}
+
+#[test]
 fn each_mistake_that_is_put_back_is_found() {
     // Each search starts at the first seed that is known to find the mistake.
     let expected = [

@@ -82,8 +82,8 @@ impl Diagnostics {
     pub(crate) async fn complete(&self, observed: &mut ObservedNetwork, network: &Validated) {
         let namespace = observed.namespace.clone();
         let now = observed.now_unix_ms;
-        for pool in observed.pools.values_mut().filter(|pool| pool.pods.len() < pool.replicas as usize) {
-            if let (Some(uid), true) = (&pool.uid, pool.is_settled) {
+        for pool in observed.pools.values_mut().filter(|pool| pool.lacks_pods()) {
+            if let Some(uid) = &pool.uid {
                 let events = self.events(&namespace, &format!("involvedObject.uid={uid}")).await;
                 pool.trouble = events.and_then(|it| lasting(it, &SET_REASONS, now));
             }

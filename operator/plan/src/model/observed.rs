@@ -142,6 +142,12 @@ pub struct ObservedPool {
 }
 
 impl ObservedPool {
+    /// Whether the StatefulSet's controller has yet to create a pod. The number of pods does not tell: a controller that cannot create
+    /// one does not delete those above `replicas` either.
+    pub fn lacks_pods(&self) -> bool {
+        self.is_settled && (0..self.replicas).any(|ordinal| !self.pods.contains_key(&ordinal))
+    }
+
     /// The pods whose [`ObservedPod::disk_space`] the plan needs: those that a rollout will replace, and whose store may then be imported.
     pub fn pods_to_measure(&self) -> impl Iterator<Item = &ObservedPod> {
         self.pods.values().filter(|pod| {

@@ -13,7 +13,7 @@ pub use self::memory::Memory;
 use crate::backup::BackupPlan;
 use crate::check::{Inconsistency, check_network};
 use crate::model::network::{Invalid, Validated};
-use crate::model::observed::ObservedNetwork;
+use crate::model::observed::{ObservedNetwork, ObservedPool};
 use crate::plan::{NetworkPlan, plan};
 
 /// Time to the next reconcile while a foreign object has a planned name (a guess: a person removes it).
@@ -136,8 +136,7 @@ fn next_reconcile(plan: &NetworkPlan, observed: &ObservedNetwork, has_new_foreig
     if !observed.refused.is_empty() {
         return Some(REQUEUE_REFUSED_MAX);
     }
-    let lacks_pods =
-        observed.pools.values().any(|pool| pool.is_settled && pool.pods.len() < pool.replicas as usize);
+    let lacks_pods = observed.pools.values().any(ObservedPool::lacks_pods);
     let times = [
         // A new foreign object changes the plan.
         has_new_foreign.then_some(Duration::ZERO),
