@@ -22,6 +22,8 @@ import (
 const (
 	// host is a loopback address that outgoing connections do not use, so that they cannot take a port that was found free.
 	host = "127.0.0.2"
+	// adminAddress has another host, so that the port that a peer chooses cannot be one of those either.
+	adminAddress = "127.0.0.3:0"
 	// startMax is how long each step of a start may take.
 	startMax = time.Minute
 	// tickUs is the unit of times in /proc: USER_HZ is 100.
