@@ -127,7 +127,8 @@ fn a_deleted_namespace_returns_from_its_volumes_under_a_new_authority() -> anyho
         cluster.json(&["get", "namespace", &disaster.network.namespace]).is_err(),
         "a dry run has created it"
     );
-    disaster.recover(&format!("-f network.yaml --yes --trust-root {fingerprint}"), 0)?;
+    let report = disaster.recover(&format!("-f network.yaml --yes --trust-root {fingerprint}"), 0)?;
+    ensure!(!report.contains("Degraded is True"), "{report}");
     disaster.check_new_peer_gets_history()
 }
 
@@ -170,6 +171,9 @@ fn a_recreated_network_returns_to_its_old_volumes_despite_an_interruption() -> a
             == new_authority
     );
     let repeated = disaster.recover("-f ca.json --use-volumes old --dry-run", 0)?;
-    ensure!(repeated.contains("No step is needed"), "{repeated}");
+    ensure!(
+        repeated.contains("No step is needed") && repeated.contains("No older volume was found"),
+        "{repeated}"
+    );
     Ok(())
 }

@@ -96,19 +96,22 @@ impl RecoveryPlanner<'_> {
         annotation_of(self.survey.stored.as_ref()?, ANNOTATION_RECOVERING)
     }
 
+    /// A network without transactions loses nothing by going back, so that is its default.
+    fn wants_old_volumes(&self) -> bool {
+        let Survey { stored, peers, .. } = self.survey;
+        let is_empty = stored.is_some()
+            && peers.iter().all(|peer| peer.as_ref().is_ok_and(|peer| peer.status.transactions == 0));
+        self.args.use_volumes.map_or(is_empty, |choice| choice == VolumeChoice::Old)
+    }
+
     fn choose_volumes(&self) -> Result<VolumePlan, Failure> {
-        let Survey { network, stored, peers, .. } = self.survey;
+        let Survey { network, stored, .. } = self.survey;
         let mut named = self.args.volumes.clone();
         named.extend(
             self.interrupted_choice().into_iter().flat_map(|list| list.split(',')).map(str::to_owned),
         );
-        let is_empty = stored.is_some()
-            && peers.iter().all(|peer| peer.as_ref().is_ok_and(|peer| peer.status.transactions == 0));
-        let volumes = self.volumes.plan(
-            network,
-            &named,
-            self.args.use_volumes.or(is_empty.then_some(VolumeChoice::Old)),
-        )?;
+        let choice = self.wants_old_volumes().then_some(VolumeChoice::Old).or(self.args.use_volumes);
+        let volumes = self.volumes.plan(network, &named, choice)?;
         if let Some(refusal) = self.volumes_refusal.filter(|_| !volumes.empty_claims.is_empty()) {
             return Err(Failure::Refused(refusal.to_owned()));
         }
@@ -144,6 +147,13 @@ impl RecoveryPlanner<'_> {
             .any(|rebinding| rebinding.claim["metadata"]["labels"][names::LABEL_POOL].is_string());
         if self.survey.stored.is_some() && moves_peer {
             plan.steps.push(RecoveryStep::StopPeers(chosen));
+        }
+        if rebindings.is_empty() && self.wants_old_volumes() && self.volumes_refusal.is_none() {
+            plan.notes.push(
+                "No older volume was found, so the peers keep their present ones. If transactions are missing, restore a backup \
+                 (docs/operating/restore.md#all-disks)."
+                    .to_owned(),
+            );
         }
         plan.steps.extend(rebindings.into_iter().map(Box::new).map(RecoveryStep::Rebind));
         if !empty_claims.is_empty() {

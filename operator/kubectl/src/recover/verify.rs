@@ -2,13 +2,14 @@
 //! only once they run, so this is also where those roots are retired.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use serde::Deserialize as _;
 use serde_json::json;
 use sorcha_cli::{Cell, Console, Failure, escape};
 use sorcha_crds::SorchaPeerNetworkStatus;
 use sorcha_operator_kube::Kind;
-use sorcha_operator_plan::{Validated, names};
+use sorcha_operator_plan::{Reason, Validated, names};
 
 use super::args::RecoverArgs;
 use super::input::RecoveryFiles;
@@ -19,6 +20,9 @@ use super::step::{RecoveryStep, StepRunner};
 use super::survey::Survey;
 use crate::PROGRAM;
 
+/// The operator asks the peers for their state once a minute, so its status may be this much behind them.
+const STATUS_DELAY_MAX: Duration = Duration::from_secs(75);
+
 /// The last stage of a recovery.
 pub(super) struct Verification<'a> {
     runner: &'a StepRunner<'a>,
@@ -26,11 +30,13 @@ pub(super) struct Verification<'a> {
     files: &'a RecoveryFiles,
     /// Read once, when all peers answer.
     signers: Option<Signers>,
+    /// When the peers first passed all checks.
+    passed_at: Option<Instant>,
 }
 
 impl<'a> Verification<'a> {
     pub(super) fn new(runner: &'a StepRunner<'a>, args: &'a RecoverArgs, files: &'a RecoveryFiles) -> Self {
-        Self { runner, args, files, signers: None }
+        Self { runner, args, files, signers: None, passed_at: None }
     }
 
     pub(super) async fn run(mut self, console: &mut Console<'_>) -> Result<(), Failure> {
@@ -95,6 +101,10 @@ impl<'a> Verification<'a> {
         if obstacle.is_some() {
             return Ok(obstacle);
         }
+        let passed_at = *self.passed_at.get_or_insert_with(Instant::now);
+        if self.is_outdated(&status) && passed_at.elapsed() < STATUS_DELAY_MAX {
+            return Ok(Some("the operator has not yet noticed that the peers are healthy".to_owned()));
+        }
 
         let mut checked = vec![format!("These conditions are true: {}.", conditions.join(", "))];
         checked.extend(peers.iter().map(|PeerSnapshot { status, .. }| {
@@ -112,6 +122,15 @@ impl<'a> Verification<'a> {
             [describe_unverified(&survey.network, &roots, &unverified), list_tasks(&survey.network, &status)];
         print_list(console, "Left to do:", &tasks.concat())?;
         Ok(None)
+    }
+
+    /// Whether `Degraded` reports something that this command has just found to be over.
+    fn is_outdated(&self, status: &SorchaPeerNetworkStatus) -> bool {
+        let is_reported = |reason: Reason| {
+            status.condition("Degraded").is_some_and(|degraded| degraded.reason == reason.as_str())
+        };
+        is_reported(Reason::PeersSilent)
+            || is_reported(Reason::TransactionsQuarantined) && !self.args.drop_old_roots
     }
 
     /// A kubelet updates a pod's mounted roots at once if the pod changes, and otherwise after a minute or two.
