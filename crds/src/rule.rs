@@ -48,7 +48,8 @@ pub(crate) fn volume_size(Range { min, max }: Range) -> Rule {
     let rule = format!(
         "isQuantity(string(self)) && [quantity(string(self))].all(size, size.compareTo(quantity('{min}')) >= 0 && size.compareTo(quantity('{max}')) <= 0)"
     );
-    Rule::new(rule).message(format!("storage.size must be between {min} and {max}.").as_str())
+    Rule::new(rule)
+        .message(format!("storage.size must be between {min} and {max}. Write it like 1Gi.").as_str())
 }
 
 /// Requires the duration `field` to be at least twice its sibling `other`. Passes if CEL cannot parse one of them; the fields' own rules

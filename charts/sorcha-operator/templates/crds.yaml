@@ -1354,7 +1354,7 @@ spec:
                           pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
-                          - message: storage.size must be between 16Mi and 64Ti.
+                          - message: storage.size must be between 16Mi and 64Ti. Write it like 1Gi.
                             rule: >-
                               isQuantity(string(self)) && [quantity(string(self))].all(size,
                               size.compareTo(quantity('16Mi')) >= 0 && size.compareTo(quantity('64Ti')) <= 0)
@@ -1677,7 +1677,7 @@ spec:
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: storage.size must be between 16Mi and 64Ti.
+                    - message: storage.size must be between 16Mi and 64Ti. Write it like 1Gi.
                       rule: >-
                         isQuantity(string(self)) && [quantity(string(self))].all(size,
                         size.compareTo(quantity('16Mi')) >= 0 && size.compareTo(quantity('64Ti')) <= 0)

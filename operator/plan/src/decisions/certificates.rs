@@ -81,7 +81,8 @@ pub(crate) fn decide(
             let words = "Restore the Secret from a backup. If it is lost, see how the network can recover";
             let step = NextStep::run(words, Command::plugin(["recover"]));
             let last_resort = format!(
-                "You can also delete {replaced} to create a new authority, which closes all links once."
+                "You can also delete {replaced} to create a new authority, which closes all links once. New peers then lack the older \
+                 transactions until you name the old root."
             );
             Some(
                 Finding::of_certificates(Reason::AuthorityMissing, facts, step).with_last_resort(last_resort),

@@ -128,7 +128,8 @@ fn drain(decision: &mut Decision, network: &Validated, observed: &ObservedNetwor
         stuck.extend(why.map(|why| (*member, why)));
     }
     let peers = count_peers(draining.len());
-    let mut message = format!("{peers} to hand over the transactions that only they hold before they leave.");
+    let mut message =
+        format!("Before leaving, {peers} must hand over the transactions that no other peer holds.");
     if !network.has_full_peer() {
         message += " Every pool that stays has a list in hold, so the other registers can only be handed over to a linked peer of another installation.";
     }

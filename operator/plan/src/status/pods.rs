@@ -71,13 +71,16 @@ fn find_fault<'a>(member: &Member<'a>, now_unix_ms: i64) -> Option<PodFault<'a>>
         let why = without_full_stop(&failure.message).to_owned();
         return (!is_early).then_some(PodFault { pod: &pod.name, part, reason, why, step });
     }
-    let read_log = |container: &str| {
-        NextStep::run("Look at its logs", Command::kubectl(["logs", &pod.name, "-c", container]))
-    };
     let (reason, subject, step) = match (part, &pod.culprit) {
-        (PodPart::Peer, _) => (Reason::PeerNotReady, "it".to_owned(), read_log(CONTAINER)),
+        (PodPart::Peer, _) => {
+            let read_log = Command::kubectl(["logs", &pod.name, "-c", CONTAINER]);
+            (Reason::PeerNotReady, "it".to_owned(), NextStep::run("Look at its logs", read_log))
+        }
         (PodPart::Application, Some(container)) => {
-            (Reason::ApplicationNotReady, format!("container {}", container.name), read_log(&container.name))
+            // A log rarely shows a probe that is wrong itself.
+            let words = "Look at the container's log, and at the probe that fails in the pod's Events";
+            let step = NextStep::run(words, Command::kubectl(["describe", "pod", &pod.name]));
+            (Reason::ApplicationNotReady, format!("container {}", container.name), step)
         }
         (PodPart::Application, None) => {
             (Reason::ApplicationNotReady, "a readiness gate".to_owned(), describe_pod(pod))

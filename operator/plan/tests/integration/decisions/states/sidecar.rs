@@ -59,6 +59,7 @@ fn the_status_names_the_container_that_fails() {
     let starved = state.pod(1, |pod| pod.culprit.get_or_insert_default().is_out_of_memory = true);
     starved.shows("Degraded", "Raise resources.limits.memory of container shop");
     three_shops().pod(1, unready).degrades_after(120_000, "the drain of a node may wait");
+    three_shops().pod(1, unready).degrades_after(120_000, "kubectl describe pod net-peers-1");
 }
 
 #[test]
