@@ -46,6 +46,8 @@ pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 pub struct Client {
     channel: InterceptedService<Channel, Token>,
     place: String,
+    /// What to check if the connection breaks although the peer has not stopped.
+    other_cause: &'static str,
     timeout: Duration,
     traffic: Arc<Traffic>,
 }
@@ -79,6 +81,7 @@ impl Client {
         Ok(Self {
             channel: InterceptedService::new(channel, token),
             place: address.to_string(),
+            other_cause: "this address is not its local API (in local mode, use --peer NAME)",
             timeout,
             traffic,
         })
@@ -89,6 +92,7 @@ impl Client {
         Self {
             channel: InterceptedService::new(channel, Token::default()),
             place,
+            other_cause: "has not started",
             timeout,
             traffic: Arc::default(),
         }
@@ -175,7 +179,8 @@ impl Client {
         let broken = std::error::Error::source(status).is_some();
         match status.code() {
             _ if broken => Failure::Failed(format!(
-                "the connection to {address} broke: the peer has stopped, or this address is not its local API (in local mode, use --peer NAME)"
+                "the connection to {address} broke: the peer has stopped, or {}",
+                self.other_cause
             )),
             // tonic's message for a response that is not gRPC, such as from the admin port.
             Code::Unknown | Code::Internal if status.message().contains("compression flag") => {
