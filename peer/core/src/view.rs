@@ -279,10 +279,20 @@ pub struct OutboxView {
     pub undeliverable: String,
     /// The transaction is back in the outbox because this peer was removed as a writer. Discarding it deletes it.
     pub is_returned: bool,
-    /// A backlog is moving to a peer that may store the transaction, and nothing else is known to stop it.
-    pub is_on_its_way: bool,
+    pub route: OutboxRoute,
     /// The full name of its register, if that is private.
     pub private: Option<String>,
+}
+
+/// The best way that a transaction of the outbox has to another peer, from the worst to the best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OutboxRoute {
+    /// No linked peer may store it.
+    Unlinked,
+    /// A linked peer may store it.
+    Linked,
+    /// A backlog is moving to such a peer, and nothing else is known to stop the transaction.
+    Moving,
 }
 
 /// One quarantined transaction.

@@ -21,7 +21,7 @@ use crate::register::RegisterId;
 
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUBLISHED_AHEAD_MS_MAX};
 use crate::types::{Now, PeerId, Time, TxId, WallTime};
-use crate::view::{OutboxView, Size};
+use crate::view::{OutboxRoute, OutboxView, Size};
 
 /// Ids tracked in memory, 10 MB; further ones wait in the store's list.
 pub(crate) const TRACKED_MAX: usize = 65_536;
@@ -471,11 +471,11 @@ impl Outbox {
         true
     }
 
-    /// The oldest entries, for display. `receivers`: the peers to which a backlog is moving.
+    /// The oldest entries, for display. `receivers`: the linked peers that store transactions.
     pub(crate) fn views(
         &self,
         limit: usize,
-        receivers: &[PeerId],
+        receivers: &[(PeerId, OutboxRoute)],
         now: Now,
         ctx: &Context,
     ) -> Vec<OutboxView> {
@@ -489,16 +489,16 @@ impl Outbox {
             let register = followed.and_then(|followed| ctx.registers.get(&followed.private?));
             let private = register.map(|register| register.name.to_string());
             let age = Duration::from_millis(now.wall.as_unix_ms().saturating_sub(since.as_unix_ms()));
+            let may_take = |peer| followed.is_some_and(|it| ctx.registers.may_disclose(it.private, peer));
+            let routes = receivers.iter().filter(|(peer, _)| may_take(peer)).map(|(_, route)| *route);
+            let route = routes.max().unwrap_or(OutboxRoute::Unlinked);
             OutboxView {
                 id: *id,
                 age: age.max(in_run),
                 held_back_for: followed.map(|followed| followed.held_back_for(now.wall)).unwrap_or_default(),
                 denied,
                 denied_in_all: denied.saturating_add(followed.map_or(0, |followed| followed.denied_earlier)),
-                is_on_its_way: undeliverable.is_empty()
-                    && followed.is_some_and(|followed| {
-                        receivers.iter().any(|peer| ctx.registers.may_disclose(followed.private, peer))
-                    }),
+                route: if undeliverable.is_empty() { route } else { route.min(OutboxRoute::Linked) },
                 undeliverable,
                 is_returned: self.is_returned(id),
                 private,

@@ -17,7 +17,7 @@ use crate::failure_domain::FailureDomain;
 use crate::links::budget::LOADS_MAX;
 use crate::register::RegisterId;
 use crate::types::{Now, PeerId, TxId, WallTime};
-use crate::view::{OutboxView, PeerView, QuarantineView, RegisterView, Size, State, StatusView};
+use crate::view::{OutboxRoute, OutboxView, PeerView, QuarantineView, RegisterView, Size, State, StatusView};
 
 /// Allowance for pending effects that no subsystem limits: dials, record verifications, store queries of a round, lookups and loads for
 /// relaying. Generous: it only has to catch unbounded growth.
@@ -180,11 +180,12 @@ impl Views<'_> {
     /// Transactions that no other peer is known to hold, oldest first, at most `limit`.
     pub fn outbox(&self, now: Now, limit: usize) -> Vec<OutboxView> {
         let Peer { context: ctx, links, durability, .. } = self.peer;
-        let receiving = links.active().filter(|session| {
-            session.capabilities.keeps
-                && view_backlog(session, &durability.outbox, ctx).is_some_and(|backlog| backlog.is_moving)
-        });
-        let receivers: Vec<PeerId> = receiving.map(|session| session.peer.id).collect();
+        let find_route = |session| match view_backlog(session, &durability.outbox, ctx) {
+            Some(backlog) if backlog.is_moving => OutboxRoute::Moving,
+            _ => OutboxRoute::Linked,
+        };
+        let storing = links.active().filter(|session| session.capabilities.keeps);
+        let receivers: Vec<_> = storing.map(|session| (session.peer.id, find_route(session))).collect();
         durability.outbox.views(limit, &receivers, now, ctx)
     }
 

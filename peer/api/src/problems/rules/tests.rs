@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::types::TxId;
-use sorcha_peer_core::view::{DuplicateView, OutboxView};
+use sorcha_peer_core::view::{DuplicateView, OutboxRoute, OutboxView};
 use sorcha_peer_node::handle::{ConfigWarning, OpenNamesake, WaitingRetention};
 use sorcha_peer_node::telemetry::readiness::Exclusion;
 use sorcha_peer_store::DiskSpace;
@@ -74,7 +74,7 @@ fn wait_in_outbox(facts: &mut Facts, register: Option<&str>, seconds: u64) {
         denied_in_all: 0,
         undeliverable: String::new(),
         is_returned: false,
-        is_on_its_way: false,
+        route: OutboxRoute::Unlinked,
         private: register.map(str::to_owned),
     });
 }
@@ -167,7 +167,7 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
     (Code::DiskDamaged, "berlin", |it| it.status.damaged_missing = 1, |it| it.status.damaged_missing = 0),
     (Code::DiskDamaged, "berlin", |it| it.status.disk_warning = SECRET.into(), |it| it.status.disk_warning.clear()),
     (Code::TransactionsNotDelivered, "berlin", |it| wait_in_outbox(it, None, 60), |it| { it.outbox.clear(); wait_in_outbox(it, None, 59); }),
-    (Code::TransactionsNotDelivered, "berlin", |it| wait_in_outbox(it, None, 900), |it| it.outbox[0].is_on_its_way = true),
+    (Code::TransactionsNotDelivered, "berlin", |it| wait_in_outbox(it, None, 900), |it| it.outbox[0].route = OutboxRoute::Moving),
     (Code::TransactionsNotDelivered, SECRET, |it| wait_in_outbox(it, Some(SECRET), 60), |it| it.outbox.clear()),
     (Code::TransactionsQuarantined, "acme.org",
         |it| it.quarantine.push(QuarantinedTransaction { signer: uri("stolen"), since_unix_ms: 1, is_private: false }),
@@ -237,7 +237,17 @@ fn a_peer_that_is_away_is_named_with_what_it_lacks() {
     lose(&mut facts, "paris");
     let problem = find_problems(&facts).remove(0);
     assert_eq!(problem.message, "paris has been away for 3 hours, and lacks 1,204 transactions.");
-    assert_eq!(problem.advice(), "Check that it is on, and run there: sorcha-peer status");
+    assert_eq!(problem.advice(), "Check that it is on and has a line, and run there: sorcha-peer status");
+}
+
+#[test]
+fn a_stuck_backlog_is_not_blamed_on_a_peer_that_is_off_while_that_peer_is_linked() {
+    let mut facts = healthy();
+    wait_in_outbox(&mut facts, Some(SECRET), 90);
+    assert!(find_problems(&facts)[0].next_step.contains("are running"));
+    facts.outbox[0].route = OutboxRoute::Linked;
+    let step = find_problems(&facts).remove(0).next_step;
+    assert!(step.contains("a full disk") && step.contains("lower the MTU"), "{step}");
 }
 
 #[test]

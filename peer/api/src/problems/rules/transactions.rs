@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sorcha_peer_core::view::OutboxView;
+use sorcha_peer_core::view::{OutboxRoute, OutboxView};
 use sorcha_problems::wording::{count, span};
 use sorcha_problems::{Code, Command, Problem};
 use sorcha_registers::trust_domain_of;
@@ -45,7 +45,7 @@ fn is_late(facts: &Facts, entry: &OutboxView) -> bool {
         || (entry.age >= DELIVERY_LATE
             && facts.status.peers_linked > 0
             && !has_single_holder
-            && !entry.is_on_its_way)
+            && entry.route != OutboxRoute::Moving)
 }
 
 fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
@@ -66,8 +66,11 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
             .any(|entry| entry.private == oldest.private && entry.denied_in_all >= DENIALS_MIN)
         {
             "The line works, but the linked peers do not store them. Look in `sorcha-peer status --all` for a full disk, a quarantine or a wrong clock"
-        } else {
+        } else if oldest.route == OutboxRoute::Unlinked {
             "Check that the peers that should store them are running"
+        } else {
+            "A linked peer should store them, and confirms none. Look in `sorcha-peer status --all` for a full disk. If there is none, the \
+             line may drop large packets: lower the MTU of this machine"
         };
         (format!("has waited for {}", span(age_ms)), format!("{advice}, and see on {name} why they wait:"))
     } else {
