@@ -55,7 +55,6 @@ pub(super) const HELP: Help = Help {
         ("Let a machine outside the cluster join", "join-token laptop --valid-for 15m"),
         ("See what a network needs after the loss of its CA or its claims", "recover --dry-run"),
         ("Bring back a deleted network with its exported CA", "recover -f ledger.yaml -f ledger-ca.json"),
-        ("Accept what was signed under a lost CA", "recover --trust-root FINGERPRINT"),
         ("Take a peer out of service", "drain --peer 2"),
     ],
 };
