@@ -36,27 +36,33 @@ export function followTabs({ opened = () => {}, aliases = {} } = {}) {
   open();
 }
 
+const CHECK_EVERY_MS = 500;
+
 /**
  * Marks the page as out of date when `server` has not answered for `limitMs`. The caller reports each answer and each failure.
  * @type {(server: string, limitMs: number) => {answered: () => void, failed: (error: Error) => void}}
  */
 export function watchFreshness(server, limitMs) {
-  let [answeredAt, visibleAt, reason] = [Date.now(), 0, ""];
-  function check() {
-    const isStale = !document.hidden && Date.now() - Math.max(answeredAt, visibleAt) > limitMs;
+  let answeredAt = Date.now();
+  let reason = "";
+  // Counted in checks, not by the clock: a page that is hidden, busy or asleep sends no requests, and that is not the server's fault.
+  let silentMs = 0;
+  function show() {
+    const isStale = silentMs > limitMs;
     document.body.classList.toggle("is-stale", isStale);
     $("stale").hidden = !isStale;
     if (!isStale) return;
     say($("stale"), `The ${server} does not answer${reason}. This page shows the state at ${when(answeredAt)}.`);
     say($("state"), "unknown", "quiet");
   }
-  setInterval(check, 500);
-  // A hidden page sends no requests.
-  document.addEventListener("visibilitychange", () => (visibleAt = Date.now()));
+  setInterval(() => {
+    silentMs = document.hidden ? 0 : silentMs + CHECK_EVERY_MS;
+    show();
+  }, CHECK_EVERY_MS);
   return {
     answered() {
-      [answeredAt, reason] = [Date.now(), ""];
-      check();
+      [answeredAt, reason, silentMs] = [Date.now(), "", 0];
+      show();
     },
     failed(error) {
       reason = ` (${error.name === "TimeoutError" ? "timed out" : error.message})`;

@@ -163,6 +163,14 @@ fn every_view_fits_the_screen_and_has_no_serious_accessibility_fault() -> anyhow
         .browser
         .run("for (const id of ['mute-cancel', 'ban-open']) document.getElementById(id).click()")?;
     inspection.inspect("dialog-ban")?;
+
+    inspection.browser.run("document.querySelector('dialog[open]').close()")?;
+    let shown = network.endpoint("-0")?.pid;
+    kill(shown, Signal::STOP);
+    let warned = inspection.browser.until("the warning", NOTICED, "!document.getElementById('stale').hidden");
+    let inspected = warned.and_then(|()| inspection.inspect("peer-does-not-answer"));
+    kill(shown, Signal::CONT);
+    inspected?;
     ensure!(inspection.faults.is_empty(), "{}", inspection.faults.join("\n"));
     let views = NETWORK_VIEWS.len() + PEER_VIEWS.len();
     figure("dashboard", &format!("axe-core: nothing serious in {views} views, light and dark"))

@@ -391,6 +391,26 @@ fn a_peer_that_has_ended_leaves_no_figures_that_look_new() -> anyhow::Result<()>
 }
 
 #[test]
+fn a_page_that_has_stood_still_does_not_blame_the_peer() -> anyhow::Result<()> {
+    let Some(browser) = Browser::start(390, 800)? else {
+        skip!("dashboard", NO_BROWSER);
+    };
+    let alice = Solo::prepare("alice")?;
+    let _running = alice.start()?;
+    browser.open(&format!("http://{}/dashboard/", alice.admin()))?;
+    browser.until("the peer's name", NOTICED, "document.getElementById('name').textContent === 'alice'")?;
+    // The loop stops the page as a laptop's sleep does. Overdue timers run before the new one.
+    let was_stale = browser.run(
+        "const warning = document.getElementById('stale');
+         const shown = new Promise((done) => new MutationObserver(() => done(true)).observe(warning, {childList: true}));
+         for (const end = Date.now() + 5000; Date.now() < end; );
+         return Promise.race([shown, new Promise((done) => setTimeout(done, 100, false))])",
+    )?;
+    ensure!(was_stale == false, "the page said that the peer does not answer");
+    Ok(())
+}
+
+#[test]
 fn other_machines_see_metrics_and_no_dashboard() -> anyhow::Result<()> {
     let alice = Solo::prepare("alice")?;
     let port = alice.admin().rsplit(':').next().context("a port")?.to_owned();
