@@ -25,7 +25,7 @@ impl NetworkAnswers {
     /// Peers report an absent peer only after a delay. The caller has asked for that peer now, so its silence counts at once.
     fn add_silent(&mut self, name: &str, mutes: &[Mute]) {
         let mut away = Problem::new(Code::PeerAway, name, format!("{name} does not answer."))
-            .with_command("Check that it is on and has a line, and run there:", Command::peer(["status"]));
+            .with_command("Check that it is on and connected, and run there:", Command::peer(["status"]));
         let reported =
             self.problems.iter().find(|problem| problem.is(Code::PeerAway) && problem.subject == name);
         away.muted_until_unix_ms = reported.map_or(0, |problem| problem.muted_until_unix_ms);

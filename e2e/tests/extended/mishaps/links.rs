@@ -12,7 +12,7 @@ pub(super) fn a_peer_is_off(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
     scenario.stop(&paris)?;
     let problem = scenario.await_problem(&berlin, "PeerAway", "paris")?;
 
-    ensure_says(&problem.step, "Check that it is on and has a line, and run there")?;
+    ensure_says(&problem.step, "Check that it is on and connected, and run there")?;
     scenario.restart(&paris)?;
     run(&paris, &problem.command)?;
     scenario.await_cure(&berlin, &problem)

@@ -38,7 +38,7 @@ fn peer_away(facts: &Facts, peer: &AwayPeer) -> Problem {
         (_, lacks) => format!("{name} has been away for {time}, and lacks {}.", count(lacks, "transaction")),
     };
     Problem::new(Code::PeerAway, name, message)
-        .with_command("Check that it is on and has a line, and run there:", Command::peer(["status"]))
+        .with_command("Check that it is on and connected, and run there:", Command::peer(["status"]))
         .since(peer.since_unix_ms)
 }
 

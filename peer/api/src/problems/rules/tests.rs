@@ -237,7 +237,7 @@ fn a_peer_that_is_away_is_named_with_what_it_lacks() {
     lose(&mut facts, "paris");
     let problem = find_problems(&facts).remove(0);
     assert_eq!(problem.message, "paris has been away for 3 hours, and lacks 1,204 transactions.");
-    assert_eq!(problem.advice(), "Check that it is on and has a line, and run there: sorcha-peer status");
+    assert_eq!(problem.advice(), "Check that it is on and connected, and run there: sorcha-peer status");
 }
 
 #[test]
