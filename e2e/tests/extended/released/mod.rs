@@ -3,6 +3,15 @@
 //!
 //! Each program and commit describes its own interface, so the versions are compared without a hand-kept list.
 
+/// Skips a test that calls [`extract`] on a machine that cannot unpack the archives.
+macro_rules! skip_without_xz {
+    () => {
+        if let Err(reason) = sorcha_e2e::needs::program("xz") {
+            sorcha_e2e::skip!("stores of the releases", reason);
+        }
+    };
+}
+
 mod difference;
 mod doubtful;
 mod format_7;

@@ -20,12 +20,12 @@ const MANIFEST: &str = "apiVersion: sorcha.org/v1alpha1\nkind: SorchaPeerNetwork
 
 #[test]
 fn a_released_store_opens_with_everything_that_was_in_it() -> anyhow::Result<()> {
+    skip_without_xz!();
     let directory = tempfile::Builder::new().prefix("sorcha-released-").tempdir()?;
     std::fs::write(directory.path().join("network.yaml"), MANIFEST)?;
     let state = directory.path().join("state");
     std::fs::create_dir(&state)?;
-    let archive = crate::released::released("780105f/network-of-two.tar.xz");
-    run(Command::new("tar").arg("-xJf").arg(archive).arg("-C").arg(&state))?.ok()?;
+    crate::released::extract("780105f/network-of-two.tar.xz", &state)?;
     let network = Network::start_in(directory)?;
 
     let held = std::fs::read_to_string(crate::released::released("780105f/held-by-peers-0.jsonl"))?;

@@ -66,6 +66,7 @@ fn await_confirmed(peer: &Solo, expected: &Value) -> anyhow::Result<()> {
 
 #[test]
 fn each_machine_opens_whole() -> anyhow::Result<()> {
+    skip_without_xz!();
     let expected = &read_expected()?["machines"];
     for name in ["office", "berlin", "shop"] {
         let peer = unpack(name, &[])?;
@@ -85,11 +86,13 @@ fn each_machine_opens_whole() -> anyhow::Result<()> {
 
 #[test]
 fn the_pending_removal_ends_when_the_shop_returns() -> anyhow::Result<()> {
+    skip_without_xz!();
     finish_removal(&unpack("office", &[])?)
 }
 
 #[test]
 fn the_pending_removal_ends_while_the_office_still_runs_the_release() -> anyhow::Result<()> {
+    skip_without_xz!();
     let released = released_programs!(
         "the_pending_removal_ends_while_the_office_still_runs_the_release",
         Release::Fourth
@@ -135,6 +138,7 @@ fn finish_removal(office: &Solo) -> anyhow::Result<()> {
 
 #[test]
 fn the_backup_and_the_recovery_code_bring_the_network_back() -> anyhow::Result<()> {
+    skip_without_xz!();
     let expected = &read_expected()?["machines"];
     let office = &unpack("office", &[])?;
     std::fs::remove_dir_all(office.state())?;

@@ -54,6 +54,7 @@ fn unpack(name: &str) -> anyhow::Result<(Solo, Vec<Rest>)> {
 
 #[test]
 fn each_store_opens_whole() -> anyhow::Result<()> {
+    skip_without_xz!();
     let expected = read_expected()?;
     let transactions = &expected["transactions"];
     let made_unix = expected["madeUnix"].as_i64().context("a time")?;
@@ -105,6 +106,7 @@ fn check_keys(peer: &Solo, port: Option<&Rest>, transactions: &Value, keys: &Val
 
 #[test]
 fn local_mode_continues_and_delivers_the_outbox() -> anyhow::Result<()> {
+    skip_without_xz!();
     let expected = read_expected()?;
     let directory = tempfile::Builder::new().prefix("sorcha-released-").tempdir()?;
     std::fs::copy(released("012bf8a/net.yaml"), directory.path().join("network.yaml"))?;
@@ -129,6 +131,7 @@ fn local_mode_continues_and_delivers_the_outbox() -> anyhow::Result<()> {
 
 #[test]
 fn the_encrypted_and_the_plain_backup_are_restored_and_continued() -> anyhow::Result<()> {
+    skip_without_xz!();
     let expected = read_expected()?;
     let transactions = &expected["transactions"];
     let wanted = &expected["backup"];
