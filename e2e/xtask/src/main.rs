@@ -21,6 +21,7 @@ mod metrics;
 mod package;
 mod pgo;
 mod processes;
+mod profile;
 mod released;
 mod shell;
 mod static_programs;

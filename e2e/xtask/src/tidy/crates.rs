@@ -78,7 +78,7 @@ const NEVER: [(&[&str], &[&[&str]]); 11] = [
     // The bridge needs no database: its state is in the peer and in the Sorcha installation.
     (&["sorcha-bridge"], &[CLUSTER_TYPES, CLUSTER_CLIENT, DATABASE]),
     // xtask must build in seconds.
-    (&["xtask"], &[NETWORK, CLUSTER_TYPES, DATABASE, &["serde-saphyr"]]),
+    (&["xtask", "xtask-launcher"], &[NETWORK, CLUSTER_TYPES, DATABASE, &["serde-saphyr"]]),
     (
         &[
             "sorcha-bench",

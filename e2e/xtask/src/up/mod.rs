@@ -11,6 +11,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
+use crate::profile::Profile;
 use crate::shell::{Usage, Workspace, print_line, run as run_command};
 
 /// The manifest that is run where none is named.
@@ -46,6 +47,15 @@ pub(crate) struct Args {
 
 const PEER: &str = "sorcha-peer";
 const OPERATOR: &str = "sorcha-operator";
+/// The crates of these programs that the profile `light` optimises. Five peers do not need that, and it would take minutes.
+const OPTIMISED_FOR_SIMULATORS: [&str; 6] = [
+    "sorcha-crds",
+    "sorcha-operator-plan",
+    "sorcha-peer-core",
+    "sorcha-peer-cursors",
+    "sorcha-peer-wire",
+    "sorcha-registers",
+];
 
 /// Builds the programs, then runs the network or, with `--check`, tests it.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
@@ -85,23 +95,29 @@ fn operator_command(programs: &Path, manifest: &Path, state: &Path) -> Command {
 
 /// Builds the programs and returns their directory.
 fn build(workspace: &Workspace, args: &Args) -> Result<PathBuf> {
-    let (profile, directory) = match args {
-        Args { release: true, .. } => ("release", "release"),
-        Args { debug: true, .. } => ("dev", "debug"),
-        _ => ("light", "light"),
+    let profile = match args {
+        Args { release: true, .. } => Profile::Release,
+        Args { debug: true, .. } => Profile::Dev,
+        _ => Profile::Light,
     };
-    let programs = workspace.target_directory()?.join(directory);
+    let programs = profile.directory(workspace)?;
     let shown = programs.display();
     print_line(&format!(
         "Building {PEER} and {OPERATOR} into {shown}: minutes the first time, seconds later."
     ));
-    let mut build =
-        workspace.cargo(["build", "--profile", profile, "--package", PEER, "--package", OPERATOR]);
-    if profile == "light" {
-        // Leaving out the Kubernetes client and the C allocator halves the build time.
+    let mut build = workspace.cargo(["build", profile.option()]);
+    if profile == Profile::Light {
+        // With the features of the whole workspace, the tests reuse the dependencies.
+        build.args(["--workspace", "--bin", PEER, "--bin", OPERATOR]);
+        // Leaves out the C allocator, and the operator's code for clusters.
         build.arg("--no-default-features");
+        for name in OPTIMISED_FOR_SIMULATORS {
+            build.arg(format!("--config=profile.light.package.{name}.opt-level=0"));
+            build.arg(format!("--config=profile.light.package.{name}.codegen-units=16"));
+        }
     } else {
         crate::build_tools::require_make()?;
+        build.args(["--package", PEER, "--package", OPERATOR]);
     }
     run_command(&mut build)?;
     Ok(programs)
