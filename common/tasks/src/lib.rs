@@ -17,15 +17,18 @@ static PANICKED: LazyLock<watch::Sender<&'static str>> = LazyLock::new(watch::Se
 #[error("the background task '{0}' has panicked: start the program again, and report this bug with the log")]
 pub struct TaskPanicked(&'static str);
 
+/// Runs work, such as the body of a thread, whose panic ends [`supervise`].
+pub fn run_essential<T>(name: &'static str, work: impl FnOnce() -> T) -> T {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        PANICKED.send_replace(name);
+        resume_unwind(panic)
+    })
+}
+
 /// Wraps a task so that its panic ends [`supervise`]. The task may still return or be aborted.
 pub fn mark_essential<F: Future>(name: &'static str, task: F) -> impl Future<Output = F::Output> {
     let mut task = Box::pin(task);
-    std::future::poll_fn(move |context| {
-        catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))).unwrap_or_else(|panic| {
-            PANICKED.send_replace(name);
-            resume_unwind(panic)
-        })
-    })
+    std::future::poll_fn(move |context| run_essential(name, || task.as_mut().poll(context)))
 }
 
 /// Spawns a task whose panic ends [`supervise`].

@@ -69,6 +69,7 @@ impl Write for LogLines {
 }
 
 /// Starts the writer, which ends when `stopping` is cancelled. Nothing waits for it, because a writer may be killed at any moment.
+/// The peer outlives a panic of the writer: it can work without a backup, and reports the backup once that is stale.
 pub(super) fn spawn_writer(settings: Backup, service: BackupService, stopping: CancellationToken) {
     let peer = OwnPeer { service, runtime: Handle::current() };
     let write = move || {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use sorcha_peer_node::driver::Stop;
+use sorcha_tasks::spawn_essential;
 use sorcha_text::environment::read_variable;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -39,7 +40,7 @@ impl SignalHandler {
     /// Needs a runtime. Later calls do nothing.
     pub(super) fn install(&mut self) -> std::io::Result<()> {
         if let Some(stop) = self.stop.take() {
-            tokio::spawn(handle_signals(stop, self.stop_now.clone(), self.deadline)?);
+            spawn_essential("signals", handle_signals(stop, self.stop_now.clone(), self.deadline)?);
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_system::clock::wall_now;
+use sorcha_tasks::run_essential;
 use tokio::sync::watch;
 
 use crate::contents::Contents;
@@ -193,8 +194,9 @@ fn start_threads(
 ) -> std::io::Result<()> {
     let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
     let maintenance = Maintenance::new(Arc::clone(shared), snapshot_segment);
-    let maintenance = Some(thread("store-upkeep").spawn(move || maintenance.run())?);
+    let maintenance =
+        Some(thread("store-upkeep").spawn(move || run_essential("store upkeep", || maintenance.run()))?);
     let writer = Writer { shared: Arc::clone(shared), appender, maintenance, lock };
-    *shared.writer.lock() = Some(thread("store").spawn(move || writer.run())?);
+    *shared.writer.lock() = Some(thread("store").spawn(move || run_essential("store", || writer.run()))?);
     Ok(())
 }

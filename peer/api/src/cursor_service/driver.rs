@@ -17,6 +17,7 @@ use sorcha_peer_node::telemetry::metrics::Metrics;
 use sorcha_peer_system::clock::Clock;
 use sorcha_peer_wire::exchange_to_proto;
 use sorcha_proto::v1;
+use sorcha_tasks::spawn_essential;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 
@@ -228,7 +229,7 @@ impl CursorDriver {
         let result = (&mut effect).now_or_never();
         if result.is_none() {
             let this = Arc::clone(self);
-            tokio::spawn(effect.map(move |result| this.handle(result)));
+            spawn_essential("cursors", effect.map(move |result| this.handle(result)));
         }
         result
     }

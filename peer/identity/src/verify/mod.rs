@@ -25,6 +25,7 @@ use sorcha_registers::{
     DECLARATION_DOMAIN, Declaration, ERASURE_DOMAIN, Erasure, Role, SignedDeclaration, SignedErasure,
     SignerCheck,
 };
+use sorcha_tasks::run_essential;
 
 pub use self::header_signer::HeaderSigner;
 use self::job_queue::JobSender;
@@ -68,7 +69,7 @@ impl SignaturePool {
             let (jobs, verifier) = (sender.receiver(), Arc::clone(&verifier));
             std::thread::Builder::new()
                 .name(format!("signatures-{number}"))
-                .spawn(move || jobs.for_each(|job| job(Some(&verifier))))?;
+                .spawn(move || run_essential("signatures", || jobs.for_each(|job| job(Some(&verifier)))))?;
         }
         Ok(Self { jobs: Arc::new(sender), verifier })
     }

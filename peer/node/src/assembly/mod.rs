@@ -19,6 +19,7 @@ use sorcha_peer_net::transport::Transport;
 use sorcha_peer_store::{OpenError, RecoveredState, Store, StoreOptions};
 use sorcha_peer_system::clock::{Clock, wall_now};
 use sorcha_pki::SpiffeId;
+use sorcha_tasks::spawn_essential;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -280,7 +281,7 @@ impl Parts {
         let (store, completions) = (self.node.store().clone(), self.completions.clone());
         store.on_damaged_transaction(move |id| completions.send(Input::Damaged { ids: vec![id] }));
         let (neighbours, changes) = watch::channel(Vec::new());
-        tokio::spawn(neighbours::save_changes(config.state_directory.clone(), changes));
+        spawn_essential("neighbours", neighbours::save_changes(config.state_directory.clone(), changes));
         Ok(Effects {
             store,
             transport: self.transport.clone(),

@@ -51,6 +51,17 @@ fn the_bytes_in_the_queue_are_bounded_but_one_large_body_always_fits() {
     store.close();
 }
 
+#[tokio::test]
+async fn a_panic_of_the_writer_ends_the_program() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, resume) = blocked(directory.path());
+    let program = sorcha_tasks::supervise(tokio::time::sleep(TIMEOUT));
+    drop(resume);
+    let error = program.await.expect_err("the program ends");
+    assert!(error.to_string().contains("'store' has panicked"), "{error}");
+    store.close();
+}
+
 #[test]
 fn a_reply_that_panics_closes_the_store_and_later_operations_are_refused() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -81,6 +81,7 @@ impl Submitter {
             let (lease, message) = loop {
                 tokio::select! {
                     taken = &mut taken => break taken?,
+                    // The message of a job that has panicked is tried again when its lease ends.
                     Some(finished) = jobs.join_next() => finished.unwrap_or(Ok(()))?,
                     () = tokio::time::sleep(Duration::from_secs(1)) => register.clear_error("submissions"),
                 }
