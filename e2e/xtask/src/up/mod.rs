@@ -48,14 +48,8 @@ pub(crate) struct Args {
 const PEER: &str = "sorcha-peer";
 const OPERATOR: &str = "sorcha-operator";
 /// The crates of these programs that the profile `light` optimises. Five peers do not need that, and it would take minutes.
-const OPTIMISED_FOR_SIMULATORS: [&str; 6] = [
-    "sorcha-crds",
-    "sorcha-operator-plan",
-    "sorcha-peer-core",
-    "sorcha-peer-cursors",
-    "sorcha-peer-wire",
-    "sorcha-registers",
-];
+const OPTIMISED_FOR_SIMULATORS: [&str; 4] =
+    ["sorcha-operator-plan", "sorcha-peer-core", "sorcha-peer-cursors", "sorcha-peer-wire"];
 
 /// Builds the programs, then runs the network or, with `--check`, tests it.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
@@ -113,7 +107,6 @@ fn build(workspace: &Workspace, args: &Args) -> Result<PathBuf> {
         build.arg("--no-default-features");
         for name in OPTIMISED_FOR_SIMULATORS {
             build.arg(format!("--config=profile.light.package.{name}.opt-level=0"));
-            build.arg(format!("--config=profile.light.package.{name}.codegen-units=16"));
         }
     } else {
         crate::build_tools::require_make()?;
