@@ -276,6 +276,13 @@ fn three_installations_work_in_a_private_register_and_an_outsider_learns_nothing
 }
 
 #[test]
+fn the_compose_file_uses_the_secret_that_sorchas_installer_generates() -> anyhow::Result<()> {
+    let secret = compose("/services/peer-service/environment/SORCHA_BRIDGE_SERVICES_CLIENT_SECRET")?;
+    ensure!(text(&secret).contains("${PEER_SERVICE_SECRET:-"), "{secret}");
+    Ok(())
+}
+
+#[test]
 fn either_container_of_the_compose_file_restarts_alone() -> anyhow::Result<()> {
     for (service, program) in [("peer-service", "sorcha-bridge"), ("sorcha-peer", "sorcha-peer")] {
         let container = compose(&format!("/services/{service}"))?;

@@ -30,6 +30,15 @@ fn every_released_call_and_field_keeps_its_number_and_type() -> anyhow::Result<(
     Ok(())
 }
 
+#[test]
+fn every_file_names_its_java_package() -> anyhow::Result<()> {
+    for file in compile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))?.file {
+        let java_package = file.options.as_ref().map(prost_types::FileOptions::java_package);
+        assert_eq!(java_package, Some("sorcha.peer.v1"), "{}", file.name());
+    }
+    Ok(())
+}
+
 /// Compiles all `.proto` files of the sources at `top`.
 pub(crate) fn compile(top: &Path) -> anyhow::Result<FileDescriptorSet> {
     let folder = top.join("proto/proto");
