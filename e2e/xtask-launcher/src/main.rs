@@ -1,4 +1,4 @@
-//! Builds and starts xtask with the features that the whole workspace turns on in its dependencies, so that later builds reuse them.
+//! Builds and starts xtask with the features that the whole workspace turns on in its dependencies, so that `up` reuses them.
 //!
 //! An alias cannot do this: `--package xtask` selects only xtask's own features, and `--bin xtask` fails in the folder of another crate.
 

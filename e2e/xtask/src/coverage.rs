@@ -59,7 +59,6 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
             .current_dir(workspace.root());
         tests
             .env("CARGO_TARGET_DIR", &target)
-            .env(crate::profile::VARIABLE, "dev")
             .env("CARGO_INCREMENTAL", "0")
             .env("RUSTC_WORKSPACE_WRAPPER", write_compiler_wrapper(&target)?)
             // With `%c`, a process maps its counters to the file, so that they survive when a test kills it.

@@ -9,7 +9,6 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::chart::{template, values};
 use crate::metrics;
-use crate::profile::Profile;
 use crate::shell::{Workspace, output, print_error, print_line, run as run_command};
 
 /// Write the generated files that are committed, or check that they are current.
@@ -54,9 +53,8 @@ const AS_PRINTED: MakeText = |text| Ok(text.to_owned());
 /// Builds the programs, writes or checks the files, then the test vectors.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     crate::build_tools::require_make()?;
-    let profile = Profile::from_environment()?;
-    run_command(&mut workspace.cargo(["build", profile.option(), "--quiet", "--workspace", "--bins"]))?;
-    let programs = profile.directory(workspace)?;
+    run_command(&mut workspace.cargo(["build", "--quiet", "--workspace", "--bins"]))?;
+    let programs = workspace.target_directory()?.join("debug");
     let print = |command: &&str| {
         let (program, args) = command.split_once(' ').unwrap_or((command, ""));
         output(Command::new(programs.join(program)).args(args.split(' ')))
@@ -88,7 +86,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if !stale.is_empty() {
         bail!("{}: run `cargo xtask generate` and commit what it writes", stale.join("; "));
     }
-    update_vectors(workspace, profile, args.check)?;
+    update_vectors(workspace, args.check)?;
     print_line(&format!("generate: {count} files and the test vectors are current"));
     Ok(())
 }
@@ -99,10 +97,9 @@ const WRITE_VECTORS: &str = "SORCHA_WRITE_VECTORS";
 const VECTORS_PASSES: usize = 2;
 
 /// Tests write the vectors, since these come from several crates, and the same tests check them.
-fn update_vectors(workspace: &Workspace, profile: Profile, check: bool) -> Result<()> {
+fn update_vectors(workspace: &Workspace, check: bool) -> Result<()> {
     let tests = [
         "test",
-        profile.option(),
         "--quiet",
         "--workspace",
         "--no-fail-fast",

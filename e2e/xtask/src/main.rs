@@ -21,7 +21,6 @@ mod metrics;
 mod package;
 mod pgo;
 mod processes;
-mod profile;
 mod released;
 mod shell;
 mod static_programs;

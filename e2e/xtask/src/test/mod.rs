@@ -10,7 +10,6 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use crate::profile::Profile;
 use crate::shell::{Reported, Workspace, human, print_error, print_line};
 use install::Part;
 pub(crate) use suites::BASIC_EXAMPLE;
@@ -66,13 +65,10 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     }
     crate::build_tools::require_make()?;
     let (selection, started) = (args.selection(), Instant::now());
-    let profile = if installs { Profile::Dev } else { Profile::from_environment()? };
-    let programs = profile.directory(workspace)?;
-    print_line(&format!(
-        "Building the programs and their tests into {}: minutes the first time, seconds later.",
-        programs.display()
-    ));
-    let suites = suites::build(workspace, profile, selection)?;
+    print_line(
+        "Building the programs and their tests in debug (some minutes the first time, seconds later).",
+    );
+    let suites = suites::build(workspace, selection)?;
     ensure!(!suites.is_empty(), "no test has '{}' in its name", selection.filter.unwrap_or_default());
     let built = started.elapsed();
 
@@ -82,7 +78,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         run.lines.iter().for_each(|line| print_line(line));
         summary.add(&run);
     };
-    programs::run(suites, selection.is_basic, &programs, &mut report)?;
+    programs::run(suites, selection.is_basic, &workspace.target_directory()?.join("debug"), &mut report)?;
     // This takes a run of rustdoc for each library, whether or not it has examples.
     if installs && selection.has_unit {
         let mut examples = workspace.cargo(["test", "--doc", "--no-fail-fast", "--color", "never"]);
@@ -108,9 +104,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     }
     let failed = summary.failed();
     if failed > 0 {
-        // Without the option, the test would be built again in another profile.
-        let option = if installs { "--all " } else { "" };
-        print_error(&format!("{failed} tests failed; run one again with `cargo xtask test {option}NAME`"));
+        print_error(&format!("{failed} tests failed; run one again with `cargo xtask test NAME`"));
     }
     print_line(&summary.closing_line());
     ensure!(failed == 0, Reported);

@@ -7,7 +7,6 @@ use std::process::Command;
 use anyhow::Result;
 use serde_json::Value;
 
-use crate::profile::Profile;
 use crate::shell::{Workspace, output, run};
 
 /// The crate of the end-to-end tests.
@@ -45,17 +44,12 @@ pub(super) struct Suite {
 }
 
 /// Builds the product and the selected tests. Returns their suites in the order in which they should start.
-pub(super) fn build(workspace: &Workspace, profile: Profile, selection: Selection<'_>) -> Result<Vec<Suite>> {
+pub(super) fn build(workspace: &Workspace, selection: Selection<'_>) -> Result<Vec<Suite>> {
     // Both calls select the whole workspace and a target with dev-dependencies, so that they resolve the same features.
     let examples: &[&str] = if selection.is_basic { &["--example", BASIC_EXAMPLE] } else { &["--examples"] };
-    run(workspace.cargo(["build", profile.option(), "--workspace", "--bins"]).args(examples))?;
-    let mut cargo = workspace.cargo([
-        "test",
-        profile.option(),
-        "--workspace",
-        "--no-run",
-        "--message-format=json-render-diagnostics",
-    ]);
+    run(workspace.cargo(["build", "--workspace", "--bins"]).args(examples))?;
+    let mut cargo =
+        workspace.cargo(["test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
     let messages = output(cargo.args(select_targets(&workspace.metadata()?, selection)))?;
 
     let mut suites = Vec::new();

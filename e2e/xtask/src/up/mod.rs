@@ -11,7 +11,6 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::profile::Profile;
 use crate::shell::{Usage, Workspace, print_line, run as run_command};
 
 /// The manifest that is run where none is named.
@@ -47,9 +46,6 @@ pub(crate) struct Args {
 
 const PEER: &str = "sorcha-peer";
 const OPERATOR: &str = "sorcha-operator";
-/// The crates of these programs that the profile `light` optimises. Five peers do not need that, and it would take minutes.
-const OPTIMISED_FOR_SIMULATORS: [&str; 4] =
-    ["sorcha-operator-plan", "sorcha-peer-core", "sorcha-peer-cursors", "sorcha-peer-wire"];
 
 /// Builds the programs, then runs the network or, with `--check`, tests it.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
@@ -89,25 +85,22 @@ fn operator_command(programs: &Path, manifest: &Path, state: &Path) -> Command {
 
 /// Builds the programs and returns their directory.
 fn build(workspace: &Workspace, args: &Args) -> Result<PathBuf> {
-    let profile = match args {
-        Args { release: true, .. } => Profile::Release,
-        Args { debug: true, .. } => Profile::Dev,
-        _ => Profile::Light,
+    let (profile, directory) = match args {
+        Args { release: true, .. } => ("release", "release"),
+        Args { debug: true, .. } => ("dev", "debug"),
+        _ => ("light", "light"),
     };
-    let programs = profile.directory(workspace)?;
+    let programs = workspace.target_directory()?.join(directory);
     let shown = programs.display();
     print_line(&format!(
         "Building {PEER} and {OPERATOR} into {shown}: minutes the first time, seconds later."
     ));
-    let mut build = workspace.cargo(["build", profile.option()]);
-    if profile == Profile::Light {
-        // With the features of the whole workspace, the tests reuse the dependencies.
+    let mut build = workspace.cargo(["build", "--profile", profile]);
+    if profile == "light" {
+        // With the features of the whole workspace, this build reuses the dependencies of xtask.
         build.args(["--workspace", "--bin", PEER, "--bin", OPERATOR]);
         // Leaves out the C allocator, and the operator's code for clusters.
         build.arg("--no-default-features");
-        for name in OPTIMISED_FOR_SIMULATORS {
-            build.arg(format!("--config=profile.light.package.{name}.opt-level=0"));
-        }
     } else {
         crate::build_tools::require_make()?;
         build.args(["--package", PEER, "--package", OPERATOR]);
