@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use sorcha_e2e::client::await_empty_outbox;
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::wait;
@@ -41,6 +42,7 @@ fn a_peer_that_was_away_longer_than_retention_reports_the_missed_transactions() 
         first.cli(&["submit", &body.to_string_lossy()])?.ok()?;
     }
     await_held(&second, 21)?;
+    await_empty_outbox(&first)?;
     clock.set(0)?;
     let removed = wait::until("both remove what is too much", SOON, || {
         let [first, second] = [&first, &second].map(|peer| peer.status().ok()?["expired"].as_u64());

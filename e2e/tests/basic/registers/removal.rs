@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use sorcha_e2e::client::{
-    SOON, await_answer, await_register, get, items, request, run_register_command, submit, try_submit,
+    SOON, await_answer, await_empty_outbox, await_register, get, items, request, run_register_command,
+    submit, try_submit,
 };
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
@@ -115,7 +116,7 @@ fn ensure_returned_until_added(peers: [&Solo; 3], first: &str, late: &[String]) 
     for peer in peers {
         await_in_order(peer, ORDERS, &all)?;
     }
-    await_answer(writer, "/v1/status", |status| status["outbox"] == 0).map(drop)
+    await_empty_outbox(writer)
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use sorcha_e2e::client::await_empty_outbox;
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::{plain, programs, wait};
 
@@ -209,6 +210,7 @@ fn dockets_that_retention_has_removed_are_recovered_from_a_named_copy() -> anyho
     copy.await_height(REGISTER, 23)?;
     home.bridge.process.kill();
     copy.bridge.process.kill();
+    await_empty_outbox(&home.peer.solo)?;
     clock.set(0)?;
     for site in [&*home, &*copy] {
         wait::until("retention removes dockets", SOON, || {
@@ -267,6 +269,7 @@ fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> 
     let listed = home.peer.solo.cli(&["register", "list", "-o", "json"])?.ok()?.json()?;
     let mut names = items(&listed["registers"]).iter().map(|register| text(&register["name"]));
     let dockets = names.find(|name| name.ends_with(".dockets")).with_context(|| listed.to_string())?;
+    await_empty_outbox(&home.peer.solo)?;
     // A running peer would notice the jump of its clock, and count nothing as expired.
     home.peer.process.kill();
     clock.set(0)?;

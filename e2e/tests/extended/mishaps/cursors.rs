@@ -4,7 +4,7 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 use anyhow::ensure;
-use sorcha_e2e::client::{await_answer, await_count, request, submit};
+use sorcha_e2e::client::{await_answer, await_count, await_empty_outbox, request, submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{configure, network};
@@ -101,6 +101,7 @@ pub(super) fn a_peer_and_an_application_are_away_for_longer_than_retention(
         submit(&berlin, "orders", &body)?;
     }
     await_count(&paris, 21)?;
+    await_empty_outbox(&berlin)?;
     // Retention never removes what is younger than a minute.
     clock.set(3_600)?;
     for peer in [&berlin, &paris] {
