@@ -194,10 +194,11 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
 #[tokio::test]
 async fn the_reserve_of_a_full_disk_takes_cursors_and_a_restart() {
     let (disk, store, held) = fill(true);
-    assert!(
-        store.disk_space().expect("reported").free_bytes + store.stats().reserve_bytes
-            > RESERVE_BYTES - MIB / 16
-    );
+    // The maintenance thread may borrow from the reserve, or resize its file, at this moment.
+    wait_until("the reserve is whole", || {
+        let free_bytes = store.disk_space().expect("reported").free_bytes;
+        free_bytes + store.stats().reserve_bytes > RESERVE_BYTES - MIB / 16
+    });
     store.start_cursor("billing", 3, crate::CursorFilter::default()).await.expect("durable");
     store.close();
     let store = disk.open(&settings(4)).expect("the store opens");
