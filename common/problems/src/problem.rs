@@ -44,6 +44,12 @@ impl Problem {
         }
     }
 
+    /// The problem of a peer that cannot be reached, with its next step.
+    pub fn peer_away(name: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::new(Code::PeerAway, name, message)
+            .with_command("Check that it is on and connected, and run there:", Command::peer(["status"]))
+    }
+
     /// Sets a next step that has no command.
     #[must_use]
     pub fn with_step(self, next_step: impl Into<String>) -> Self {

@@ -61,7 +61,9 @@ export function watchFreshness(server, limitMs) {
   }, CHECK_EVERY_MS);
   return {
     answered() {
-      [answeredAt, reason, silentMs] = [Date.now(), "", 0];
+      answeredAt = Date.now();
+      reason = "";
+      silentMs = 0;
       show();
     },
     failed(error) {

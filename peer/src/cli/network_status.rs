@@ -4,7 +4,7 @@ use sorcha_cli::{Console, Failure, Format, escape, problems};
 use sorcha_client::problems::list_problems;
 use sorcha_client::{Ask as _, members, several};
 use sorcha_problems::wording::count;
-use sorcha_problems::{Code, Command, Problem, merge, sort};
+use sorcha_problems::{Code, Problem, merge, sort};
 use sorcha_proto::v1::{self, ListMembersRequest, Mute};
 use sorcha_text::peer_name;
 
@@ -24,8 +24,7 @@ struct NetworkAnswers {
 impl NetworkAnswers {
     /// Peers report an absent peer only after a delay. The caller has asked for that peer now, so its silence counts at once.
     fn add_silent(&mut self, name: &str, mutes: &[Mute]) {
-        let mut away = Problem::new(Code::PeerAway, name, format!("{name} does not answer."))
-            .with_command("Check that it is on and connected, and run there:", Command::peer(["status"]));
+        let mut away = Problem::peer_away(name, format!("{name} does not answer."));
         let reported =
             self.problems.iter().find(|problem| problem.is(Code::PeerAway) && problem.subject == name);
         away.muted_until_unix_ms = reported.map_or(0, |problem| problem.muted_until_unix_ms);

@@ -37,9 +37,7 @@ fn peer_away(facts: &Facts, peer: &AwayPeer) -> Problem {
         (_, 0) => format!("{name} has been away for {time}."),
         (_, lacks) => format!("{name} has been away for {time}, and lacks {}.", count(lacks, "transaction")),
     };
-    Problem::new(Code::PeerAway, name, message)
-        .with_command("Check that it is on and connected, and run there:", Command::peer(["status"]))
-        .since(peer.since_unix_ms)
+    Problem::peer_away(name, message).since(peer.since_unix_ms)
 }
 
 fn partner_not_linked(facts: &Facts, partner: &str) -> Problem {
