@@ -121,7 +121,8 @@ fn walk(path: &str, value: &Json, schema: &Json, problems: &mut Vec<Problem>) {
     match value {
         Json::Number(number) => {
             let number = number.as_f64().unwrap_or_default();
-            let (min, max) = (schema["minimum"].as_f64(), schema["maximum"].as_f64());
+            let min = schema["minimum"].as_f64();
+            let max = schema["maximum"].as_f64();
             if min.is_some_and(|min| number < min) || max.is_some_and(|max| number > max) {
                 problems.push(Problem::new(path, out_of_range(number, min, max)));
             }

@@ -92,7 +92,8 @@ fn describe(
     let words = |words: &[&str]| Some(words.iter().map(|word| JSON((*word).into())).collect());
     let accepted = match setting.kind {
         ValueKind::Integer { min, max, unit } => {
-            (schema.minimum, schema.maximum) = (Some(min.into()), Some(max.into()));
+            schema.minimum = Some(min.into());
+            schema.maximum = Some(max.into());
             Some(format!("{min} to {max} {unit}"))
         }
         ValueKind::Duration(_) => range.map(|range| range.to_string()),

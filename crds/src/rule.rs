@@ -18,7 +18,8 @@ const READABLE: &str = "^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms
 pub(crate) fn duration(field: &str, range: Range) -> ValidationRule {
     let seconds = |text: &str| parse_duration(text).expect("bounds are durations").as_secs_f64();
     let Range { min, max } = range;
-    let (from, to) = (seconds(min).ceil(), seconds(max).floor());
+    let from = seconds(min).ceil();
+    let to = seconds(max).floor();
     let number = "int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1)";
     let rule = format!(
         "self.matches('^[0-9]{{1,9}}d?$') ? {number} >= {from} && {number} <= {to} : \

@@ -109,7 +109,8 @@ fn relay(network: &mut ScriptedNetwork, total: u64) {
 #[inline(never)]
 fn deliver(network: &ScriptedNetwork, subscriptions: &mut [Subscription]) {
     for (peer, Subscription { feed, progress }) in subscriptions.iter_mut().enumerate() {
-        let (store, now) = (&network.machines[peer].disk.store, network.now_at(peer));
+        let store = &network.machines[peer].disk.store;
+        let now = network.now_at(peer);
         let head = store.log.len() as u64;
         let read = |position: u64| {
             let arrived = &store.log[position as usize - 1];

@@ -195,7 +195,8 @@ fn server(assets: &Path) -> anyhow::Result<(ApiServer, Rest)> {
 fn networks(rest: &Rest, count: usize) -> anyhow::Result<Vec<(String, String)>> {
     let mut made = Vec::new();
     for number in 0..count {
-        let (namespace, name) = (format!("team-{}", number % NAMESPACES), format!("net-{number}"));
+        let namespace = format!("team-{}", number % NAMESPACES);
+        let name = format!("net-{number}");
         let network = json!({
             "apiVersion": "sorcha.org/v1alpha1", "kind": "SorchaPeerNetwork",
             "metadata": { "name": name, "namespace": namespace }, "spec": { "replicas": 3 },
@@ -302,8 +303,8 @@ impl Bench {
             let all = path(resource, "", "");
             for mut object in self.rest.list(&all)? {
                 let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-                let (namespace, name) =
-                    (text(&object["metadata"]["namespace"]), text(&object["metadata"]["name"]));
+                let namespace = text(&object["metadata"]["namespace"]);
+                let name = text(&object["metadata"]["name"]);
                 if object["metadata"]["labels"]["app.kubernetes.io/managed-by"] != RELEASE || namespace == OWN
                 {
                     continue;

@@ -210,8 +210,8 @@ mod tests {
         let path = directory.path().join("audit.log");
         let audit = Audit::new(path.clone());
         assert_eq!(audit.select(|_| true), [], "no log, no requests");
-        let (first, second) =
-            (line("ResponseComplete", "get", "pods", 1), line("ResponseComplete", "patch", "pods", 2));
+        let first = line("ResponseComplete", "get", "pods", 1);
+        let second = line("ResponseComplete", "patch", "pods", 2);
         std::fs::write(&path, format!("{first}\n{}", &second[..20]))?;
         assert_eq!(audit.select(|_| true).len(), 1, "half a line is none");
         std::fs::write(&path, format!("{first}\n{second}\n"))?;

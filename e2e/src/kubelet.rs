@@ -74,7 +74,8 @@ async fn serve(acceptor: TlsAcceptor, tcp: TcpStream) -> anyhow::Result<()> {
     // /portForward/NAMESPACE/POD?port=PORT
     let (at, query) = asked.split_once('?').context("a port is asked for")?;
     let mut parts = at.trim_start_matches('/').split('/').skip(1);
-    let (namespace, pod) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let namespace = parts.next().unwrap_or_default();
+    let pod = parts.next().unwrap_or_default();
     let port = query.split('&').find_map(|pair| pair.strip_prefix("port=")).context("a port")?;
     let port: u16 = port.parse()?;
 

@@ -137,7 +137,8 @@ pub struct Sources {
 impl Sources {
     /// Builds in `directory/variant` unless that is up to date, and returns the command line.
     pub fn build(&self, language: Language, directory: &Path, variant: &str) -> OrSkip<Vec<PathBuf>> {
-        let (here, is_current) = (directory.join(variant), variant == CURRENT);
+        let here = directory.join(variant);
+        let is_current = variant == CURRENT;
         let dotnet = (language == Language::DotNet).then(find_dotnet).flatten().unwrap_or_default();
         let (recipe, program) = match language {
             // -S hides the packages that are installed on this machine.

@@ -57,7 +57,8 @@ impl Node {
         let stop = Arc::new(AtomicBool::new(false));
         let (sender, receiver) = sync_channel(EVENTS_MAX);
         runtime().spawn(follow(rest.clone(), sender, stop.clone()));
-        let (cache, abandoned) = (ObjectCache::start(rest.clone(), &stop), Namespaces::default());
+        let cache = ObjectCache::start(rest.clone(), &stop);
+        let abandoned = Namespaces::default();
         let mut work =
             Work { rest, cache, directory, host, pods: BTreeMap::new(), abandoned: abandoned.clone() };
         let ended = stop.clone();
@@ -193,7 +194,8 @@ impl Work {
         let mut pods: Vec<_> =
             self.pods.iter().map(|(key, pod)| (pod.is_settled(), pod.look, key.clone())).collect();
         pods.sort_unstable();
-        let (began, mut checks_end) = (Instant::now(), None);
+        let began = Instant::now();
+        let mut checks_end = None;
         for (is_settled, _, key) in pods {
             let now = Instant::now();
             if is_settled && now > *checks_end.get_or_insert(now + LOOK.max(now - began)) {

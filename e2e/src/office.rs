@@ -48,14 +48,16 @@ impl Office {
     /// A machine with an empty disk, for [`Self::install`].
     pub fn prepare(program: &Path, name: &str, host: Host) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("sorcha-office-").tempdir()?;
-        let (name, program) = (name.to_owned(), program.to_owned());
+        let name = name.to_owned();
+        let program = program.to_owned();
         Ok(Self { name, host, directory, program, environment: Vec::new(), peer: None })
     }
 
     /// Stops the peer, empties the disk, and types `init` or `join`.
     pub fn install(&mut self, arguments: &[&str]) -> anyhow::Result<()> {
         self.stop()?;
-        let (config, state) = (self.path("peer.yaml"), self.path("state"));
+        let config = self.path("peer.yaml");
+        let state = self.path("state");
         programs::run(Command::new("rm").args(["-rf", &config, &state]))?.ok()?;
         self.run(&[arguments, &["--config", &config, "--state", &state]].concat())
     }

@@ -165,7 +165,9 @@ impl Solo {
 
     /// Writes the configuration file; `more` is appended verbatim.
     pub fn configure(&self, more: &str) -> anyhow::Result<()> {
-        let (path, domain, name) = (self.path().display(), &self.trust_domain, &self.name);
+        let path = self.path().display();
+        let domain = &self.trust_domain;
+        let name = &self.name;
         let [peer, api, admin] = [self.peer_address(), self.api(), self.admin()];
         let text = format!(
             "configVersion: 1\nnetworkId: solo\ntrustDomain: {domain}\nname: {name}\n\

@@ -60,12 +60,14 @@ impl Connection {
 
     /// Sends a request and reads the response. `headers`: further header lines, each with its CRLF.
     pub fn send(&mut self, method: &str, path: &str, headers: &str, body: &[u8]) -> anyhow::Result<Answer> {
-        let (address, length) = (self.address, body.len());
+        let address = self.address;
+        let length = body.len();
         let head = format!(
             "{method} {path} HTTP/1.1\r\nhost: {address}\r\n{headers}content-length: {length}\r\n\r\n"
         );
         self.stream.write_all(&[head.as_bytes(), body].concat())?;
-        let (mut answer, mut part) = (Vec::new(), [0; 16 * 1024]);
+        let mut answer = Vec::new();
+        let mut part = [0; 16 * 1024];
         // Not every server honours `connection: close`.
         while !is_whole(&answer) {
             match self.stream.read(&mut part) {

@@ -13,7 +13,8 @@ use crate::programs;
 
 /// Starts the peer of a pod whose files are in `at`.
 pub(crate) fn spawn(at: &Path, pod: &Value, host: Option<&Host>) -> anyhow::Result<Child> {
-    let (namespace, name) = (&text(&pod["metadata"]["namespace"]), &text(&pod["metadata"]["name"]));
+    let namespace = &text(&pod["metadata"]["namespace"]);
+    let name = &text(&pod["metadata"]["name"]);
     let address = address_of(namespace, name);
     let config = std::fs::read_to_string(at.join("config/peer.yaml"))?;
     let log = std::fs::File::options().create(true).append(true).open(at.join("peer.log"))?;

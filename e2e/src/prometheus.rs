@@ -83,7 +83,8 @@ impl Prometheus {
 
     /// The samples that an instant query returns.
     pub fn query(&self, query: &str) -> anyhow::Result<Vec<Value>> {
-        let (address, mut target) = (format!("127.0.0.1:{}", self.port), "/api/v1/query?query=".to_owned());
+        let address = format!("127.0.0.1:{}", self.port);
+        let mut target = "/api/v1/query?query=".to_owned();
         for byte in query.bytes() {
             write!(target, "%{byte:02X}")?;
         }

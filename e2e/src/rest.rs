@@ -156,7 +156,8 @@ impl Rest {
     }
 
     fn answer(&self, request: Request<Body>) -> anyhow::Result<Answer> {
-        let (method, path) = (request.method().clone(), request.uri().clone());
+        let method = request.method().clone();
+        let path = request.uri().clone();
         runtime()
             .block_on(async {
                 let response = self.client.send(request).await?;

@@ -59,8 +59,8 @@ impl World {
             "provisioner": "tests.example/none", "allowVolumeExpansion": true,
         });
         rest.create(&path("storageclasses", "", ""), &class)?.ok()?;
-        let (audit, node) =
-            (server.audit(), Node::start(rest.clone(), server.directory().join("node"), host)?);
+        let audit = server.audit();
+        let node = Node::start(rest.clone(), server.directory().join("node"), host)?;
         Ok(Self { server, rest, audit, node })
     }
 }

@@ -26,7 +26,8 @@ pub struct Worker {
 impl Worker {
     /// Starts the program of `command`, with its arguments, directory and environment.
     pub fn start(command: &Command) -> anyhow::Result<Self> {
-        let (out, err) = (NamedTempFile::new()?, NamedTempFile::new()?);
+        let out = NamedTempFile::new()?;
+        let err = NamedTempFile::new()?;
         let mut shell = Command::new("sh");
         shell.args(["-c", GUARDED, "worker"]).arg(command.get_program()).args(command.get_args());
         for (name, value) in command.get_envs() {

@@ -34,7 +34,9 @@ async fn main() -> anyhow::Result<()> {
 
     let file = read(&config)?;
     let bind = |key| TcpListener::bind(file.text(key).unwrap_or_default());
-    let (_peer, api, _admin) = (bind("listen.peer")?, bind("listen.api")?, bind("listen.admin")?);
+    let _peer = bind("listen.peer")?;
+    let api = bind("listen.api")?;
+    let _admin = bind("listen.admin")?;
     fs::write(folder.join("state/store.redb"), "")?;
     let runtime = tokio::runtime::Handle::current();
     let end = Arc::new(Notify::new());
@@ -49,7 +51,9 @@ async fn main() -> anyhow::Result<()> {
     let left = end.clone();
     std::thread::spawn(move || {
         for connection in api.incoming().flatten() {
-            let (folder, left, runtime) = (folder.clone(), left.clone(), runtime.clone());
+            let folder = folder.clone();
+            let left = left.clone();
+            let runtime = runtime.clone();
             std::thread::spawn(move || {
                 let mut first = [0; 3];
                 if connection.peek(&mut first).is_ok() && first == *b"PRI" {

@@ -81,7 +81,8 @@ mod tests {
 
     #[test]
     fn a_character_may_span_two_parts() {
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let mut console = Console { out_width: Some(80), ..Console::plain("test", &mut out, &mut err) };
         let mut writer = BodyWriter::new(&mut console);
         for byte in "漢\t\u{9b}\n".bytes().chain([0xe6]) {

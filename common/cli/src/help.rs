@@ -97,7 +97,8 @@ fn summarize(command: &Command) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let sentence = about.split(". ").next().unwrap_or_default();
     let margin = SUMMARY_COLUMN - 1;
-    let (mut lines, mut line) = (Vec::new(), format!("  {}", command.get_name()));
+    let mut lines = Vec::new();
+    let mut line = format!("  {}", command.get_name());
     for word in sentence.split_whitespace() {
         if line.len() + 1 + word.len() > LINE_WIDTH {
             lines.push(std::mem::take(&mut line));

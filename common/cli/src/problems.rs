@@ -97,7 +97,8 @@ mod tests {
             .with_command("Run there:", Command::peer(["status"]));
         let parked = Problem::new(Code::CursorParked, "billing", "billing\x1b[2J has parked.");
         let problems = [away, Problem { muted_until_unix_ms: 1000, ..parked }];
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         print(&mut Console::plain("sorcha-peer", &mut out, &mut err), "berlin", &problems).unwrap();
         let expected = r"berlin: working, 1 problem, 1 muted
 

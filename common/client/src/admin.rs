@@ -43,7 +43,8 @@ async fn ask(connected: Connected, path: &str, token: Option<&str>) -> Result<By
     let answer = answer.map_err(|error| {
         Failure::Failed(format!("the admin port closed the connection while sending {path}: {error}"))
     })?;
-    let (status, body) = (answer.status(), answer.into_body());
+    let status = answer.status();
+    let body = answer.into_body();
     if status.is_success() || path == "/readyz" {
         return Ok(body);
     }

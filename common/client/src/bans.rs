@@ -90,7 +90,8 @@ async fn resolve_ban(client: &Client, args: &BanArgs) -> Result<BanRequest, Fail
             known.iter().take(LISTED_MAX).map(|peer| peer_name(&peer.uri, &own.uri)).collect();
         let more = known.len().checked_sub(LISTED_MAX).filter(|more| *more > 0);
         let more = more.map(|more| format!(" and {more} more")).unwrap_or_default();
-        let (who, names) = (escape::text(&who), escape::text(&names.join(", ")));
+        let who = escape::text(&who);
+        let names = escape::text(&names.join(", "));
         return Err(Failure::Usage(format!(
             "no peer '{who}' is known here; known: {names}{more}. To ban a peer that has never connected, give its full SPIFFE URI"
         )));

@@ -177,7 +177,8 @@ fn readable(answer: &Bytes) -> Vec<u8> {
 
 /// Describes this program and the machine.
 pub fn about(program: &str, version: &str) -> Vec<u8> {
-    let (now, architecture) = (text::time(text::now_unix_ms()), std::env::consts::ARCH);
+    let now = text::time(text::now_unix_ms());
+    let architecture = std::env::consts::ARCH;
     let system = std::fs::read_to_string("/proc/version").unwrap_or_default();
     let system = system.trim();
     format!("made by {program} {version}\nat {now}\nsystem {system}\narchitecture {architecture}\n")

@@ -109,7 +109,8 @@ fn parse_destination(text: &str) -> Result<MoveCursorRequest, String> {
 
 /// `cursors`.
 pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'_>) -> Result<(), Failure> {
-    let (client, format) = (ask.connect().await?, ask.output());
+    let client = ask.connect().await?;
+    let format = ask.output();
     let list = async || client.answer(client.node().list_cursors(ListCursorsRequest {})).await;
     if Box::pin(is_dry_run(&client, verb, console)).await? {
         return Ok(());
@@ -251,7 +252,8 @@ async fn change_parked(
 
 /// A hint at the transactions that fail but are not parked, which `retry` and `drop` do not change.
 fn describe_failing(cursor: &Cursor, options: &str, console: &Console<'_>) -> Option<String> {
-    let (name, server) = (escape::text(&cursor.name), escape::text(&cursor.served_by));
+    let name = escape::text(&cursor.name);
+    let server = escape::text(&cursor.served_by);
     if cursor.retrying > 0 {
         return Some(format!(
             "the cursor is still retrying failing transactions ({}): park them with {}, or give them up with {}",
@@ -277,7 +279,8 @@ fn print_set_aside(
     if format != Format::Table {
         return console.value(format, &result);
     }
-    let (count, failing) = (result.count, result.count.saturating_add(result.remaining));
+    let count = result.count;
+    let failing = result.count.saturating_add(result.remaining);
     if failing == 0 {
         return Ok(writeln!(console.out, "no transaction is failing, so nothing was {action}")?);
     }
@@ -436,7 +439,8 @@ mod tests {
         for retrying in [false, true] {
             let mut list = ParkedTransactions::default();
             list.parked.push(ParkedTransaction { retrying, ..ParkedTransaction::default() });
-            let (mut out, mut err) = (Vec::new(), Vec::new());
+            let mut out = Vec::new();
+            let mut err = Vec::new();
             print_parked(&mut Console::plain("sorcha-peer", &mut out, &mut err), Format::Table, &list)
                 .expect("printed");
             assert_eq!(String::from_utf8_lossy(&err).contains("reads in batches"), retrying);
@@ -446,7 +450,8 @@ mod tests {
     #[test]
     fn a_stuck_cursor_is_explained_below_the_table() {
         let cursor = Cursor { name: "billing".to_owned(), stuck: "all fail".to_owned(), ..Cursor::default() };
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         print_one(&mut Console::plain("sorcha-peer", &mut out, &mut err), Format::Table, &cursor)
             .expect("printed");
         assert!(out.ends_with(b"\n\nbilling is stuck: all fail\n"));

@@ -147,8 +147,8 @@ fn sign_as_operator(
     authority: &Authority,
     checked: &ErasureInfo,
 ) -> Result<v1::SignedErasure, Box<dyn std::error::Error>> {
-    let (uri, now): (SpiffeId, _) =
-        (checked.signer.parse()?, Timestamp::from_millisecond(checked.issued_unix_ms.try_into()?)?);
+    let uri: SpiffeId = checked.signer.parse()?;
+    let now = Timestamp::from_millisecond(checked.issued_unix_ms.try_into()?)?;
     let erasure = Erasure {
         network: uri.network().to_owned(),
         register: Declaration::founded(uri.network(), &checked.register, &checked.signer, [0; 16]).id(),

@@ -51,7 +51,8 @@ pub async fn events(ask: &impl Ask, args: &EventsArgs, console: &mut Console<'_>
     let request = WatchEventsRequest { recent: args.recent, past_only: args.no_follow };
     let mut events = client.answer(client.node().watch_events(request)).await?;
     let own = client.own_uri().await?;
-    let (mut printed, mut names) = (0, PeerNames::default());
+    let mut printed = 0;
+    let mut names = PeerNames::default();
     while args.count.is_none_or(|count| printed < count) {
         let message = wait_until(end, events.message()).await;
         let mut event = match message.ok_or_else(|| late(printed, args.count))? {

@@ -54,7 +54,8 @@ impl TypedId {
             [id] => Ok(id.clone()),
             [] => Err(Failure::Refused(format!("no transaction here has an id that begins with {}", self.0))),
             [first, second, ..] => {
-                let (first, second) = (hex::encode(first), hex::encode(second));
+                let first = hex::encode(first);
+                let second = hex::encode(second);
                 Err(Failure::Refused(format!(
                     "more than one id has this prefix: {first}, {second}; give more digits"
                 )))

@@ -79,7 +79,8 @@ mod tests {
     fn a_draining_member_and_a_silent_one_do_not_look_healthy() {
         let silent = MemberInfo { state: "connected".to_owned(), ..MemberInfo::default() };
         let draining = MemberInfo { reported: true, draining: true, ..silent.clone() };
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let rows =
             [silent, draining].into_iter().map(|member| vec![state_cell(&member), problem_cell(&member)]);
         Console::plain("test", &mut out, &mut err).table(&["STATE", "PROBLEM"], rows).expect("written");

@@ -58,7 +58,8 @@ async fn leave(
     flags: ConfirmArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (client, is_dry_run) = (ask.connect().await?, request.dry_run);
+    let client = ask.connect().await?;
+    let is_dry_run = request.dry_run;
     // The peer carries out a dry run, whose output scripts read.
     if !is_dry_run && shows_effect(flags, console) {
         let lookup = GetRegisterRequest { name: request.name.clone() };

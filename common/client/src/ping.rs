@@ -45,7 +45,8 @@ pub async fn ping(ask: &impl Ask, args: &PingArgs, console: &mut Console<'_>) ->
         if ask.output() != Format::Table {
             console.value(ask.output(), &pong)?;
         } else if pong.rtt_us > 0 {
-            let (name, address) = (name(&pong), escape::text(&pong.address));
+            let name = name(&pong);
+            let address = escape::text(&pong.address);
             let rtt = text::round_trip(pong.rtt_us);
             writeln!(console.out, "{name} at {address}, {}: {rtt}", escape::text(&pong.transport))?;
             console.out.flush()?;

@@ -170,7 +170,8 @@ fn print_open(console: &mut Console<'_>, registers: &[OpenRegister]) -> Result<(
 }
 
 fn print_omissions(console: &mut Console<'_>, open: &OpenRegisters) -> Result<(), Failure> {
-    let (shown, total) = (open.open_registers.len(), open.total as usize);
+    let shown = open.open_registers.len();
+    let total = open.total as usize;
     if shown < total {
         writeln!(
             console.err,

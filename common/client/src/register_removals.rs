@@ -104,7 +104,8 @@ fn find_named<'a>(register: &'a RegisterInfo, given: &[String], own: &str) -> Ve
 /// Prints the removals that wait for former members, and the lists of transactions of removed writers.
 pub(crate) fn print_removals(console: &mut Console<'_>, register: &RegisterInfo) -> Result<(), Failure> {
     for pending in register.pending_removals.iter().filter(|it| !it.awaited_former_members.is_empty()) {
-        let (writer, former) = (&pending.writer, pending.awaited_former_members.join(", "));
+        let writer = &pending.writer;
+        let former = pending.awaited_former_members.join(", ");
         let note = format!(
             "Former members may hold further transactions of {writer}, which arrive only if you add them again: {former}"
         );

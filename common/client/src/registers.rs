@@ -289,7 +289,8 @@ async fn run(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> R
     }
     print_register(console, &register)?;
     if let Some(owner) = register.owners.first().filter(|_| is_claim && register.members.len() > 1) {
-        let (name, owner) = (escape::text(&register.name), escape::text(owner));
+        let name = escape::text(&register.name);
+        let owner = escape::text(owner);
         writeln!(
             console.out,
             "\nAt every other member run: sorcha-peer register recover {name} --owner {owner}"
@@ -363,7 +364,8 @@ async fn show(
         let request =
             GetTransactionRequest { id: TypedId::parse(id)?.bytes(client).await?, header_only: true };
         let found = client.answer(client.node().get_transaction(request)).await?;
-        let (id, at_unix_ms) = (hex::encode(&found.id), found.published_unix_ms);
+        let id = hex::encode(&found.id);
+        let at_unix_ms = found.published_unix_ms;
         if !found.private || found.register != name {
             let kind = if found.private { "private" } else { "open" };
             return Err(Failure::Refused(format!(

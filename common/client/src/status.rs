@@ -123,7 +123,8 @@ fn room(console: &Console<'_>, status: &Status) -> String {
     else {
         return String::new();
     };
-    let (free, reserve) = (text::bytes(room.free_bytes), text::bytes(room.reserve_bytes));
+    let free = text::bytes(room.free_bytes);
+    let reserve = text::bytes(room.reserve_bytes);
     let mut parts = vec![format!("{free} for transactions, {reserve} in reserve")];
     if room.key_bytes > 0 {
         parts.push(format!("idempotency keys take {}", text::bytes(room.key_bytes)));

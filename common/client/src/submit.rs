@@ -117,7 +117,8 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
     }
     let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
     let wait = ask.timeout().map_or(args.wait, |timeout| timeout.min(args.wait));
-    let (holders, outside) = (args.ack.map(|ack| ack.holders), args.ack.map_or("", |ack| ack.outside));
+    let holders = args.ack.map(|ack| ack.holders);
+    let outside = args.ack.map_or("", |ack| ack.outside);
     let start = SubmitStart {
         register: args.register.clone(),
         idempotency_key: args.idempotency_key.clone(),
@@ -334,7 +335,8 @@ async fn answer(
     is_private: bool,
     parts: mpsc::Receiver<SubmitPart>,
 ) -> Result<SubmitResponse, Failure> {
-    let (mut node, parts) = (client.node(), ReceiverStream::new(parts));
+    let mut node = client.node();
+    let parts = ReceiverStream::new(parts);
     let answers =
         if is_private { node.submit_private_stream(parts).await } else { node.submit_stream(parts).await };
     let failure = |status: Status| {

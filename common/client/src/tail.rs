@@ -284,7 +284,8 @@ async fn show_next(
     match tail.next().await? {
         Event::Delivery(delivery) => {
             let transaction = delivery.transaction.unwrap_or_default();
-            let (position, id) = (delivery.position, transaction.id.clone());
+            let position = delivery.position;
+            let id = transaction.id.clone();
             let mut unread = delivery.more;
             if !printed.has(&id) {
                 if args.raw {
@@ -302,7 +303,8 @@ async fn show_next(
             tail.acknowledge(position).await?;
         }
         Event::Gap(gap) if !gap.reason.is_empty() => {
-            let (program, reason) = (console.program, escape::text(&gap.reason));
+            let program = console.program;
+            let reason = escape::text(&gap.reason);
             writeln!(
                 console.err,
                 "{program}: transactions up to position {} were skipped: {reason}",
@@ -315,8 +317,11 @@ async fn show_next(
             writeln!(console.err, "{}: positions {} to {} {text}", console.program, gap.from, gap.to)?;
         }
         Event::OriginGap(gap) => {
-            let (program, origin) = (console.program, escape::text(&gap.origin));
-            let (from, to, start) = (gap.from_sequence, gap.to_sequence, gap.incarnation);
+            let program = console.program;
+            let origin = escape::text(&gap.origin);
+            let from = gap.from_sequence;
+            let to = gap.to_sequence;
+            let start = gap.incarnation;
             let what = if gap.removed {
                 "were removed by retention before this peer returned"
             } else {
@@ -334,8 +339,8 @@ async fn show_next(
         Event::AckDurable(ack) => printed.settle(ack.position),
         Event::CaughtUp(_) => return Ok(Progress::CaughtUp),
         Event::Erasure(erasure) => {
-            let (register, ids) =
-                (escape::text(&erasure.register), escape::text(&erasure.transactions.join(" ")));
+            let register = escape::text(&erasure.register);
+            let ids = escape::text(&erasure.transactions.join(" "));
             writeln!(console.err, "{}: erased in register {register}: {ids}", console.program)?;
         }
         Event::BodyPart(_) => {}
@@ -351,7 +356,8 @@ async fn reopen(
     why: &Failure,
     console: &mut Console<'_>,
 ) -> Result<Option<Subscription>, Failure> {
-    let (why, cursor) = (escape::text(&why.to_string()), escape::text(&args.cursor));
+    let why = escape::text(&why.to_string());
+    let cursor = escape::text(&args.cursor);
     writeln!(console.err, "{}: {why}; cursor {cursor} goes on when the peer answers", console.program)?;
     let mut pause = AGAIN_MIN;
     loop {
@@ -410,7 +416,8 @@ fn print(
     let time = console.tone(Tone::Dim, &text::time(transaction.published_unix_ms));
     let register = if transaction.register.is_empty() { "-" } else { &transaction.register };
     let id = hex::encode(transaction.id.get(..4).unwrap_or(&transaction.id));
-    let (origin, register) = (escape::text(peer_name(&transaction.origin, own_uri)), escape::text(register));
+    let origin = escape::text(peer_name(&transaction.origin, own_uri));
+    let register = escape::text(register);
     let bytes = text::bytes(transaction.body_bytes);
     let headers = headers::describe(&transaction).join(", ");
     let headers = if headers.is_empty() { headers } else { format!("[{headers}]  ") };

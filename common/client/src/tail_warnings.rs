@@ -87,7 +87,9 @@ pub(crate) async fn warn_of_origins(
     let is_given = |text: &str| origins.iter().any(|origin| origin.trim().eq_ignore_ascii_case(text));
     let partners = links::list_partners(client, own_uri).await.unwrap_or_default();
     for partner in partners.iter().filter(|peer| is_given(&peer.name) && !is_given(&peer.uri)) {
-        let (program, name, uri) = (console.program, escape::text(&partner.name), escape::text(&partner.uri));
+        let program = console.program;
+        let name = escape::text(&partner.name);
+        let uri = escape::text(&partner.uri);
         writeln!(
             console.err,
             "{program}: warning: --origin {name} leaves out a partner's peer of that name: to include it, add --origin {uri}"

@@ -91,7 +91,8 @@ pub struct Setting {
 
 /// Reads the YAML text of a file. The error lists all problems.
 pub fn load(yaml: &str, surroundings: &Surroundings, mode: Mode) -> Result<LoadedConfig, Problems> {
-    let (mut problems, mut warnings) = (Vec::new(), Vec::new());
+    let mut problems = Vec::new();
+    let mut warnings = Vec::new();
     let mut raw_values = read(&PEER, yaml, surroundings, mode, &mut problems, &mut warnings)?;
     if surroundings.environment.contains_key(POD_VARIABLE) {
         raw_values::add_pod_defaults(&mut raw_values);
@@ -112,7 +113,8 @@ pub fn load_values(
     surroundings: &Surroundings,
     mode: Mode,
 ) -> Result<(Values, Vec<Problem>), Problems> {
-    let (mut problems, mut warnings) = (Vec::new(), Vec::new());
+    let mut problems = Vec::new();
+    let mut warnings = Vec::new();
     let raw_values = read(program, yaml, surroundings, mode, &mut problems, &mut warnings)?;
     let values = Values::check(program, &raw_values, surroundings.host_name.as_deref(), &mut problems);
     if problems.is_empty() { Ok((values, warnings)) } else { Err(Problems::new(problems)) }

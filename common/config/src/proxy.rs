@@ -165,7 +165,8 @@ impl Except {
 /// The further forms of a block that 780105f accepted: `[10.0.0.0]/8`, `10.0.0.0/+8`, `::ffff:10.0.0.0/64`.
 fn loose_block(text: &str) -> Option<(IpAddr, u8)> {
     let (first, bits) = text.split_once('/')?;
-    let (first, bits): (IpAddr, u8) = (first.trim_matches(['[', ']']).parse().ok()?, bits.parse().ok()?);
+    let first: IpAddr = first.trim_matches(['[', ']']).parse().ok()?;
+    let bits: u8 = bits.parse().ok()?;
     (bits <= if first.is_ipv4() { 32 } else { 128 }).then_some((first, bits))
 }
 
@@ -256,7 +257,8 @@ fn parts(text: &str) -> (&str, Option<&str>, &str) {
 
 /// Percent-decoded (RFC 3986 § 2.1), without control characters.
 fn decoded(text: &str) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::new(), text.bytes());
+    let mut bytes = Vec::new();
+    let mut rest = text.bytes();
     while let Some(byte) = rest.next() {
         if byte == b'%' {
             let digits = [rest.next()?, rest.next()?];

@@ -28,7 +28,8 @@ pub struct FileWatcher<T> {
 impl<T: Clone + PartialEq + Send + 'static> FileWatcher<T> {
     /// `read` runs on a blocking thread. It should return its errors as a part of `T`, so that each error is reported once too.
     pub fn new(interval: Duration, read: impl Fn() -> T + Send + Sync + 'static) -> Self {
-        let (read, next_read) = (Arc::new(read), Instant::now());
+        let read = Arc::new(read);
+        let next_read = Instant::now();
         Self {
             read,
             interval,
@@ -60,14 +61,16 @@ impl<T: Clone + PartialEq + Send + 'static> FileWatcher<T> {
             let read = Arc::clone(&self.read);
             let result =
                 self.reading.get_or_insert_with(|| tokio::task::spawn_blocking(move || read())).await;
-            (self.reading, self.next_read) = (None, Instant::now() + self.interval);
+            self.reading = None;
+            self.next_read = Instant::now() + self.interval;
             let previous = self.unconfirmed.take();
             // A read fails only if it panics, or while the runtime shuts down.
             let Some(content) = result.ok().filter(|it| self.reported.as_ref() != Some(it)) else { continue };
             if self.reported.is_none() || previous.as_ref() == Some(&content) {
                 return self.reported.insert(content).clone();
             }
-            (self.unconfirmed, self.next_read) = (Some(content), Instant::now() + self.settle_time);
+            self.unconfirmed = Some(content);
+            self.next_read = Instant::now() + self.settle_time;
         }
     }
 }
@@ -100,7 +103,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_caller_that_is_interrupted_more_often_than_the_interval_gets_a_change_in_time() {
-        let (mut watcher, start) = (watch(&["old", "new"]).starting_from("old"), Instant::now());
+        let mut watcher = watch(&["old", "new"]).starting_from("old");
+        let start = Instant::now();
         while timeout(INTERVAL / 100, watcher.next_change()).await != Ok("new") {
             assert!(start.elapsed() < INTERVAL + 2 * SETTLE_TIME);
         }

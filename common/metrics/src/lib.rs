@@ -132,7 +132,9 @@ fn info(desc: &Desc, kind: MetricType) -> MetricInfo {
         MetricType::HISTOGRAM => "histogram",
         _ => "gauge",
     };
-    let (name, labels, help) = (desc.fq_name.clone(), desc.variable_labels.clone(), desc.help.clone());
+    let name = desc.fq_name.clone();
+    let labels = desc.variable_labels.clone();
+    let help = desc.help.clone();
     MetricInfo { name, kind, labels, help }
 }
 

@@ -145,7 +145,8 @@ impl Authority {
     ) -> Result<Self, AuthorityError> {
         check_trust_domain(trust_domain)?;
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let (not_before, not_after) = (now - BACKDATED, now + validity);
+        let not_before = now - BACKDATED;
+        let not_after = now + validity;
         check_validity(not_before, not_after, not_after)?;
         let params = root_params(new_params(not_before, not_after)?, trust_domain, &key)?;
         let certificate = params.self_signed(&key)?;
@@ -386,7 +387,8 @@ pub(crate) fn new_params(
     let calendar = |at: Timestamp| {
         rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(u64::try_from(at.as_second()).unwrap_or(0))
     };
-    (params.not_before, params.not_after) = (calendar(not_before), calendar(not_after));
+    params.not_before = calendar(not_before);
+    params.not_after = calendar(not_after);
     let random = ring::rand::generate::<[u8; 16]>(&SystemRandom::new());
     let random = random.map_err(|_| AuthorityError::Failed("the system gave no random numbers".into()))?;
     let mut serial = random.expose();

@@ -116,7 +116,8 @@ impl Denied {
 
     /// Parses the valid and the doubtful lines, and reports all but the valid ones. Comments may be in any encoding.
     pub fn parse_valid_lines(text: &[u8], own: &SpiffeId) -> (Self, Option<DeniedError>) {
-        let (mut denied, mut faults) = (Self::default(), Vec::new());
+        let mut denied = Self::default();
+        let mut faults = Vec::new();
         for (index, line) in decode_text_leniently(text).lines().enumerate() {
             faults.extend(denied.add_line(line, own).err().map(|fault| (index + 1, fault)));
         }

@@ -39,7 +39,8 @@ pub struct CertificateInfo {
 /// Reads the fields of a certificate (DER) without checking them.
 pub fn describe(certificate: &[u8]) -> Result<CertificateInfo, CheckError> {
     let parsed = parse(certificate)?;
-    let (mut dns_names, mut ip_addresses) = (Vec::new(), Vec::new());
+    let mut dns_names = Vec::new();
+    let mut ip_addresses = Vec::new();
     for name in alternative_names(&parsed)? {
         match name {
             GeneralName::DNSName(name) => dns_names.push((*name).to_owned()),

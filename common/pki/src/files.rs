@@ -76,7 +76,8 @@ impl IdentityFiles {
         let plain = (CERTIFICATE_FILE.to_owned(), KEY_FILE.to_owned());
         let by_name = (format!("{name}.crt"), format!("{name}.key"));
         for (certificate, key) in [plain, by_name] {
-            let (certificate, key) = (directory.join(certificate), directory.join(key));
+            let certificate = directory.join(certificate);
+            let key = directory.join(key);
             if there(&certificate) || there(&key) {
                 let [trust, retired] = [TRUST_FILE, RETIRED_FILE].map(|file| directory.join(file));
                 return Ok(Self { certificate, key, trust, retired });
@@ -153,7 +154,8 @@ pub fn write_identity(
 /// Writes a CA's directory. An existing CA is not overwritten. The key belongs to the writer, also in another user's directory.
 pub fn write_authority(directory: &Path, authority: &Authority) -> Result<(), FileError> {
     make_directory(directory)?;
-    let (certificate, key) = (directory.join(TRUST_FILE), directory.join(AUTHORITY_KEY_FILE));
+    let certificate = directory.join(TRUST_FILE);
+    let key = directory.join(AUTHORITY_KEY_FILE);
     if certificate.exists() || key.exists() {
         let directory = directory.display();
         return Err(FileError::Unsuitable(format!(
@@ -294,7 +296,8 @@ pub fn link_files(directory: &Path) -> Result<(), FileError> {
     let refused = FileError::io(directory, "written");
     for entry in fs::read_dir(directory.join(target)).map_err(&refused)? {
         let name = entry.map_err(&refused)?.file_name();
-        let (at, to) = (directory.join(&name), Path::new(SWAP_LINK).join(&name));
+        let at = directory.join(&name);
+        let to = Path::new(SWAP_LINK).join(&name);
         if fs::symlink_metadata(&at).is_err() {
             link(&to, &at).map_err(&refused)?;
         }

@@ -57,7 +57,8 @@ pub fn bundle_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
             return invalid(MIXED_FORMATS_ERROR.to_owned());
         }
     } else {
-        let (Sections { text, begun }, mut read) = (sections(pem), 0);
+        let Sections { text, begun } = sections(pem);
+        let mut read = 0;
         for section in CertificateDer::pem_slice_iter(text.as_bytes()) {
             let section = section
                 .map_err(|error| PemError::Invalid(format!("it is not a PEM text: {}", explain(&error))))?;
@@ -101,7 +102,8 @@ pub(crate) struct Sections {
 pub(crate) fn sections(pem: &[u8]) -> Sections {
     let decoded = unwrapped(Zeroizing::new(decode_text_leniently(pem)));
     let mut text = Zeroizing::new(String::with_capacity(decoded.len() + 64));
-    let (mut begun, mut is_inside) = (0, false);
+    let mut begun = 0;
+    let mut is_inside = false;
     // Quotes are left over from the JSON or the variable that the text was copied from.
     let is_blank = |letter: char| letter.is_whitespace() || is_invisible(letter) || "\"'".contains(letter);
     for line in decoded.lines() {
@@ -168,7 +170,8 @@ mod tests {
 
     #[test]
     fn certificates_are_read_however_their_files_were_joined() {
-        let (one, other) = (section("AAEC\nAwQF"), section("BgcI"));
+        let one = section("AAEC\nAwQF");
+        let other = section("BgcI");
         let wanted = vec![vec![0, 1, 2, 3, 4, 5], vec![6, 7, 8]];
         let marked = format!("\u{feff}{one}");
         for text in [
@@ -194,7 +197,8 @@ mod tests {
 
     #[test]
     fn a_certificate_that_cannot_be_read_is_not_passed_over() {
-        let (one, other) = (section("AAEC"), section("BgcI"));
+        let one = section("AAEC");
+        let other = section("BgcI");
         for (text, expected) in [
             (format!("{one}\n{}", &other[1..]), "it contains 2 certificates, but only 1 can be read"),
             (

@@ -234,7 +234,8 @@ fn root_from(der: &[u8]) -> Result<Root, CheckError> {
     public_key(&root)?;
     check_extensions(&root, root.subject())?;
     check_may_sign(&root)?;
-    let (subject, uris) = (root.subject().to_string(), uris(&root)?);
+    let subject = root.subject().to_string();
+    let uris = uris(&root)?;
     let bound = match uris.as_slice() {
         [uri] => trust_domain_of_root(uri),
         _ => None,

@@ -108,7 +108,8 @@ fn grant_of_term(one: &Declaration) -> Option<&Change> {
 
 /// The term with which the chain begins: back from the first declaration, as far as declarations of the granting owners are kept.
 fn find_root<'a>(all: &[&'a Declaration]) -> Term<'a> {
-    let (mut root, mut visited) = (all[0], vec![all[0].term()]);
+    let mut root = all[0];
+    let mut visited = vec![all[0].term()];
     loop {
         let term = root.term();
         let granter = grant_of_term(root).map(|grant| &*grant.by);

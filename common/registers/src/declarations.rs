@@ -167,7 +167,8 @@ impl Declarations {
     /// Whether this peer has signed a declaration that applies without a witness: as an owner, or as a resignation that no other owner has
     /// recorded yet.
     fn is_own_in_force(&self, one: &KeptDeclaration) -> bool {
-        let (own, term) = (one.declaration(), one.declaration().term());
+        let own = one.declaration();
+        let term = one.declaration().term();
         let mut ending =
             self.kept.iter().map(KeptDeclaration::declaration).filter(|it| it.end_of(term).is_some());
         let is_resignation = own.end_of(term).is_some() && ending.all(|it| it.term() == term);
@@ -215,7 +216,8 @@ impl Declarations {
 
     /// The basis on which a declaration would be kept; `None`: it is refused.
     fn find_basis(&self, offered: &Declaration, provenance: Provenance) -> Option<Basis> {
-        let (merged, term) = (self.merged(), offered.term());
+        let merged = self.merged();
+        let term = offered.term();
         if merged.is_of_owner(offered) || self.is_of_missing_founder(offered) {
             Some(basis_in_office(provenance))
         } else if provenance == Provenance::Witness && self.has_named_signer(offered) {
@@ -235,7 +237,8 @@ impl Declarations {
     }
 
     fn explain_refusal(&self, offered: &Declaration) -> String {
-        let (merged, signer) = (self.merged(), &offered.signer);
+        let merged = self.merged();
+        let signer = &offered.signer;
         let is_removed_there = |owner: &str| {
             offered.changes(owner, Role::Owner).len() > merged.changes(owner, Role::Owner).len()
         };
@@ -256,7 +259,8 @@ impl Declarations {
     /// A new member trusts the first declaration that it gets, until the founder's arrives. A founder that was removed must not win back
     /// such members.
     fn is_of_missing_founder(&self, one: &Declaration) -> bool {
-        let (merged, term) = (self.merged(), one.term());
+        let merged = self.merged();
+        let term = one.term();
         (term.owner, term.grant, merged.recoveries) == (&*merged.founder, 0, 0)
             && merged.end_of(term).is_none()
             && self.kept.iter().all(|other| other.declaration().term() != term)
@@ -319,7 +323,8 @@ fn replaces(later: &KeptDeclaration, earlier: &KeptDeclaration) -> bool {
 
 /// Whether `later` is of the same term of one owner, and says everything that `earlier` says.
 fn contains(later: &SignedDeclaration, earlier: &SignedDeclaration) -> bool {
-    let (later, earlier) = (&*later.declaration, &*earlier.declaration);
+    let later = &*later.declaration;
+    let earlier = &*earlier.declaration;
     later.rank() > earlier.rank() && later.term() == earlier.term() && includes_all_of(later, earlier)
 }
 

@@ -130,7 +130,8 @@ impl Declaration {
     }
 
     fn with_edit(&self, edit: &Edit, signer: &str, now_unix_ms: u64) -> Result<Self, EditError> {
-        let (number, signer) = (self.number.saturating_add(1), Arc::<str>::from(signer));
+        let number = self.number.saturating_add(1);
+        let signer = Arc::<str>::from(signer);
         let mut history = Vec::new();
         let mut has_grant = false;
         for peer in self.peers().chain(edit.members.keys().map(String::as_str)).collect::<BTreeSet<_>>() {
@@ -149,7 +150,9 @@ impl Declaration {
                         _ => Finality::Pending,
                     };
                     let last_valid = last.filter(|_| !is_grant && role != Role::Owner).copied().map(Box::new);
-                    let (peer, by, at_unix_ms) = (uri.clone(), signer.clone(), now_unix_ms);
+                    let peer = uri.clone();
+                    let by = signer.clone();
+                    let at_unix_ms = now_unix_ms;
                     history.push(Change {
                         peer,
                         role,
@@ -188,7 +191,8 @@ impl Declaration {
             }
         }
         if has_grant && next.bytes_after_removing_all() > DECLARATION_BYTES_MAX {
-            let (peers, changes) = (next.peers().count(), next.history.len());
+            let peers = next.peers().count();
+            let changes = next.history.len();
             return Err(EditError::Full { register: next.name, peers, changes });
         }
         Ok(next)

@@ -94,7 +94,8 @@ pub fn encode(declaration: &Declaration) -> Bytes {
         }
     };
     // Version 0.1.0 refuses a history in which a removed owner becomes one again, and ignores `later_terms`.
-    let (mut history, mut later_terms) = (Vec::new(), Vec::new());
+    let mut history = Vec::new();
+    let mut later_terms = Vec::new();
     for changes in declaration.entries() {
         let known = if changes[0].role == Role::Owner { changes.len().min(2) } else { changes.len() };
         history.extend(changes[..known].iter().map(change));

@@ -70,7 +70,8 @@ impl Erasure {
     /// The bytes to be signed, without the domain.
     pub fn encode(&self) -> Bytes {
         let Self { network, register, name, signer, issued_unix_ms, reason, ids } = self.clone();
-        let (register, ids) = (register.0.to_vec(), ids.concat());
+        let register = register.0.to_vec();
+        let ids = ids.concat();
         EncodedErasure { network, register, name, signer, issued_unix_ms, reason, ids }.encode_to_vec().into()
     }
 

@@ -20,7 +20,8 @@ pub fn correction(declarations: &Declarations, believed: &Declaration, peer: &st
     if merged.has(peer, Role::Member) || !believed.has(peer, Role::Member) {
         return Vec::new();
     }
-    let (changes, known) = (merged.changes(peer, Role::Member), believed.changes(peer, Role::Member).len());
+    let changes = merged.changes(peer, Role::Member);
+    let known = believed.changes(peer, Role::Member).len();
     // Another owner may have added the peer too, without knowing of a removal that only the void grant had answered.
     let has_lost_answer = changes.last().is_some_and(|removal| believed.lists(removal));
     let removal = if known > changes.len() || has_lost_answer {
@@ -37,7 +38,8 @@ fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &st
     let mut notice = Vec::new();
     while let Some(found) = next {
         notice.push(found.clone());
-        let (later, term) = (found.declaration(), found.declaration().term());
+        let later = found.declaration();
+        let term = found.declaration().term();
         let grant = later.changes(term.owner, Role::Owner).get(term.grant);
         // The declaration that made the grant may have been replaced before this peer got it, also by one that was signed at the same
         // time as the removal. Its signer still took `peer` for a member, and would have sent it there.

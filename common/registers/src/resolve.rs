@@ -29,7 +29,8 @@ pub(crate) fn resolve(kept: &[&KeptDeclaration]) -> Resolution {
     let resolution = join(kept);
     // A repeated removal ends a term too. Members then refuse what this peer has signed in it, so this peer must not apply that either.
     let is_refused = |one: &KeptDeclaration| {
-        let (own, term) = (one.declaration(), one.declaration().term());
+        let own = one.declaration();
+        let term = one.declaration().term();
         let is_in_office = resolution.of_owners.as_ref().is_some_and(|signed| signed.is_of_owner(own));
         one.basis == Basis::Own && is_in_office && resolution.merged.end_of(term).is_some()
     };
@@ -84,7 +85,8 @@ fn join(kept: &[&KeptDeclaration]) -> Resolution {
 /// Adds the changes of owners that have removed each other, as far as both sides knew them. The longest retention applies, because a
 /// shorter one would delete transactions.
 fn add_undisputed(of_owners: Option<&Declaration>, judged: &[(&Declaration, Authority<'_>)]) -> Declaration {
-    let (mut disputed, mut entries) = (Vec::new(), Vec::new());
+    let mut disputed = Vec::new();
+    let mut entries = Vec::new();
     for (one, authority) in judged {
         let Authority::Disputed { removers } = authority else { continue };
         disputed.push(*one);
@@ -120,14 +122,17 @@ fn find_late_removals(base: &Declaration, one: &Declaration, keeps_transactions:
         || base.removals().filter(|it| it.role == Role::Owner).max_by_key(|it| it.number);
     let signer_removal = base.end_of(one.term()).or_else(last_owner_removal);
     for changes in one.entries() {
-        let (peer, role) = (&changes[0].peer, changes[0].role);
+        let peer = &changes[0].peer;
+        let role = changes[0].role;
         let known = base.changes(peer, role);
         let mut unseen =
             changes.get(known.len()..).filter(|_| !is_spared(base, one, peer)).unwrap_or_default().to_vec();
         unseen.iter_mut().for_each(keep_transactions);
         if let Some(grant) = unseen.pop_if(|last| last.is_grant).filter(|_| role == Role::Writer) {
             if keeps_transactions {
-                let (by, number, at_unix_ms) = (base.signer.clone(), base.number, base.issued_unix_ms);
+                let by = base.signer.clone();
+                let number = base.number;
+                let at_unix_ms = base.issued_unix_ms;
                 let mut removal = Change { is_grant: false, by, number, at_unix_ms, ..grant.clone() };
                 keep_transactions(&mut removal);
                 unseen.extend([grant, removal]);
@@ -165,7 +170,8 @@ fn find_unanswered_removals(
         .filter(|(_, authority)| matches!(authority, Authority::Full | Authority::Disputed { .. }));
     let mut repeated = Vec::new();
     for known in merged.entries().filter(|known| known.len() > 1 && known.len() % 2 == 1) {
-        let (peer, role) = (&known[0].peer, known[0].role);
+        let peer = &known[0].peer;
+        let role = known[0].role;
         for (one, authority) in judged.iter().filter(|(one, _)| !is_spared(merged, one, peer)) {
             let changes = one.changes(peer, role);
             let until = changes.len() & !1;

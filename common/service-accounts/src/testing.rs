@@ -34,7 +34,8 @@ impl TokenSigner {
     pub fn public_key(&self) -> Value {
         let point = &self.pair.public_key().as_ref()[1..];
         let (x, y) = point.split_at(point.len() / 2);
-        let (x, y) = (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y));
+        let x = URL_SAFE_NO_PAD.encode(x);
+        let y = URL_SAFE_NO_PAD.encode(y);
         json!({"kty": "EC", "kid": self.id, "crv": self.curve, "x": x, "y": y})
     }
 

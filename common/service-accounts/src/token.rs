@@ -151,7 +151,8 @@ mod tests {
     #[test]
     fn a_token_needs_a_published_key_and_the_right_time() {
         for curve in ["P-256", "P-384"] {
-            let (signer, other) = (TokenSigner::new("k", curve), TokenSigner::new("k", curve));
+            let signer = TokenSigner::new("k", curve);
+            let other = TokenSigner::new("k", curve);
             let keys = serde_json::from_value(json!({"keys": [signer.public_key()]})).expect("a key set");
             let verify = |token: &str, now| Token::parse(token)?.verify(&keys, now).map(drop);
             let claims = json!({"aud": "one", "nbf": 1000, "exp": 2000});

@@ -48,7 +48,8 @@ pub fn is_doubtful_shortening(present_ms: Option<u64>, next_ms: u64) -> bool {
 /// The warning for an item of an application's `read`, `write` or `writePrivate`. A register's name may have any characters, so the item
 /// counts exactly as it is written.
 pub fn permitted_register_warning(name: &str) -> Option<String> {
-    let (shown, plain) = (excerpt(name), plain_letters(name));
+    let shown = excerpt(name);
+    let plain = plain_letters(name);
     if WORDS_FOR_ALL.contains(&name.to_ascii_lowercase().as_str()) {
         return Some(format!(
             "'{shown}' means the one register named '{shown}': write [\"*\"] for all registers"

@@ -23,7 +23,8 @@ mod tests {
 
     #[test]
     fn the_spellings_of_openssl_and_browsers_are_one_fingerprint() {
-        let (plain, pairs) = ("ab".repeat(32), ["AB"; 32]);
+        let plain = "ab".repeat(32);
+        let pairs = ["AB"; 32];
         for text in
             [format!("sha256 Fingerprint={}\n", pairs.join(":")), format!("sha256:{plain}"), pairs.join(" ")]
         {

@@ -223,7 +223,9 @@ fn plain_line(line: &str) -> String {
 
 /// Normalises the white space between the items of a flow list or map (`[a, b]`, `{a: b}`), outside quotes.
 fn plain_flow(text: &str) -> String {
-    let (mut plain, mut quote, mut divides) = (String::with_capacity(text.len()), None, false);
+    let mut plain = String::with_capacity(text.len());
+    let mut quote = None;
+    let mut divides = false;
     for letter in text.chars() {
         if quote.is_none() && divides && is_blank(letter) {
             plain.extend((!is_invisible(letter)).then_some(' '));

@@ -125,7 +125,8 @@ impl Walk<'_> {
             _ => return self.wrong_type(path, node, "a whole number"),
         };
         if !fits {
-            let (min, max) = (schema["minimum"].as_f64(), schema["maximum"].as_f64());
+            let min = schema["minimum"].as_f64();
+            let max = schema["maximum"].as_f64();
             self.report(node, path, out_of_range(&node.value, min, max));
         }
     }

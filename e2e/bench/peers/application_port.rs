@@ -87,13 +87,16 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
             config["listen"]["api"] = json!(loopback.address);
         }
     })?;
-    let (measured, other) = (crowd.start(0)?, crowd.start(1)?);
+    let measured = crowd.start(0)?;
+    let other = crowd.start(1)?;
     client::await_status(&mut other.client().await?, START_TIMEOUT, "linked", |it| it.peers_linked == 1)
         .await?;
 
     submit_all(&loopback, "backlog", args, |count| count < BACKLOG.div_ceil(args.clients as u64)).await?;
-    let (endpoints, length) = ([&loopback, &port], Duration::from_secs(args.seconds));
-    let (mut takes, mut submissions) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+    let endpoints = [&loopback, &port];
+    let length = Duration::from_secs(args.seconds);
+    let mut takes = [Vec::new(), Vec::new()];
+    let mut submissions = [Vec::new(), Vec::new()];
     // Each goes first in every other round.
     let order = || (0..args.rounds).flat_map(|round| [round % 2, 1 - round % 2]);
     for index in order() {
@@ -114,7 +117,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
 
 fn compare([mut loopback, mut port]: [Vec<f64>; 2]) -> Value {
     let rounds = [&loopback, &port].map(|rates| rates.iter().map(|rate| rate.round()).collect::<Vec<_>>());
-    let (loopback, port) = (quantile(&mut loopback, 0.5), quantile(&mut port, 0.5));
+    let loopback = quantile(&mut loopback, 0.5);
+    let port = quantile(&mut port, 0.5);
     json!({
         "loopbackPerSecond": loopback.round(), "portPerSecond": port.round(), "share": port / loopback,
         "loopbackRounds": rounds[0], "portRounds": rounds[1],
@@ -128,7 +132,8 @@ fn write_directory(
     addresses: &[String],
 ) -> Result<(TlsConnector, HeaderValue)> {
     let now = Timestamp::now();
-    let (root, cluster) = (ApplicationRoot::generate("bench", now)?, TokenSigner::new("bench", "P-256"));
+    let root = ApplicationRoot::generate("bench", now)?;
+    let cluster = TokenSigner::new("bench", "P-256");
     let certificate = root.issue(&[place.host.to_string()], now)?;
     let applications = json!({
         "applications": [{"name": "shop", "serviceAccount": "shop/web", "write": ["orders"], "read": ["backlog"]}],
@@ -166,7 +171,8 @@ async fn submit_all(
 ) -> Result<u64> {
     let path = format!("/v1/transactions?register={register}");
     let submit = async |_| {
-        let (mut connection, mut count) = (endpoint.connect().await?, 0);
+        let mut connection = endpoint.connect().await?;
+        let mut count = 0;
         while goes_on(count) {
             let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
             connection.post(&path, Some(number), client::body(number, args.bytes).into()).await?;
@@ -179,10 +185,13 @@ async fn submit_all(
 
 /// Takes and acknowledges the backlog again and again, as one worker. Returns transactions a second.
 async fn take_for(endpoint: &Endpoint, length: Duration, batch: usize) -> Result<f64> {
-    let (mut connection, began, mut taken) = (endpoint.connect().await?, Instant::now(), 0);
+    let mut connection = endpoint.connect().await?;
+    let began = Instant::now();
+    let mut taken = 0;
     while began.elapsed() < length {
         let cursor = format!("/v1/cursors/worker-{}", NEXT_NUMBER.fetch_add(1, Ordering::Relaxed));
-        let (end, mut done) = (taken + BACKLOG, String::new());
+        let end = taken + BACKLOG;
+        let mut done = String::new();
         while taken < end && began.elapsed() < length {
             let path = format!("{cursor}/take?register=backlog&from=earliest&max={batch}&wait=10s{done}");
             // The name of a new cursor decides which peer serves it.

@@ -118,7 +118,10 @@ pub(crate) async fn run(
     let known = frames::learn(&Attacker { at: victim, tls: Arc::clone(&tls) }, &ids).await;
     let attacker = Attacker { at, tls };
     let until = Instant::now() + Duration::from_secs(seconds);
-    let (mut acts, mut at_end, mut ends, mut last_error) = (0, 0, 0, String::new());
+    let mut acts = 0;
+    let mut at_end = 0;
+    let mut ends = 0;
+    let mut last_error = String::new();
     while Instant::now() < until {
         let mut pace = Pace {
             began: Instant::now(),
@@ -132,7 +135,8 @@ pub(crate) async fn run(
         acts += pace.done;
         at_end += pace.done - pace.before_end.unwrap_or(pace.done);
         if let Ok(Err(error)) = ended {
-            (ends, last_error) = (ends + 1, format!("{error:#}"));
+            ends = ends + 1;
+            last_error = format!("{error:#}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -256,7 +260,8 @@ impl Attacker {
                 if let Ok(error) = refusals.try_recv() {
                     return Err(anyhow::Error::new(error).context("a beginning was refused"));
                 }
-                let (mut tcp, refused) = (self.dial().await?, refused.clone());
+                let mut tcp = self.dial().await?;
+                let refused = refused.clone();
                 tokio::spawn(async move {
                     // The start of a ClientHello of 512 bytes, which is never completed.
                     for byte in [22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3].into_iter().chain(std::iter::repeat(7)) {

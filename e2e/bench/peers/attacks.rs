@@ -142,7 +142,8 @@ async fn serve(client: &Client, seconds: u64, round: u64) -> Result<Served> {
             tokio::spawn(client::submit_until(client.clone(), until, first, 1024, Some(1)))
         })
         .collect();
-    let (mut ids, mut took) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut took = Vec::new();
     for task in tasks {
         let (more, times) = task.await??;
         ids.extend(more);

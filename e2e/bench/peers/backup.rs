@@ -41,7 +41,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
 
     let backup = Backup::new(&crowd, place, "plain");
     let encrypted = Backup::new(&crowd, place, "encrypted").with_new_key()?;
-    let (count, tenth) = (args.transactions, args.transactions / 10);
+    let count = args.transactions;
+    let tenth = args.transactions / 10;
     let mut origin = Origin::start(&crowd).await?;
     // Without a holder, the empty peer would get the origin's outbox instead of catching up.
     let holder = crowd.start(HOLDER)?;
@@ -60,7 +61,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     delete_stores(&crowd, &[HOLDER, NEWCOMER])?;
 
     let mut write = backup.write(count).await?;
-    let (objects, bytes) = (list_files(&backup.directory)?, allocated_bytes(&backup.directory)?);
+    let objects = list_files(&backup.directory)?;
+    let bytes = allocated_bytes(&backup.directory)?;
     let (_, again) = backup.run(ORIGIN, "write").await?;
     let written_again = list_files(&backup.directory)?.iter().filter(|file| !objects.contains(file)).count();
     let encrypted_write = encrypted.write(count).await?;
@@ -84,8 +86,10 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
 
 /// Backs up the same transactions in many runs and in one, and restores both backups. Leaves all peers empty.
 async fn measure_many_runs(crowd: &Crowd, place: &Place, args: &Args) -> Result<Value> {
-    let (many, one) = (Backup::new(crowd, place, "many-runs"), Backup::new(crowd, place, "one-run"));
-    let (mut origin, holder) = (Origin::start(crowd).await?, crowd.start(HOLDER)?);
+    let many = Backup::new(crowd, place, "many-runs");
+    let one = Backup::new(crowd, place, "one-run");
+    let mut origin = Origin::start(crowd).await?;
+    let holder = crowd.start(HOLDER)?;
     origin.await_link().await?;
     let count = args.runs * args.run_transactions;
     for run in 1..=args.runs {
@@ -201,7 +205,8 @@ impl<'a> Backup<'a> {
         if let Some(key_file) = &self.key_file {
             command.arg("--key-file").arg(key_file);
         }
-        let (began, mut memory_peak_bytes) = (Instant::now(), 0);
+        let began = Instant::now();
+        let mut memory_peak_bytes = 0;
         let mut child = command.stdin(Stdio::null()).stdout(output.reopen()?).spawn()?;
         let status = loop {
             memory_peak_bytes = memory(child.id()).map_or(memory_peak_bytes, |(_, peak)| peak);
@@ -210,10 +215,8 @@ impl<'a> Backup<'a> {
             }
             tokio::time::sleep(SAMPLE_INTERVAL).await;
         };
-        let (cost, text) = (
-            Cost { seconds: began.elapsed().as_secs_f64(), memory_peak_bytes },
-            std::fs::read_to_string(output)?,
-        );
+        let cost = Cost { seconds: began.elapsed().as_secs_f64(), memory_peak_bytes };
+        let text = std::fs::read_to_string(output)?;
         ensure!(status.success(), "`backup {verb}` fails ({status}): {text}");
         Ok((
             serde_json::from_str(&text).with_context(|| format!("`backup {verb}` prints no JSON: {text}"))?,

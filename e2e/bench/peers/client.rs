@@ -63,7 +63,8 @@ pub(crate) async fn submit_until(
     bytes: usize,
     holders: Option<u32>,
 ) -> Result<(Vec<Vec<u8>>, Vec<f64>)> {
-    let (mut ids, mut took) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut took = Vec::new();
     while Instant::now() < until {
         let body = body(first + ids.len() as u64, bytes);
         let began = Instant::now();

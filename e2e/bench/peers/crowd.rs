@@ -172,7 +172,8 @@ impl Crowd {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("host").args(&self.directories[peers]);
         let mut child = spawn(command)?;
-        let (stdin, stdout) = (child.stdin.take().context("piped")?, child.stdout.take().context("piped")?);
+        let stdin = child.stdin.take().context("piped")?;
+        let stdout = child.stdout.take().context("piped")?;
         Ok(Host { child, stdin, stdout: BufReader::new(stdout) })
     }
 

@@ -30,8 +30,10 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let within = Duration::from_secs(args.within);
-    let (crowd_end, later) = (args.peers, 2 * args.rounds);
-    let (refuses, mute) = (crowd_end + later, crowd_end + later + 1);
+    let crowd_end = args.peers;
+    let later = 2 * args.rounds;
+    let refuses = crowd_end + later;
+    let mute = crowd_end + later + 1;
     let each = args.peers.div_ceil(args.processes);
     // For every second late joiner, two of its three bootstrap addresses are dead.
     let bootstrap = |peer: usize| match peer {
@@ -57,9 +59,11 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     })?;
     let mutual = listen.elapsed();
 
-    let (mut usual, mut two_dead) = (Vec::new(), Vec::new());
+    let mut usual = Vec::new();
+    let mut two_dead = Vec::new();
     for number in 0..later {
-        let (begin, peer) = (Instant::now(), crowd.start(crowd_end + number)?);
+        let begin = Instant::now();
+        let peer = crowd.start(crowd_end + number)?;
         let mut client = peer.client().await?;
         client::await_status(&mut client, within, "linked", |status| status.peers_linked > 0).await?;
         let took = begin.elapsed().as_secs_f64();
@@ -79,7 +83,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
         Ok(sum)
     };
     let stay = hosts.len().div_ceil(2);
-    let (left, before) = ((stay * each).min(args.peers), dials(&mut hosts[..stay])?);
+    let left = (stay * each).min(args.peers);
+    let before = dials(&mut hosts[..stay])?;
     let killed = Instant::now();
     drop(hosts.split_off(stay));
     let forgotten = await_all(&mut hosts, within, "have forgotten the dead", |status| {

@@ -28,7 +28,8 @@ pub(crate) async fn relay(to: String, delay: Duration) -> Result<SocketAddr> {
                 if near.set_nodelay(true).is_err() || far.set_nodelay(true).is_err() {
                     return;
                 }
-                let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
+                let (near_in, near_out) = near.into_split();
+                let (far_in, far_out) = far.into_split();
                 tokio::spawn(carry(near_in, far_out, delay));
                 carry(far_in, near_out, delay).await;
             });

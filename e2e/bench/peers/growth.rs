@@ -56,7 +56,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let steady_count = u64::from(STEADY_RATE) * u64::from(args.seconds);
     check_sizes(&args.sizes, steady_count)?;
     let crowd = Crowd::prepare(place, NEWCOMER + 1)?;
-    let (mut origin, holder) = (Origin::start(&crowd).await?, crowd.start(HOLDER)?);
+    let mut origin = Origin::start(&crowd).await?;
+    let holder = crowd.start(HOLDER)?;
     origin.await_link().await?;
 
     let mut rows = Vec::new();
@@ -145,7 +146,8 @@ impl<'a> Origin<'a> {
 
     /// Submits at full speed until the peer holds `size`. Returns the cost of the last step, and that of all steps.
     pub(crate) async fn fill(&mut self, size: u64) -> Result<(Value, Value)> {
-        let (before, count) = (Usage::of(&self.process)?, size - self.held);
+        let before = Usage::of(&self.process)?;
+        let count = size - self.held;
         loop {
             // The remainder comes first, so that the last step is a whole one.
             let step = self.stream((size - self.held - 1) % FILL_STEP_MAX + 1, None).await?;
@@ -158,7 +160,8 @@ impl<'a> Origin<'a> {
 
     /// Submits over one stream, at fixed intervals or as fast as the peer answers. Returns the cost and the waits for answers.
     async fn stream(&mut self, count: u64, interval: Option<Duration>) -> Result<Value> {
-        let (first, before) = (self.streamed, Usage::of(&self.process)?);
+        let first = self.streamed;
+        let before = Usage::of(&self.process)?;
         let began = before.at;
         let (due_sender, mut due_times) = mpsc::channel::<Instant>(UNANSWERED_MAX);
         let submissions = stream::iter(0..count).then(move |index| {
@@ -292,14 +295,16 @@ pub(crate) async fn await_serving(peer: &Running) -> Result<Client> {
 /// Waits until a peer holds `count` transactions, for as long as it makes progress.
 pub(crate) async fn await_transactions(peer: &Running, count: u64) -> Result<()> {
     let mut client = await_serving(peer).await?;
-    let (mut held, mut progressed) = (0, Instant::now());
+    let mut held = 0;
+    let mut progressed = Instant::now();
     loop {
         let status = client::status(&mut client).await?;
         if status.transactions >= count {
             return Ok(());
         }
         if status.transactions > held {
-            (held, progressed) = (status.transactions, Instant::now());
+            held = status.transactions;
+            progressed = Instant::now();
         }
         ensure!(progressed.elapsed() < STALL_TIMEOUT, "a peer stalls before it holds {count}: {status:?}");
         tokio::time::sleep(POLL_INTERVAL).await;

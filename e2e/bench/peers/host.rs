@@ -74,7 +74,8 @@ async fn start(number: usize, directory: &Path, received: &Received) -> Result<E
 }
 
 async fn status(peers: &[Embedded]) -> Result<serde_json::Value> {
-    let (mut known, mut linked) = (Vec::new(), Vec::new());
+    let mut known = Vec::new();
+    let mut linked = Vec::new();
     let mut online = 0;
     for status in futures::future::try_join_all(peers.iter().map(|peer| peer.node.status())).await? {
         known.push(status.peers_known);

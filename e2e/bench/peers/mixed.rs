@@ -40,7 +40,8 @@ pub(crate) struct Args {
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let crowd = Crowd::prepare_with(place, PEERS, |_| vec![0], &json!({ "retention": { "bytes": "16Mi" } }))?;
     let peers = (0..PEERS).map(|peer| crowd.start(peer)).collect::<Result<Vec<_>>>()?;
-    let (counters, mut tasks) = (Arc::<Counters>::default(), JoinSet::new());
+    let counters = Arc::<Counters>::default();
+    let mut tasks = JoinSet::new();
     for peer in 0..PEERS {
         let mut client = crowd.client(peer).await?;
         let is_linked = |status: &v1::Status| status.peers_linked as usize == PEERS - 1;
@@ -165,7 +166,8 @@ impl Application {
     }
 
     async fn take(self) -> Result<()> {
-        let (mut http, mut query) = (client::connect_http(&self.socket).await?, String::new());
+        let mut http = client::connect_http(&self.socket).await?;
+        let mut query = String::new();
         loop {
             let batch = post(&mut http, &format!("/v1/cursors/billing/take{query}"), Bytes::new()).await?;
             if let Some(id) = batch.unwrap_or_default()["batch"].as_str().filter(|id| !id.is_empty()) {

@@ -59,7 +59,8 @@ pub(crate) async fn drain(crowd: &Crowd, args: &Args) -> Result<(f64, Value)> {
     let filling = Instant::now();
     let tasks: Vec<_> = (0..clients)
         .map(|number| {
-            let (mut client, bytes) = (client.clone(), args.bytes);
+            let mut client = client.clone();
+            let bytes = args.bytes;
             let share = args.transactions / clients + u64::from(number < args.transactions % clients);
             tokio::spawn(async move {
                 for count in 0..share {
@@ -88,7 +89,8 @@ pub(crate) async fn drain(crowd: &Crowd, args: &Args) -> Result<(f64, Value)> {
     let took = began.elapsed().as_secs_f64();
     client::await_status(&mut client, DRAINED_WITHIN, "confirmed", |status| status.outbox == 0).await?;
     let confirmed = began.elapsed().as_secs_f64();
-    let ((_, sender), (_, receiver)) = (memory(here.pid())?, memory(there.pid())?);
+    let (_, sender) = memory(here.pid())?;
+    let (_, receiver) = memory(there.pid())?;
     there.stop()?;
     here.stop()?;
     let report = json!({

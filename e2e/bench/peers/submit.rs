@@ -83,7 +83,8 @@ fn sync_in_a_loop(directory: &Path, pause: Duration, length: Duration) -> Result
     let file = tempfile::tempfile_in(directory)?;
     file.write_all_at(&PAGE.repeat(PAGES), 0)?;
     file.sync_all()?;
-    let (mut took, until) = (Vec::new(), Instant::now() + length);
+    let mut took = Vec::new();
+    let until = Instant::now() + length;
     while Instant::now() < until {
         std::thread::sleep(pause);
         let began = Instant::now();
@@ -104,7 +105,8 @@ async fn stream_for(mut client: Client, length: Duration, bytes: usize, window: 
     let parts = futures::stream::iter(parts.map(|part| SubmitPart { part: Some(part) }));
     let mut request = tonic::Request::new(parts);
     request.metadata_mut().insert("sorcha-window", window.into());
-    let (mut answers, mut count) = (client.submit_stream(request).await?.into_inner(), 0_u32);
+    let mut answers = client.submit_stream(request).await?.into_inner();
+    let mut count = 0_u32;
     while answers.message().await?.is_some() {
         count += 1;
     }
@@ -116,7 +118,8 @@ async fn wait_for_a_holder(place: &Place, bytes: usize) -> Result<Value> {
     let directory = place.directory.join("idle");
     std::fs::create_dir(&directory)?;
     let crowd = Crowd::prepare(&Place { directory, ..place.clone() }, 2)?;
-    let (here, there) = (crowd.start(0)?, crowd.start(1)?);
+    let here = crowd.start(0)?;
+    let there = crowd.start(1)?;
     let mut client = here.client().await?;
     client::await_status(&mut client, Duration::from_secs(30), "linked", |status| status.peers_linked == 1)
         .await?;
@@ -130,7 +133,8 @@ async fn wait_for_a_holder(place: &Place, bytes: usize) -> Result<Value> {
     there.stop()?;
     here.stop()?;
     let mut syncs = sync_in_a_loop(&place.directory, IDLE_PAUSE, IDLE_PAUSE * IDLE_SUBMISSIONS as u32)?;
-    let (sync, median) = (quantile(&mut syncs, 0.5), quantile(&mut took, 0.5));
+    let sync = quantile(&mut syncs, 0.5);
+    let median = quantile(&mut took, 0.5);
     Ok(
         json!({ "p50Ms": median, "maxMs": quantile(&mut took, 1.0), "syncMs": sync, "beyondTwoSyncsMs": median - 2.0 * sync }),
     )

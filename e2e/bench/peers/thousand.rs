@@ -74,7 +74,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
         loop {
             let status = host.ask("status")?;
             if status["knownMin"].as_u64() >= Some(end as u64 - 1) || joining.elapsed() > JOINS_WITHIN {
-                let (known, seconds) = (&status["knownMin"], joining.elapsed().as_secs());
+                let known = &status["knownMin"];
+                let seconds = joining.elapsed().as_secs();
                 tracing::warn!(
                     "peers {first} to {end} joined in {seconds} s: each knows at least {known} others"
                 );
@@ -132,13 +133,15 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let mut arrivals: HashMap<u64, HashMap<usize, u64>> = HashMap::new();
     for (first, host) in &mut hosts {
         for row in host.ask("log")?.as_array().context("a log is a list")? {
-            let (prefix, peer) =
-                (row[0].as_u64().context("an id")?, row[1].as_u64().context("a peer")? as usize);
+            let prefix = row[0].as_u64().context("an id")?;
+            let peer = row[1].as_u64().context("a peer")? as usize;
             let at = row[2].as_u64().context("a time")?;
             arrivals.entry(prefix).or_default().entry(*first + peer).or_insert(at);
         }
     }
-    let (mut most, mut last, mut missing) = (Vec::new(), Vec::new(), 0);
+    let mut most = Vec::new();
+    let mut last = Vec::new();
+    let mut missing = 0;
     let others = alone - 1;
     for (prefix, origin, at) in &sent {
         let mut times: Vec<f64> = arrivals
@@ -173,7 +176,8 @@ fn await_rest(hosts: &[(usize, Host)]) -> Result<f64> {
     let taken = || hosts.iter().map(|(_, host)| cpu(host.pid())).sum::<Result<Duration>>();
     let began = Instant::now();
     loop {
-        let (before, looked) = (taken()?, Instant::now());
+        let before = taken()?;
+        let looked = Instant::now();
         std::thread::sleep(RESTS_FOR);
         let cores = taken()?.saturating_sub(before).as_secs_f64() / looked.elapsed().as_secs_f64();
         if cores <= processors / 2.0 || began.elapsed() > RESTS_WITHIN {
@@ -185,15 +189,17 @@ fn await_rest(hosts: &[(usize, Host)]) -> Result<f64> {
 /// Waits until every peer knows all others and the number of links is stable. Returns link statistics.
 fn await_linked(hosts: &mut [(usize, Host)], args: &Args) -> Result<Value> {
     let deadline = Instant::now() + Duration::from_secs(args.linked_within);
-    let (began, mut stands, mut last_progress) = (Instant::now(), (0, Instant::now()), Instant::now());
+    let began = Instant::now();
+    let mut stands = (0, Instant::now());
+    let mut last_progress = Instant::now();
     loop {
         let mut states = Vec::new();
         for (_, host) in hosts.iter_mut() {
             states.push(host.ask("status")?);
         }
         let of = |name: &str| states.iter().filter_map(|state| state[name].as_u64()).collect::<Vec<_>>();
-        let (links, known) =
-            (of("linked").iter().sum::<u64>(), of("knownMin").into_iter().min().unwrap_or(0));
+        let links = of("linked").iter().sum::<u64>();
+        let known = of("knownMin").into_iter().min().unwrap_or(0);
         if links.abs_diff(stands.0) > links / 1000 {
             stands = (links, Instant::now());
         }

@@ -64,7 +64,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let mut largest = Value::Null;
     if args.largest_p99_ms > 0.0 {
         // Double the rate until it fails, then bisect to within an eighth of the last sustainable rate.
-        let (mut holding, mut too_much) = (args.rate, f64::INFINITY);
+        let mut holding = args.rate;
+        let mut too_much = f64::INFINITY;
         for step in 1..12_u64 {
             let rate = if too_much.is_finite() { f64::midpoint(holding, too_much) } else { holding * 2.0 };
             if too_much - holding <= holding / 8.0 {
@@ -73,7 +74,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
             let run = load(&clients, &arrivals, rate, 10, args.bytes, step << 40).await?;
             let in_time = run["p99Ms"].as_f64().is_some_and(|p99| p99 <= args.largest_p99_ms);
             if run["missing"] == 0 && run["refused"] == 0 && in_time {
-                (holding, largest) = (rate, run);
+                holding = rate;
+                largest = run;
             } else {
                 too_much = rate;
             }
@@ -130,13 +132,16 @@ async fn load(
         let mut client = clients[number as usize % clients.len()].clone();
         tasks.push(tokio::spawn(async move {
             let body = client::body(first + number, bytes);
-            let (sent, at) = (now_us(), Instant::now());
+            let sent = now_us();
+            let at = Instant::now();
             let id = client::submit(&mut client, body).await?;
             Ok((client::prefix(&id)?, sent, at.elapsed().as_secs_f64() * 1000.0))
         }));
     }
     let offered = began.elapsed().as_secs_f64();
-    let (mut sent, mut refused, mut acknowledged) = (Vec::new(), 0, Vec::new());
+    let mut sent = Vec::new();
+    let mut refused = 0;
+    let mut acknowledged = Vec::new();
     for task in tasks {
         match task.await? {
             Ok((prefix, at, took)) => {
@@ -155,7 +160,8 @@ async fn load(
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let arrivals = arrivals.lock().expect("no holder panics");
-    let (mut all, mut missing) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut missing = 0;
     for (prefix, at) in &sent {
         match arrivals.get(prefix) {
             Some(times) if times.len() >= clients.len() => {

@@ -27,7 +27,8 @@ impl Campaign {
     pub(crate) fn run(&self, histories: impl Iterator<Item = History> + Send) -> Totals {
         let output = self.sandbox.output().display();
         print(&format!("Each run has a folder in {output}, which stays if you interrupt the run."));
-        let (histories, totals) = (Mutex::new(histories), Mutex::new(Totals::default()));
+        let histories = Mutex::new(histories);
+        let totals = Mutex::new(Totals::default());
         let next = || {
             let may_continue = totals.lock().expect("no job panics").failures() < FAILURES_MAX;
             if may_continue { histories.lock().expect("no job panics").next() } else { None }
@@ -63,7 +64,8 @@ impl Campaign {
 
     /// Looks for a sublist of the history that breaks one of the same promises.
     fn shorten(&self, history: &History, promises: &[&str]) {
-        let (seed, began) = (history.seed, Instant::now());
+        let seed = history.seed;
+        let began = Instant::now();
         print(&format!("Seed {seed} is being shortened for {} s.", self.shortening.as_secs()));
         let mut last_failure = None;
         let shortest = shorten(history.clone(), |candidate| {
@@ -74,7 +76,8 @@ impl Campaign {
             let run = self.sandbox.run(candidate).ok()?;
             let fails = run.report.conclusion() == Conclusion::PromiseBroken
                 && run.report.broken_promises().iter().any(|promise| promises.contains(promise));
-            let (steps, result) = (candidate.steps.len(), if fails { "shows" } else { "does not show" });
+            let steps = candidate.steps.len();
+            let result = if fails { "shows" } else { "does not show" };
             print(&format!("Seed {seed}: a run with {steps} of its steps {result} the broken promise."));
             if fails {
                 last_failure = Some(run);
@@ -82,7 +85,8 @@ impl Campaign {
             Some(fails)
         });
         if let Some(run) = last_failure {
-            let (left, all) = (shortest.steps.len(), history.steps.len());
+            let left = shortest.steps.len();
+            let all = history.steps.len();
             self.present(&format!("Seed {seed}, shortened to {left} of {all} steps"), &shortest, run);
         } else {
             print(&format!("Seed {seed}: no shorter history was found."));

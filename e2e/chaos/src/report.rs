@@ -180,7 +180,9 @@ impl Totals {
     /// Says which share of the submissions succeeded in time, without any excuse.
     pub(crate) fn describe_availability(&self) -> String {
         let percent = 100.0 * self.in_time as f64 / self.submitted.max(1) as f64;
-        let (in_time, submitted, seconds) = (self.in_time, self.submitted, SUBMISSION_DEADLINE.as_secs());
+        let in_time = self.in_time;
+        let submitted = self.submitted;
+        let seconds = SUBMISSION_DEADLINE.as_secs();
         format!(
             "{in_time} of {submitted} submissions with failover succeeded within {seconds} s: {percent:.3} %."
         )

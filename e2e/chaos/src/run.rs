@@ -129,7 +129,8 @@ fn await_convergence(world: &World, journal: &Journal, orders_before_ms: u64) ->
         anyhow::Ok(survey::count_lagging(world) + model::outstanding(&journal.entries()?, orders_before_ms))
     };
     let first = count_backlog()?;
-    let (mut least, mut idle_polls) = (first, 0);
+    let mut least = first;
+    let mut idle_polls = 0;
     while least > 0 && idle_polls < POLLS_WITHOUT_PROGRESS_MAX {
         sleep(POLL_INTERVAL);
         let backlog = count_backlog()?;

@@ -11,7 +11,8 @@ const GROUPS_MAX: usize = 8;
 /// selects an arbitrary number.
 pub(crate) fn journal(input: &[u8]) {
     let mut script = Script::new(input);
-    let (mut groups, mut number) = (Vec::new(), 0_u64);
+    let mut groups = Vec::new();
+    let mut number = 0_u64;
     for _ in 0..script.byte() as usize % GROUPS_MAX {
         number = match script.byte() {
             0xff => script.long(),

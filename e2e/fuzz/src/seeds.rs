@@ -67,7 +67,8 @@ fn frames() -> Vec<Vec<u8>> {
 }
 
 fn introduction_frame() -> Vec<u8> {
-    let (from, address) = (PeerId::from_bytes([7; 32]), "198.51.100.4:7450".parse().ok());
+    let from = PeerId::from_bytes([7; 32]);
+    let address = "198.51.100.4:7450".parse().ok();
     let message = Message::Traversal(TraversalMessage::Introduced { from, address, step: PunchStep::Start });
     sorcha_peer_wire::encode_frame(&Frame { sequence: 0, ack: 0, ack_bits: 0, message }).to_vec()
 }
@@ -91,7 +92,8 @@ fn erasure() -> Erasure {
 
 /// A frame for each step of the exchange of erasures.
 fn erasure_frames() -> [Vec<u8>; 5] {
-    let (erasure, proof) = (erasure(), Bytes::from_static(b"proof"));
+    let erasure = erasure();
+    let proof = Bytes::from_static(b"proof");
     let register = erasure.register;
     let signed =
         SignedErasure { signed: erasure.encode(), erasure, signature: proof.clone(), certificate: proof };
@@ -130,7 +132,9 @@ fn cursor_exchange() -> Vec<u8> {
     let peer = PeerId::from_bytes([1; 32]);
     let mut replica = CursorReplica::default().claimed_by(peer, None);
     replica.acknowledged.add(Stream { incarnation: 2, origin: peer, series: Series::AllOpen }, &[(1, 9)]);
-    let (changed, state, reason) = (WallTime::from_unix_ms(3), ParkedState::Parked, "failed".to_owned());
+    let changed = WallTime::from_unix_ms(3);
+    let state = ParkedState::Parked;
+    let reason = "failed".to_owned();
     let entry = ParkedEntry { changed, state, attempts: 4, reason, private: None };
     replica.parked.extend([(TxId::from_bytes([5; 32]), entry)]);
     let update = sorcha_peer_wire::encode_replica("shop/orders", &replica);
@@ -291,7 +295,8 @@ fn journals() -> Vec<Vec<u8>> {
 
 /// A certificate and a transaction that names it, alone and with each of some changes (`peer/store/src/log/change.rs`).
 fn segments() -> Vec<Vec<u8>> {
-    let (header, body) = (bytes(&TRANSACTION["header"]), bytes(&TRANSACTION["body"]));
+    let header = bytes(&TRANSACTION["header"]);
+    let body = bytes(&TRANSACTION["body"]);
     let position = [&[1 << 3 | 1][..], &1_u64.to_le_bytes()].concat();
     let transaction = [position, field(3, &header), field(4, b"s"), field(7, &body)].concat();
     let cursor = [field(1, b"cursor"), vec![2 << 3, 9], field(3, &[11, 12])].concat();
@@ -304,7 +309,9 @@ fn segments() -> Vec<Vec<u8>> {
 
 fn rows() -> Vec<Vec<u8>> {
     use sha2::{Digest as _, Sha256};
-    let (header, certificate, body) = (bytes(&TRANSACTION["header"]), b"c", bytes(&TRANSACTION["body"]));
+    let header = bytes(&TRANSACTION["header"]);
+    let certificate = b"c";
+    let body = bytes(&TRANSACTION["body"]);
     let entry = [field(1, &header), field(2, b"s"), field(3, &Sha256::digest(certificate))].concat();
     let inline = [entry.clone(), field(5, &body)].concat();
     let runs: Vec<u8> = [7_u64, 9, 11, 12].iter().flat_map(|number| number.to_le_bytes()).collect();

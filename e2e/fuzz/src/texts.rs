@@ -11,7 +11,8 @@ use crate::script::Script;
 /// A configuration file and one environment variable. Whatever the check accepts must load identically in a running peer.
 pub(crate) fn configuration(input: &[u8]) {
     let mut script = Script::new(input);
-    let (name, value) = (text(script.part()), text(script.part()));
+    let name = text(script.part());
+    let value = text(script.part());
     let Ok(yaml) = std::str::from_utf8(script.rest()) else { return };
     let environment = BTreeMap::from([(format!("SORCHA_{name}"), value)]);
     let surroundings = Surroundings { environment, host_name: Some("desk".to_owned()) };

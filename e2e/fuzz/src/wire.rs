@@ -141,7 +141,8 @@ pub(crate) fn pack_pushes(frames: &[Frame], may_deflate: bool) -> (usize, Bytes)
 /// An inclusion proof. Only the genuine proof may verify against the root.
 pub(crate) fn trees(input: &[u8]) {
     let mut script = Script::new(input);
-    let (index, count) = (script.long(), script.long());
+    let index = script.long();
+    let count = script.long();
     let proof: Vec<Hash> = script.rest().as_chunks().0.iter().copied().map(Hash::from_bytes).collect();
     let leaf = tree::leaf(b"a chunk");
     if tree::root_by_proof(leaf, index, count, &proof).is_some() {
@@ -150,7 +151,8 @@ pub(crate) fn trees(input: &[u8]) {
 
     let few = count % 70 + 1;
     let leaves: Vec<Hash> = (0..few).map(|number| tree::leaf(&number.to_be_bytes())).collect();
-    let (at, root) = (index % few, tree::root(&leaves));
+    let at = index % few;
+    let root = tree::root(&leaves);
     let honest = tree::proof(&leaves, at as usize).expect("there is such a leaf");
     assert!(tree::verify(leaves[at as usize], at, few, &honest, &root), "{at} of {few}");
     assert!(!tree::verify(leaf, at, few, &honest, &root), "another chunk");

@@ -47,10 +47,14 @@ impl Traffic {
     pub fn start(network: &ClusterNetwork, pods: &[String]) -> anyhow::Result<Self> {
         let control = ClusterNetwork::start(network.cluster, &format!("{}-control", network.name), 1)?;
         let stop = Arc::new(AtomicBool::new(false));
-        let (kept, kept_by_control) = (Kept::default(), Kept::default());
+        let kept = Kept::default();
+        let kept_by_control = Kept::default();
         let user = |network: &ClusterNetwork, pod: &String, kept: &Kept| {
-            let (stop, kept) = (Arc::clone(&stop), Arc::clone(kept));
-            let (cluster, namespace, pod) = (network.cluster, network.namespace.clone(), pod.clone());
+            let stop = Arc::clone(&stop);
+            let kept = Arc::clone(kept);
+            let cluster = network.cluster;
+            let namespace = network.namespace.clone();
+            let pod = pod.clone();
             std::thread::spawn(move || use_peer(cluster, &namespace, &pod, &stop, &kept))
         };
         let mut threads: Vec<_> = pods.iter().map(|pod| user(network, pod, &kept)).collect();
@@ -72,7 +76,8 @@ impl Traffic {
         }
         drop(self.control);
         let take = |kept: &Kept| std::mem::take(&mut *kept.lock().expect("no holder panics"));
-        let (mut kept, control) = (take(&self.kept), take(&self.kept_by_control));
+        let mut kept = take(&self.kept);
+        let control = take(&self.kept_by_control);
         kept.sort_by_key(|(when, _)| *when);
         let waits = waits(self.began, &kept, ended);
         let of_control = self::waits(self.began, &control, ended);

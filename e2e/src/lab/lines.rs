@@ -82,7 +82,8 @@ impl Lines {
     }
 
     fn attach(&self, site: usize, namespace: &Path, interface: &str, route: &str) -> anyhow::Result<()> {
-        let (port, address) = (format!("site{site}"), Self::address(site));
+        let port = format!("site{site}");
+        let address = Self::address(site);
         let router = Ipv4Addr::from_bits(address.to_bits() - 1);
         let there = namespace.to_string_lossy();
         ip(&[
@@ -144,7 +145,8 @@ fn carry(arriving: &OwnedFd, leaving: &OwnedFd, delays: impl Fn(usize, usize) ->
                 continue;
             };
             let mut packet = buffer[..length].to_vec();
-            let (from, to) = (usize::from(buffer[15] / 4), usize::from(buffer[19] / 4));
+            let from = usize::from(buffer[15] / 4);
+            let to = usize::from(buffer[19] / 4);
             let cut = state.cut.lock().unwrap_or_else(PoisonError::into_inner);
             if matches!(buffer[9], PROTOCOL_TCP | PROTOCOL_UDP) && !cut.contains(&from) && !cut.contains(&to)
             {

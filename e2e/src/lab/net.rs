@@ -86,10 +86,12 @@ impl Net {
         ensure!(number < 255, "a network has room for 253 hosts");
         self.hosts.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&namespace));
         let port = format!("p{number}");
-        let (here, there) = (self.router.name(), namespace.name());
+        let here = self.router.name();
+        let there = namespace.name();
         ip(&["link", "add", &port, "netns", here, "type", "veth", "peer", "name", UPLINK, "netns", there])?;
         self.router.script(&format!("ip link set {port} master {BRIDGE} up"))?;
-        let (ipv4, router) = (self.prefix.ipv4(number), self.prefix.ipv4(1));
+        let ipv4 = self.prefix.ipv4(number);
+        let router = self.prefix.ipv4(1);
         namespace.script(&format!(
             "ip link set {UPLINK} up; ip addr add {ipv4}/24 dev {UPLINK}; ip route add default via {router}"
         ))?;
@@ -121,7 +123,8 @@ impl Net {
 
     /// Replaces a host's IPv4 address with a new one, as when a machine moves.
     pub fn readdress(&self, host: &Host) -> anyhow::Result<Ipv4Addr> {
-        let (before, address) = (host.ipv4, self.another_address(host)?);
+        let before = host.ipv4;
+        let address = self.another_address(host)?;
         host.script(&format!(
             "echo 1 > /proc/sys/net/ipv4/conf/{UPLINK}/promote_secondaries\nip addr del {before}/24 dev {UPLINK}"
         ))?;

@@ -47,7 +47,8 @@ pub fn await_path(first: &Office, second: &Office, path: &str, limit: Duration) 
 /// Waits until local links and links through NATs connect all these tills.
 pub fn await_connected(tills: &[Office]) -> anyhow::Result<()> {
     wait::until("the tills are connected without the head office", SOON, || {
-        let (mut reached, mut pending) = (BTreeSet::new(), vec![tills.first()?]);
+        let mut reached = BTreeSet::new();
+        let mut pending = vec![tills.first()?];
         while let Some(till) = pending.pop() {
             if reached.insert(&till.name) {
                 let peers = list_peers(till).ok()?;

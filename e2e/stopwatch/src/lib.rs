@@ -54,7 +54,8 @@ fn read_clock() -> Duration {
 
 fn sample_load() {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let (mut last, mut stat) = (Instant::now(), String::new());
+    let mut last = Instant::now();
+    let mut stat = String::new();
     loop {
         std::thread::sleep(TICK);
         stat.clear();

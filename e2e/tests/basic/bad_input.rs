@@ -99,8 +99,8 @@ fn a_corrupt_store_is_repaired_and_the_damaged_file_is_kept() -> anyhow::Result<
     running.stop()?;
     store_files::flip_bit(&solo.state(), "spoiled order")?;
     std::fs::write(solo.state().join("store.redb"), vec![0xa5; 64 * 1024])?;
-    let (segment, before) =
-        (store_files::last_segment(&solo.state())?, store_files::read_files(&solo.state())?);
+    let segment = store_files::last_segment(&solo.state())?;
+    let before = store_files::read_files(&solo.state())?;
     let output = programs::peer(&["store", "check", &solo.state().to_string_lossy()])?;
     assert_eq!(output.code, Some(1), "{}", output.err);
     store_files::check_unchanged(&solo.state(), &before)?;
@@ -190,11 +190,10 @@ fn a_disk_that_another_program_has_filled_is_freed_without_more_room() -> anyhow
     };
     let running = solo.start()?;
     solo.cli(&["register", "create", "scans"])?.ok()?;
-    let (name, body) = (
-        solo.cli(&["register", "show", "scans", "-o", "json"])?.ok()?.json()?["name"].clone(),
-        vec![7; 400_000],
-    );
-    let (name, file) = (name.as_str().expect("a name"), solo.path().join("scan"));
+    let name = solo.cli(&["register", "show", "scans", "-o", "json"])?.ok()?.json()?["name"].clone();
+    let body = vec![7; 400_000];
+    let name = name.as_str().expect("a name");
+    let file = solo.path().join("scan");
     std::fs::write(&file, &body)?;
     let mut ids = Vec::new();
     for _ in 0..25 {
@@ -402,7 +401,8 @@ fn a_state_directory_in_quotes_is_the_one_that_was_meant() -> anyhow::Result<()>
 #[test]
 fn a_peer_opens_as_many_files_as_the_system_grants_it() -> anyhow::Result<()> {
     let solo = Solo::prepare("alice")?;
-    let (limited, program) = (solo.path().join("limited"), programs::directory().join("sorcha-peer"));
+    let limited = solo.path().join("limited");
+    let program = programs::directory().join("sorcha-peer");
     // A low soft limit, as systemd and shells set. Lower than their 1,024, which may also be the hard limit.
     std::fs::write(&limited, format!("#!/bin/sh\nulimit -Sn 200\nexec '{}' \"$@\"\n", program.display()))?;
     std::fs::set_permissions(&limited, std::fs::Permissions::from_mode(0o755))?;

@@ -37,10 +37,12 @@ fn under_load(
 ) -> anyhow::Result<Vec<String>> {
     static STRETCHES: AtomicUsize = AtomicUsize::new(0);
     let stretch = STRETCHES.fetch_add(1, Ordering::Relaxed);
-    let (acknowledged, stop) = (Mutex::new(Vec::new()), AtomicBool::new(false));
+    let acknowledged = Mutex::new(Vec::new());
+    let stop = AtomicBool::new(false);
     let outcome = std::thread::scope(|scope| {
         for origin in origins {
-            let (acknowledged, stop) = (&acknowledged, &stop);
+            let acknowledged = &acknowledged;
+            let stop = &stop;
             // Idempotency keys must differ between calls: a reused key would return the earlier transaction.
             let name = format!("{}-{stretch}", origin.name);
             scope.spawn(move || load::keep_submitting(&origin.api, &name, stop, acknowledged));
@@ -116,7 +118,8 @@ fn a_peer_that_was_away_catches_up_with_thousands() -> anyhow::Result<()> {
     for signal in [Signal::STOP, Signal::KILL] {
         kill(away.pid, Signal::STOP);
         let lasts = if rounds() >= 50 { 60 } else { 20 };
-        let (frozen, missed) = (Instant::now(), sorcha_test_size::scale(100 * lasts) as usize);
+        let frozen = Instant::now();
+        let missed = sorcha_test_size::scale(100 * lasts) as usize;
         ids.extend(under_load(&origins, missed, || Ok(()))?);
         // The outage outlasts the links' timeouts in every run.
         std::thread::sleep(Duration::from_secs(lasts).saturating_sub(frozen.elapsed()));

@@ -143,7 +143,9 @@ fn the_output_of_offline_commands_matches_the_snapshot() -> anyhow::Result<()> {
     alice.submit("hello")?.ok()?;
     running.stop()?;
     let folder = |name: &str| alice.path().join(name).display().to_string();
-    let (own, config, state) = (folder("own"), folder("peer.yaml"), folder("state"));
+    let own = folder("own");
+    let config = folder("peer.yaml");
+    let state = folder("state");
     let mut transcript = Transcript::default();
     let mut run_peer = |args: &[&str]| {
         let shown = stable(&format!("sorcha-peer {}", args.join(" ")));
@@ -179,7 +181,8 @@ const SECRETS: [&str; 4] =
 fn an_archive_for_helpers_holds_no_secret() -> anyhow::Result<()> {
     let [token, password, body, key] = SECRETS;
     let solo = Solo::prepare("alice")?;
-    let (token_file, credentials) = (solo.path().join("token"), solo.path().join("credentials"));
+    let token_file = solo.path().join("token");
+    let credentials = solo.path().join("credentials");
     std::fs::write(&token_file, token)?;
     std::fs::create_dir(&credentials)?;
     std::fs::write(credentials.join("username"), "alice")?;

@@ -12,7 +12,8 @@ const SHORT: usize = 4000;
 /// Ledger-like JSON records, each slightly different.
 fn ledger(bytes: usize) -> Vec<u8> {
     let line = |number: u64| {
-        let (from, to) = (number % 7, number % 11);
+        let from = number % 7;
+        let to = number % 11;
         // Pseudo-random, so that it compresses no better than real amounts.
         let amount = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 44;
         format!(r#"{{"number":{number},"from":"account-{from}","to":"account-{to}","amount":{amount}}}"#)
@@ -84,7 +85,8 @@ fn a_peer_that_packs_and_one_that_does_not_understand_each_other() -> anyhow::Re
         "links: {{compression: none}}\nbootstrap: {{addresses: ['{}']}}\n",
         packs.peer_address()
     ))?;
-    let (_one, _other) = (packs.start()?, plain.start()?);
+    let _one = packs.start()?;
+    let _other = plain.start()?;
     let mut all = Vec::new();
     for (count, from, to, bytes) in
         [("1", &packs, &plain, LONG), ("2", &plain, &packs, LONG - 1), ("3", &packs, &plain, SHORT)]

@@ -28,7 +28,8 @@ fn a_corrupted_transaction_reaches_no_reader_and_is_fetched_again() -> anyhow::R
     let network = Network::start("rot", 2)?;
     network.await_linked(2)?;
     let file = network.path().join("order");
-    let (large, small) = (order(b"pay 100 to Ann"), "pay 200 to Bob");
+    let large = order(b"pay 100 to Ann");
+    let small = "pay 200 to Bob";
     std::fs::write(&file, &large)?;
     let id = network.cli("0", &["submit", &file.to_string_lossy(), "--ack", "1"])?.ok()?.text();
     let id = id.split_whitespace().next().context("submit prints an id")?.to_owned();
@@ -93,7 +94,8 @@ fn check_damage_after_kill(damage: Damage, fault: &str, lost: &str) -> anyhow::R
     let holder = Solo::prepare("holder")?;
     let peer = holder.beside("killed")?;
     peer.configure(&bootstrap([&holder]))?;
-    let (_holder_runs, running) = (holder.start()?, peer.start()?);
+    let _holder_runs = holder.start()?;
+    let running = peer.start()?;
     let mut submitted = Vec::new();
     for number in 0..20 {
         let text = format!("order {number:03}");

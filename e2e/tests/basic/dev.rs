@@ -67,7 +67,8 @@ fn two_dev_peers_serve_private_registers_side_by_side_and_leave_nothing_behind()
 
 #[test]
 fn a_dev_peer_whose_port_is_in_use_names_the_option_and_leaves_nothing_behind() -> anyhow::Result<()> {
-    let (temporary, taken) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?);
+    let temporary = tempfile::tempdir()?;
+    let taken = TcpListener::bind("127.0.0.1:0")?;
     let port = taken.local_addr()?.port().to_string();
     let ended = Worker::start(dev_command(temporary.path()).args(["--port", &port]))?.finish(SOON)?;
     ensure!(ended.code == Some(1) && ended.out.is_empty(), "{ended:?}");

@@ -16,7 +16,8 @@ fn a_local_network_replaces_its_authority_and_a_later_peer_gets_the_history() ->
         manifest("turn", replicas)
             .replace("metadata:\n", "metadata:\n  annotations: {sorcha.org/rotate-authority: first}\n")
     };
-    let (old_root, before) = (read("ca/ca.crt")?, network.submit("peers-0", "under the old root")?);
+    let old_root = read("ca/ca.crt")?;
+    let before = network.submit("peers-0", "under the old root")?;
 
     std::fs::write(network.manifest_file(), annotated(2))?;
     wait::until("the old root is retired", SOON, || {

@@ -112,7 +112,9 @@ fn a_released_peer_is_a_partner() -> anyhow::Result<()> {
 
 #[test]
 fn two_sites_without_a_link_count_as_linked_through_a_third() -> anyhow::Result<()> {
-    let (us, uk, sg) = (start("us")?, start("uk")?, start("sg")?);
+    let us = start("us")?;
+    let uk = start("uk")?;
+    let sg = start("sg")?;
     let without_addresses = |site: &Network| -> anyhow::Result<String> {
         let entry = entry(site)?;
         Ok(entry.lines().filter(|line| !line.contains("addresses:")).flat_map(|line| [line, "\n"]).collect())
@@ -136,7 +138,8 @@ fn two_sites_without_a_link_count_as_linked_through_a_third() -> anyhow::Result<
 
 #[test]
 fn new_peers_at_both_sites_get_the_history_of_a_site_that_was_rebuilt() -> anyhow::Result<()> {
-    let (lost, uk) = (start("us")?, start("uk")?);
+    let lost = start("us")?;
+    let uk = start("uk")?;
     std::fs::write(lost.manifest_file(), manifest("us", &entry(&uk)?))?;
     std::fs::write(uk.manifest_file(), manifest("uk", &entry(&lost)?))?;
     let ids = [lost.submit("peers-0", "before the loss")?];

@@ -66,7 +66,8 @@ fn an_overloaded_peer_bounds_the_wait_and_delivers_all_that_it_accepted() -> any
     wait::until("they are linked", TIMEOUT, || (alice.status().ok()?["peersLinked"] == 1).then_some(()))?;
 
     let connections = (0..CALLERS).map(|_| connect(&alice)).collect::<anyhow::Result<Vec<_>>>()?;
-    let (began, measured_from) = (Stopwatch::start(), Instant::now() + WARM_UP);
+    let began = Stopwatch::start();
+    let measured_from = Instant::now() + WARM_UP;
     let spawn =
         |connection| std::thread::spawn(move || keep_submitting(connection, measured_from + MEASURED));
     let callers: Vec<_> = connections.into_iter().map(spawn).collect();

@@ -40,7 +40,9 @@ impl Reader {
             if self.last.is_empty() { String::new() } else { format!("last-event-id: {}\r\n", self.last) };
         write!(stream, "{head}{last}\r\n")?;
         let mut lines = BufReader::new(stream).lines();
-        let (mut name, mut id, mut data) = (String::new(), String::new(), Value::Null);
+        let mut name = String::new();
+        let mut id = String::new();
+        let mut data = Value::Null;
         while self.seen.len() < wanted {
             let context = || format!("{} of {wanted} were seen", self.seen.len());
             let line = lines.next().with_context(context)?.with_context(context)?;

@@ -19,7 +19,8 @@ type Exports = Arc<Mutex<Vec<Value>>>;
 /// response.
 fn collector(rejects: bool) -> anyhow::Result<(u16, Exports)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let (port, exports) = (listener.local_addr()?.port(), Exports::default());
+    let port = listener.local_addr()?.port();
+    let exports = Exports::default();
     let theirs = Arc::clone(&exports);
     std::thread::spawn(move || {
         for (number, stream) in listener.incoming().map_while(Result::ok).enumerate() {
@@ -31,7 +32,8 @@ fn collector(rejects: bool) -> anyhow::Result<(u16, Exports)> {
 
 fn serve(mut stream: TcpStream, is_busy: bool, rejects: bool, exports: &Exports) -> anyhow::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
-    let (mut length, mut line) = (0, String::new());
+    let mut length = 0;
+    let mut line = String::new();
     while reader.read_line(&mut line)? > 2 {
         if let Some(value) = line.to_ascii_lowercase().strip_prefix("content-length:") {
             length = value.trim().parse()?;

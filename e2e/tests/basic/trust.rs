@@ -128,7 +128,9 @@ fn a_peer_without_a_valid_certificate_accepts_and_brings_it_to_the_others_once_i
         peer.configure(&bootstrap)?;
         Ok(peer)
     };
-    let (ended, early, new) = (peer("ended")?, peer("early")?, peer("new")?);
+    let ended = peer("ended")?;
+    let early = peer("early")?;
+    let new = peer("new")?;
     ended.issue(&ca, &["--not-before", "2020-01-01T00:00:00Z", "--not-after", "2020-02-01T00:00:00Z"])?;
     let in_days = |days: i64| jiff::Timestamp::now() + jiff::SignedDuration::from_hours(24 * days);
     let [begins, ends] = [30, 60].map(|days| format!("{:.0}", in_days(days)));
@@ -186,10 +188,12 @@ fn a_guest_joins_a_network_of_this_machine_with_a_token() -> anyhow::Result<()> 
     guest.configure(&format!("bootstrap: {{addresses: ['{first}']}}\n"))?;
 
     let text = |path: &std::path::Path| path.to_string_lossy().into_owned();
-    let (file, state) = (text(&network.manifest_file()), text(&network.path().join("state")));
+    let file = text(&network.manifest_file());
+    let state = text(&network.path().join("state"));
     let args = ["join-token", "-f", &file, "--state-dir", &state, "--peer", "guest", "-o", "json"];
     let token = programs::operator(&args)?.ok()?.json()?;
-    let (server, token) = (token["server"].as_str(), token["token"].as_str());
+    let server = token["server"].as_str();
+    let token = token["token"].as_str();
     let (server, token) = server.zip(token).context("it says where to join")?;
     let enrol = ["enrol", "--server", server, "--token", token, "--config", &text(&guest.config_file())];
     programs::peer(&enrol)?.ok()?;

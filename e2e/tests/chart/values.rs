@@ -63,7 +63,8 @@ fn every_value_is_set_to_something_else_in_the_matrix() -> anyhow::Result<()> {
 
 #[test]
 fn values_and_schema_name_the_same() -> anyhow::Result<()> {
-    let (values, schema) = (yaml("charts/sorcha-operator/values.yaml")?, schema()?);
+    let values = yaml("charts/sorcha-operator/values.yaml")?;
+    let schema = schema()?;
     let mut wrong = BTreeSet::new();
     each_value("", &schema, &[Some(&values)], &mut |path, _, set| {
         if set[0].is_none() && !path.starts_with("affinity.") {

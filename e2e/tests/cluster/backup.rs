@@ -99,7 +99,8 @@ fn back_up(network: &ClusterNetwork, server: &S3Server) -> anyhow::Result<Lost> 
     let peers = network.peers(3);
     let mut ids = Vec::new();
     for number in 0..SUBMITTED {
-        let (peer, text) = (&peers[number % peers.len()], format!("record {number}"));
+        let peer = &peers[number % peers.len()];
+        let text = format!("record {number}");
         let register: &[&str] = if number % 2 == 1 { &["--private", "--register", CUSTOMERS] } else { &[] };
         let args = [&["submit", "--peer", peer, "--text", &text, "--ack", "2"], register].concat();
         ids.push(plugin(network, &args)?.trim().to_owned());
@@ -166,7 +167,8 @@ fn restore(network: &ClusterNetwork, server: &S3Server, lost: &Lost) -> anyhow::
     plugin(network, &args)?;
     await_backup(network)?;
     await_condition(network, "BackedUp", "True", Some("Current"))?;
-    let (objects, is_pack) = (server.list(BUCKET)?, |key: &&String| key.contains("/packs/"));
+    let objects = server.list(BUCKET)?;
+    let is_pack = |key: &&String| key.contains("/packs/");
     ensure!(
         objects.iter().filter(is_pack).any(|key| !objects_restored.contains(key)),
         "no new pack: {objects:?}"

@@ -102,7 +102,8 @@ fn rehearse(
     fingerprint: &str,
     backed_up: &BTreeSet<String>,
 ) -> anyhow::Result<()> {
-    let (shop, series) = (Shop::prepare(drill)?, off_site.list_series()?);
+    let shop = Shop::prepare(drill)?;
+    let series = off_site.list_series()?;
     let mut spec = spec_with(&shop, 1);
     let backup_of_production = spec["backup"].take();
     spec["backup"] = json!({"restore": {
@@ -169,14 +170,16 @@ fn lose_and_restore(
     shop.connect()?;
     shop.space.kubectl(&["scale", "deployment/web", "--replicas=1"])?;
     await_handled(shop, HANDLED..AFTER_DRILL.end)?;
-    let (count, total) = (shop.exec(&["count"])?, AFTER_DRILL.end);
+    let count = shop.exec(&["count"])?;
+    let total = AFTER_DRILL.end;
     ensure!(count == format!("{total} {total}"), "rows and different orders in the database: {count}");
     Ok(())
 }
 
 /// Submits an order and a private transaction for each number, at one peer after another. All peers hold them afterwards.
 fn publish(network: &ClusterNetwork, replicas: u32, numbers: Range<usize>) -> anyhow::Result<()> {
-    let (peers, others) = (network.peers(replicas), (replicas - 1).to_string());
+    let peers = network.peers(replicas);
+    let others = (replicas - 1).to_string();
     let ack: &[&str] = if replicas > 1 { &["--ack", &others] } else { &[] };
     for number in numbers {
         let text = number.to_string();

@@ -24,7 +24,8 @@ fn smoke_1_the_quickstart_is_ready_within_a_minute_and_a_transaction_reaches_all
     let began = Stopwatch::start();
     network.kubectl(&["apply", "-f", &clone("crds/examples/quickstart.yaml")])?;
     let ready = network.kubectl(&["wait", "--for=condition=Ready", "spn/quickstart", "--timeout=240s"]);
-    let (took, without_load) = (began.elapsed(), began.elapsed_without_load());
+    let took = began.elapsed();
+    let without_load = began.elapsed_without_load();
     ready.with_context(|| network.story())?;
     figure(
         test,
@@ -155,7 +156,8 @@ fn smoke_6_certificates_come_in_both_ways() -> anyhow::Result<()> {
             cluster.exec(&network.namespace, "enrol-peers-1", &["status", "-o", "json"])?.ok()?.json()?;
         anyhow::Ok(status["certificateNotAfterUnixMs"].clone())
     };
-    let (before, pods) = (end()?, network.pods()?);
+    let before = end()?;
+    let pods = network.pods()?;
     network.kubectl(&["delete", "pod", "enrol-peers-1"])?;
     network.await_pods(3, &pods[1..2])?;
     check(end()? == before, "it keeps its certificate")

@@ -180,7 +180,8 @@ fn the_commands_of_the_guide_work_as_documented() -> anyhow::Result<()> {
     path.push(std::env::var_os("PATH").unwrap_or_default());
     let guide = std::fs::read_to_string(guides("applications.md"))?;
     let commands = guide.lines().filter_map(|line| line.strip_prefix("    "));
-    let (mut ran, mut output) = (0, String::new());
+    let mut ran = 0;
+    let mut output = String::new();
     for command in commands.filter(|line| line.starts_with("curl") || line.starts_with("grpcurl")) {
         if command.starts_with("grpcurl") && grpcurl.is_none() {
             continue;

@@ -48,7 +48,8 @@ fn five_offices_are_one_network_with_two_or_all_behind_nats() -> anyhow::Result<
         skip!("offices::five", reason);
     }
     for behind_nat in [2, 5] {
-        let (lab, began) = (Lab::new()?, Instant::now());
+        let lab = Lab::new()?;
+        let began = Instant::now();
         let offices = five_offices(&lab, behind_nat)?;
         await_everywhere(&offices.iter().collect::<Vec<_>>(), "hello")?;
         let took = began.elapsed();
@@ -81,8 +82,8 @@ fn a_member_whose_line_is_cut_is_soon_shown_as_away_also_by_members_without_a_li
     let lab = Lab::new()?;
     let homes = [lab.public.gateway(Ports::Random)?, lab.public.gateway(Ports::Random)?];
     let office = Office::start("office", lab.public.host()?, &["init", "acme", "--name", "office"])?;
-    let (berlin, paris) =
-        (office.admit("berlin", homes[0].lan.host()?)?, office.admit("paris", homes[1].lan.host()?)?);
+    let berlin = office.admit("berlin", homes[0].lan.host()?)?;
+    let paris = office.admit("paris", homes[1].lan.host()?)?;
     await_everywhere(&[&office, &berlin, &paris], "hello")?;
     let reported = wait::until("the office passes the report of paris on to berlin", SOON, || {
         berlin.member("paris").filter(|paris| paris["transactions"] == 3)
@@ -231,7 +232,9 @@ fn a_network_needs_no_person_while_its_offices_come_and_go_for_months() -> anyho
         skip!("offices::months", reason);
     }
     let days = std::env::var("SORCHA_DAYS").map_or(Ok(DAYS), |days| days.parse())?;
-    let (lab, folder, began) = (Lab::new()?, tempfile::tempdir()?, Instant::now());
+    let lab = Lab::new()?;
+    let folder = tempfile::tempdir()?;
+    let began = Instant::now();
     let clock = Clock::make(folder.path())?;
     let init = ["init", "acme", "--name", "office"];
     let mut offices = vec![Office::start_program(&clock.program, "office", lab.public.host()?, &init)?];

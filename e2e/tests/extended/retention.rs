@@ -66,7 +66,8 @@ fn a_peer_that_missed_the_last_transactions_warns_until_it_restarts_and_a_newcom
     }
     std::thread::sleep(OBSERVATION_TIME);
     for peer in all {
-        let (status, list) = (get(peer, "/v1/status")?, get(peer, "/v1/problems")?);
+        let status = get(peer, "/v1/status")?;
+        let list = get(peer, "/v1/problems")?;
         ensure!(status["removedWhileAway"] == 0 && find_warning(&list).is_none(), "{status}\n{list}");
     }
     Ok(())

@@ -36,7 +36,8 @@ fn exchange_orders(tills: &[Office], register: &str) -> anyhow::Result<()> {
 fn two_tills_go_on_without_their_line_and_find_each_other_at_new_addresses() -> anyhow::Result<()> {
     run("shops::tills", 0, |network| {
         network.add_shop(Nat::Dropping, &["till-1", "till-2"])?;
-        let (router, tills) = (&network.routers[0], &mut network.tills);
+        let router = &network.routers[0];
+        let tills = &mut network.tills;
         await_path(&tills[0], &tills[1], "local", SOON)?;
         create_private_register(&tills[0], &tills[1])?;
         let at_office = find_peer(&network.office, &tills[0])?;
@@ -80,8 +81,10 @@ fn meet_wrong_machines(network: &mut ShopNetwork, are_members: bool) -> anyhow::
     let provider = Nat::Dropping.install_for_provider(network.add_public_host()?)?;
     let first = Nat::Dropping.install_for_shop(provider.lan.host()?)?;
     let second = Nat::Dropping.install_for_shop(provider.lan.host()?)?;
-    let (paris, beside_paris) = (first.lan.host()?, first.lan.host()?);
-    let (beside_rome, rome) = (second.lan.host()?, second.lan.host()?);
+    let paris = first.lan.host()?;
+    let beside_paris = first.lan.host()?;
+    let beside_rome = second.lan.host()?;
+    let rome = second.lan.host()?;
     ensure!(beside_paris.ipv4 == rome.ipv4 && beside_rome.ipv4 == paris.ipv4);
     let mut strangers = Vec::new();
     for (name, host) in [("paris-2", beside_paris), ("rome-2", beside_rome)] {
@@ -200,7 +203,8 @@ fn behind_random_ports_the_relay_stays_and_peers_says_what_to_do() -> anyhow::Re
     run("shops::random", 0, |network| {
         network.add_shop(Nat::Random, &["paris"])?;
         network.add_shop(Nat::Random, &["rome"])?;
-        let (paris, rome) = (&network.tills[0], &network.tills[1]);
+        let paris = &network.tills[0];
+        let rome = &network.tills[1];
         create_private_register(paris, rome)?;
         wait::for_answer(
             "the path to rome",

@@ -204,7 +204,8 @@ fn at_rest(space: &Space<'_>, pods: &[String]) -> anyhow::Result<Load> {
 
 /// Prints the submission latencies. In a measurement run, fails if they grew too much.
 fn not_much_slower(before: &Load, meanwhile: &Load) -> anyhow::Result<()> {
-    let (before, meanwhile) = (before.figures(), meanwhile.figures());
+    let before = before.figures();
+    let meanwhile = meanwhile.figures();
     print_figure(&format!(
         "until two others hold it, median and p99.9: {before:.1?} before, {meanwhile:.1?} meanwhile"
     ));

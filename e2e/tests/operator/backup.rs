@@ -239,7 +239,8 @@ fn a_network_under_a_new_authority_restores_once_its_old_root_is_confirmed() -> 
         // The old root stays for transactions, and never counts for links.
         new.change("a", &json!({ "backup": null }))?;
         new.await_ready("a")?;
-        let (root, trust) = (old.held("configmaps", "a-trust")?, new.held("configmaps", "a-trust")?);
+        let root = old.held("configmaps", "a-trust")?;
+        let trust = new.held("configmaps", "a-trust")?;
         let has_root = |key: &str| {
             trust["data"][key]
                 .as_str()

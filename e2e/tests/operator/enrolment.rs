@@ -99,9 +99,11 @@ pub(crate) fn authority(space: &Space<'_>, name: &str) -> anyhow::Result<PathBuf
 pub(crate) fn ended(authority: &Path, peer: &str, days: i32) -> anyhow::Result<PathBuf> {
     let out = authority.join(format!("{peer}-{days}"));
     let end = Timestamp::now() - days * DAY;
-    let (begin, end) = (format!("{:.0}", end - 30 * DAY), format!("{end:.0}"));
+    let begin = format!("{:.0}", end - 30 * DAY);
+    let end = format!("{end:.0}");
     let text = |path: &Path| path.to_string_lossy().into_owned();
-    let (ca, into) = (text(authority), text(&out));
+    let ca = text(authority);
+    let into = text(&out);
     let args = ["cert", "issue", "--ca", &ca, "--out", &into, "--not-before", &begin, "--not-after", &end];
     programs::peer(&[&args[..], &["--uri", &uri(peer)]].concat())?.ok()?;
     Ok(out)
@@ -472,7 +474,8 @@ fn peers_make_their_own_keys_and_follow_another_root() -> anyhow::Result<()> {
             cli(space, "a-peers-0", &["submit", "--text", "before", "--ack", "2", "-o", "json"])?.ok()?;
         let id = id.json()?["id"].as_str().unwrap_or_default().to_owned();
 
-        let (before, began) = (read(&files(space, "a-peers-0").join("state/tls/tls.crt")), Instant::now());
+        let before = read(&files(space, "a-peers-0").join("state/tls/tls.crt"));
+        let began = Instant::now();
         rotate(space, 1)?;
         let stage = |key: &str| {
             wait::until(&format!("Secret a-ca has {key}"), SOON * 2, || {

@@ -56,7 +56,8 @@ fn a_network_comes_up_through_every_fault() -> anyhow::Result<()> {
         for (name, rules) in faults {
             proxy.faults(&rules);
             proxy.cut();
-            let (begin, second) = (Instant::now(), proxy.second());
+            let begin = Instant::now();
+            let second = proxy.second();
             space.network(name, &json!({ "replicas": 1 }))?;
             // Wait twice: the operator backs off after each failure, and with a fifth of requests failing, a long run of failures is
             // possible.

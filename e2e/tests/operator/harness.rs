@@ -105,7 +105,8 @@ fn the_proxy_injects_network_faults() -> anyhow::Result<()> {
     on_newest_server("the_proxy_injects_network_faults", |space| {
         let proxy = space.proxy()?;
         let client = space.as_operator(&proxy.url())?;
-        let (all, one) = (space.path("configmaps", ""), space.path("configmaps", "a"));
+        let all = space.path("configmaps", "");
+        let one = space.path("configmaps", "a");
         let make = |client: &Rest| client.create(&all, &config_map("a"));
         anyhow::ensure!(make(&client)?.code == 201, "without faults it passes everything on");
 

@@ -66,11 +66,13 @@ fn certificate(space: &Space<'_>, secret: &str) -> anyhow::Result<String> {
 fn signed_by_company(space: &Space<'_>) -> anyhow::Result<String> {
     let directory = tempfile::tempdir()?;
     let file = |secret: &str| {
-        let (path, text) = (directory.path().join(secret), certificate(space, secret)?);
+        let path = directory.path().join(secret);
+        let text = certificate(space, secret)?;
         std::fs::write(&path, &text)?;
         anyhow::Ok((path, text))
     };
-    let ((company, _), (root, text)) = (file("company")?, file("a-ca")?);
+    let (company, _) = file("company")?;
+    let (root, text) = file("a-ca")?;
     let mut verify = Command::new("openssl");
     programs::run(verify.arg("verify").arg("-CAfile").arg(company).arg(root))?.ok()?;
     Ok(text)

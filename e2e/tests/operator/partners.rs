@@ -117,7 +117,8 @@ fn replacing_an_authority_waits_for_the_partner_and_can_be_forced() -> anyhow::R
 #[test]
 fn a_partner_that_is_down_is_reported_holds_up_nothing_and_can_be_retired() -> anyhow::Result<()> {
     on_two_servers("peers_partner_down", |us, uk| {
-        let (operator, _other) = (us.operator()?, uk.operator()?);
+        let operator = us.operator()?;
+        let _other = uk.operator()?;
         join(us, uk)?;
         us.change("a", &json!({ "expose": { "type": "LoadBalancer" } }))?;
         us.await_held("services", "a", |held| held["spec"]["type"] == "LoadBalancer")?;

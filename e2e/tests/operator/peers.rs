@@ -221,7 +221,8 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
     on_newest_server("peers_are_replaced_one_at_a_time_in_use", |space| {
         let operator = space.operator()?;
         network(space, 3, &json!({}))?;
-        let (pods, since) = (names(3), Timestamp::now());
+        let pods = names(3);
+        let since = Timestamp::now();
         let began = Instant::now();
         let used = in_use(space, &pods, |_| {
             space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
@@ -320,8 +321,8 @@ fn peers_that_do_not_start_stop_a_rollout() -> anyhow::Result<()> {
     on_newest_server("peers_that_do_not_start_stop_a_rollout", |space| {
         let operator = space.operator()?;
         network(space, 3, &json!({}))?;
-        let (since, stay) =
-            (Timestamp::now(), [space.held("pods", "a-peers-0")?, space.held("pods", "a-peers-1")?]);
+        let since = Timestamp::now();
+        let stay = [space.held("pods", "a-peers-0")?, space.held("pods", "a-peers-1")?];
         let used = in_use(space, &names(2), |_| {
             space.change("a", &json!({ "image": "sorcha-peer:broken" }))?;
             // The message quotes the peer's own error.
@@ -357,7 +358,8 @@ fn peers_hand_over_before_they_leave() -> anyhow::Result<()> {
     on_newest_server("peers_hand_over_before_they_leave", |space| {
         let operator = space.operator()?;
         network(space, 4, &json!({}))?;
-        let (pods, since) = (names(4), Timestamp::now());
+        let pods = names(4);
+        let since = Timestamp::now();
         let stay = [space.held("pods", "a-peers-0")?, space.held("pods", "a-peers-1")?];
         let began = Instant::now();
         let used = in_use(space, &pods, |_| {

@@ -42,7 +42,8 @@ fn a_new_operator_replaces_no_pod_of_a_released_one() -> anyhow::Result<()> {
                 space.await_ready(name).with_context(|| old.log_tail())?;
             }
             old.stop()?;
-            let (before, since) = (pods_and_templates(space)?, Timestamp::now());
+            let before = pods_and_templates(space)?;
+            let since = Timestamp::now();
             let image = format!("sorcha-peer:{}", released.release.version());
             ensure!(before[0].to_string().contains(&image), "{}", before[0]);
 

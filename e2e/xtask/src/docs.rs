@@ -98,7 +98,8 @@ fn copy_pages(root: &Path, destination: &Path) -> Result<()> {
         let mut copy = text.clone();
         for link in find_links(page, &text).into_iter().rev() {
             if is_page(&link.file) {
-                let (from, to) = (page.display(), link.file.display());
+                let from = page.display();
+                let to = link.file.display();
                 ensure!(
                     pages.contains(&link.file),
                     "{from} links to {to}, which the site lacks: list it in {INDEX_PAGE}"

@@ -18,7 +18,8 @@ pub(crate) struct Link<'a> {
 /// The links in `text`, which is a part of `page`. Links to web and mail addresses are left out.
 pub(crate) fn find_links<'a>(page: &Path, text: &'a str) -> Vec<Link<'a>> {
     let parse = |(middle, _)| {
-        let (start, end) = (find_opening_bracket(&text[..middle]), middle + text[middle..].find(')')?);
+        let start = find_opening_bracket(&text[..middle]);
+        let end = middle + text[middle..].find(')')?;
         let target = text[middle + 2..end].split(' ').next()?;
         let (file, anchor) =
             target.split_once('#').map_or((target, None), |(file, anchor)| (file, Some(anchor)));
@@ -58,7 +59,8 @@ fn resolve(page: &Path, relative: &str) -> PathBuf {
 /// The anchors that GitHub and mdBook give to the headings of a page. A repeated heading gets `-1`, `-2` and so on.
 /// Explicit anchors, written as `<a id="name">`, are included.
 pub(crate) fn find_anchors(page: &str) -> BTreeSet<String> {
-    let (mut anchors, mut is_code) = (BTreeSet::new(), false);
+    let mut anchors = BTreeSet::new();
+    let mut is_code = false;
     for line in page.lines() {
         is_code ^= line.starts_with("```");
         if is_code {
@@ -71,7 +73,8 @@ pub(crate) fn find_anchors(page: &str) -> BTreeSet<String> {
         }
         let mut name = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
         name.retain(|character| character.is_alphanumeric() || "-_".contains(character));
-        let (mut anchor, mut repeats) = (name.clone(), 0);
+        let mut anchor = name.clone();
+        let mut repeats = 0;
         while !anchors.insert(anchor) {
             repeats += 1;
             anchor = format!("{name}-{repeats}");

@@ -35,8 +35,9 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
         target.display()
     );
     let training = target.join("training");
-    let (counters, profile, instrumented) =
-        (training.join("counters"), training.join("peer.profdata"), training.join(PEER));
+    let counters = training.join("counters");
+    let profile = training.join("peer.profdata");
+    let instrumented = training.join(PEER);
     // Counters of an earlier build would be added to the new ones.
     if counters.exists() {
         std::fs::remove_dir_all(&counters)?;

@@ -68,7 +68,8 @@ impl Release<'_> {
             .with_context(|| format!("{} cannot be made", directory.display()))?;
         // On the file system of `directory`, so that a program appears there whole or not at all.
         let scratch = tempfile::Builder::new().prefix(".build-").tempdir_in(directory)?;
-        let (sources, target) = (scratch.path().join("sources"), scratch.path().join("target"));
+        let sources = scratch.path().join("sources");
+        let target = scratch.path().join("target");
         self.extract(repository, &sources)?;
         crate::build_tools::require_make()?;
         let mut cargo = workspace.cargo(["build", "--locked", "--profile", PROFILE, "--target-dir"]);
@@ -122,7 +123,8 @@ mod tests {
 
     #[test]
     fn a_release_is_built_from_its_commit_and_only_its_programs_stay() {
-        let (repository, kept) = (repository(), tempfile::tempdir().unwrap());
+        let repository = repository();
+        let kept = tempfile::tempdir().unwrap();
         let release = Release { commit: "HEAD", programs: &["sample"] };
         assert!(!release.is_built(kept.path()));
         release.build(&Workspace::find().unwrap(), repository.path(), kept.path()).unwrap();
@@ -133,7 +135,8 @@ mod tests {
 
     #[test]
     fn a_commit_that_git_lacks_is_named() {
-        let (repository, kept) = (repository(), tempfile::tempdir().unwrap());
+        let repository = repository();
+        let kept = tempfile::tempdir().unwrap();
         let error =
             RELEASES[0].build(&Workspace::find().unwrap(), repository.path(), kept.path()).unwrap_err();
         assert!(error.to_string().contains("does not have commit 780105f"), "{error}");

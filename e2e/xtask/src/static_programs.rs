@@ -120,7 +120,9 @@ fn is_static(elf: &[u8]) -> bool {
         Some(bytes.iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
     };
     let headers = || {
-        let (start, size, count) = (number(32, 8)?, number(54, 2)?, number(56, 2)?);
+        let start = number(32, 8)?;
+        let size = number(54, 2)?;
+        let count = number(56, 2)?;
         (0..count).map(|at| number((start + at * size) as usize, 4)).collect::<Option<Vec<u64>>>()
     };
     elf.starts_with(b"\x7fELF\x02\x01") && headers().is_some_and(|kinds| !kinds.contains(&3))

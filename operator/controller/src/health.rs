@@ -63,7 +63,8 @@ impl WatchStates {
     pub(crate) fn set_listed(&self, source: &WatchId) {
         self.states.send_modify(|states| {
             let state = states.entry(source.clone()).or_default();
-            (state.has_listed, state.forbidden) = (true, None);
+            state.has_listed = true;
+            state.forbidden = None;
             if state.fault.take().is_some() {
                 info!(kind = source.kind.name(), "the watch works again");
             }
@@ -158,7 +159,8 @@ fn status_of(error: &watcher::Error) -> Option<&kube::core::Status> {
 
 /// The error of a watch, and what to do.
 fn describe_error(source: &WatchId, error: &watcher::Error) -> String {
-    let (kind, group) = (source.kind.plural(), source.kind.api_version());
+    let kind = source.kind.plural();
+    let group = source.kind.api_version();
     let status = status_of(error);
     match status.map(|status| status.code) {
         Some(404) if source.kind == Kind::SorchaPeerNetwork => {

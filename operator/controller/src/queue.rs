@@ -120,7 +120,8 @@ impl<K: Ord + Clone> State<K> {
         if due > now {
             return Err(Some(due));
         }
-        (entry.due, entry.running) = (None, true);
+        entry.due = None;
+        entry.running = true;
         // A reconcile that was scheduled does not wait for the rate limit, and must not delay later ones beyond one interval.
         let excess = entry.rate.take(INTERVAL, INTERVAL * BURST, now.into_std());
         entry.rate.refund(excess);

@@ -86,7 +86,8 @@ impl Replica {
                 () = stop.cancelled() => break,
                 Some(_) = running.join_next(), if !running.is_empty() => {}
                 key = watches.queue.next(), if has_room => {
-                    let (reconciler, queue) = (Arc::clone(&reconciler), Arc::clone(&watches.queue));
+                    let reconciler = Arc::clone(&reconciler);
+                    let queue = Arc::clone(&watches.queue);
                     let metrics = Arc::clone(&self.metrics);
                     running.spawn(async move {
                         let begin = Instant::now();
@@ -112,7 +113,8 @@ impl Replica {
             let Some(manifest) = watches.cache.network(&key).and_then(|it| it.manifest().cloned()) else {
                 continue;
             };
-            let (generation, before) = (manifest.object.metadata.generation, manifest.object.status.as_ref());
+            let generation = manifest.object.metadata.generation;
+            let before = manifest.object.status.as_ref();
             let status =
                 status_blocked(&failure, generation, jiff::Timestamp::now().as_millisecond(), before);
             if let Err(error) = write_status(&objects, &key, before, &status).await {
@@ -143,7 +145,8 @@ impl Replica {
 
 fn log_error(key: &NetworkRef, outcome: &Outcome) {
     if let Some(error) = &outcome.error {
-        let (stage, class) = (error.stage(), error.class().word());
+        let stage = error.stage();
+        let class = error.class().word();
         warn!(network = %key, stage, class, "{}", error_chain(error));
     }
 }

@@ -122,7 +122,8 @@ where
 
     fn layer(&self, inner: S) -> Self::Service {
         // Locked while a request is sent, but not while its response is awaited.
-        let (inner, layer) = (Arc::new(tokio::sync::Mutex::new(inner)), self.clone());
+        let inner = Arc::new(tokio::sync::Mutex::new(inner));
+        let layer = self.clone();
         BoxService::new(service_fn(move |request| send_with_retries(inner.clone(), layer.clone(), request)))
     }
 }
@@ -138,7 +139,8 @@ where
     S: Service<Request<Body>, Response = Response<B>, Error = BoxError>,
 {
     let lock = || limiter.lock().expect("no thread panics while holding it");
-    let (verb, resource) = (verb(&request), resource(request.uri().path()));
+    let verb = verb(&request);
+    let resource = resource(request.uri().path());
     // Watches and leader election have their own backoff.
     let is_limited = verb != "watch" && resource != "leases";
     let begin = Instant::now();
@@ -240,7 +242,8 @@ mod tests {
         let layer =
             RateLimitLayer { limiter, observer: Arc::new(|_| ()), retry_time_max: Duration::from_secs(3) };
         let count = Arc::new(AtomicUsize::new(0));
-        let (counted, refusals) = (count.clone(), refusals.to_vec());
+        let counted = count.clone();
+        let refusals = refusals.to_vec();
         let mut service = layer.layer(service_fn(move |request: Request<Body>| {
             let number = counted.fetch_add(1, Ordering::Relaxed);
             let code = refusals.get(number).copied().unwrap_or(200);

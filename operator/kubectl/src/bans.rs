@@ -78,7 +78,8 @@ pub(super) async fn ban(cluster: &Cluster, args: &BanArgs, console: &mut Console
     let mut own = own_bans(&network);
     own.insert(who.clone());
     let bans = apply(cluster, &network, &own).await?;
-    let (shown, count) = (escape::text(&who), bans.len());
+    let shown = escape::text(&who);
+    let count = bans.len();
     Ok(writeln!(
         console.out,
         "{shown} is banned from {}, which now has {count} {}; `{PROGRAM} unban {shown}` lifts the ban",
@@ -147,7 +148,8 @@ async fn ban_temporarily(
     duration: Duration,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (mut accepted, mut failed) = (0, Vec::new());
+    let mut accepted = 0;
+    let mut failed = Vec::new();
     for (peer, connection) in cluster.all_peers().await? {
         if peer == who || is_meant(&connection, who).await {
             continue;
@@ -190,7 +192,9 @@ async fn apply(cluster: &Cluster, network: &Network, own: &BTreeSet<String>) -> 
         "metadata": { "name": name, "namespace": cluster.namespace },
         "spec": spec,
     });
-    let (networks, params, wanted) = (cluster.networks(), PatchParams::apply(MANAGER), Patch::Apply(&wanted));
+    let networks = cluster.networks();
+    let params = PatchParams::apply(MANAGER);
+    let wanted = Patch::Apply(&wanted);
     let now = cluster.call("changing spec.bans", networks.patch(&name, &params, &wanted)).await?;
     Ok(bans_of(&now))
 }

@@ -141,7 +141,8 @@ pub(super) async fn rotate(
     };
     let change = json!({ "metadata": { "annotations": annotation } });
     let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    let (networks, change) = (cluster.networks(), Patch::Merge(&change));
+    let networks = cluster.networks();
+    let change = Patch::Merge(&change);
     cluster.call("changing the network", networks.patch(&network, &params, &change)).await?;
     let shown = escape::text(&network);
     let spec = &held.data["spec"];

@@ -133,7 +133,8 @@ impl Cluster {
 
     /// The peers of a network that have a pod, in natural order.
     pub(super) async fn peers(&self, network: &str) -> Result<Vec<Peer>, Failure> {
-        let (pods, wanted) = (self.pods(), peers_of(network));
+        let pods = self.pods();
+        let wanted = peers_of(network);
         let pods = self.call("listing pods", pods.list(&wanted)).await?;
         let peer = |pod: &Pod| Peer { name: pod.name_any(), is_ready: is_ready(pod) };
         let mut peers: Vec<Peer> = pods.items.iter().map(peer).collect();

@@ -17,7 +17,8 @@ pub(super) fn complete(
     let (last, before) = words.split_last().map_or(("", &[][..]), |(last, before)| (last.as_str(), before));
     let mut command = command.clone();
     command.build();
-    let (mut at, mut wants_value) = (&command, None);
+    let mut at = &command;
+    let mut wants_value = None;
     for word in before {
         if wants_value.take().is_some() {
             continue;
@@ -73,7 +74,8 @@ mod tests {
     use super::*;
 
     fn proposed(words: &[&str]) -> String {
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let words: Vec<String> = words.iter().map(ToString::to_string).collect();
         let mut console = Console::plain("kubectl sorcha", &mut out, &mut err);
         complete(&super::super::Cli::command(), &words, &mut console).expect("memory takes it");

@@ -56,7 +56,8 @@ pub(super) async fn dashboard(
     let serving = async {
         loop {
             let Ok((mut tcp, _)) = listener.accept().await else { continue };
-            let (pods, pod) = (pods.clone(), pod.clone());
+            let pods = pods.clone();
+            let pod = pod.clone();
             tokio::spawn(async move {
                 // Errors are ignored: the connection closes, and the dashboard page reports that.
                 if let Ok(mut stream) = forward(&pods, &pod, port).await {
@@ -75,7 +76,8 @@ async fn peer_dashboard(cluster: &Cluster) -> Result<DashboardTarget, Failure> {
     let connection = cluster.selected_peer().await?;
     // Fails early if the peer cannot be reached.
     drop(connection.admin().await?);
-    let (pod, page) = (connection.peer, "dashboard/".to_owned());
+    let pod = connection.peer;
+    let page = "dashboard/".to_owned();
     Ok(DashboardTarget { what: pod.clone(), page, pods: cluster.pods(), pod, port: PORT_ADMIN })
 }
 

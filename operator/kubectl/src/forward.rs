@@ -40,7 +40,8 @@ impl PeerConnection {
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
-        let (within, what) = (self.timeout_or_default(), format!("waiting for {}", self.peer));
+        let within = self.timeout_or_default();
+        let what = format!("waiting for {}", self.peer);
         let waited = progress::shown(&what, tokio::time::timeout(within, work));
         match waited.await {
             Ok(done) => done.map_err(|error| self.failure(&error)),
@@ -75,9 +76,11 @@ impl Ask for PeerConnection {
     }
 
     async fn connect(&self) -> Result<Client, Failure> {
-        let (pods, peer) = (self.pods.clone(), self.peer.clone());
+        let pods = self.pods.clone();
+        let peer = self.peer.clone();
         let connector = tower::service_fn(move |_: Uri| {
-            let (pods, peer) = (pods.clone(), peer.clone());
+            let pods = pods.clone();
+            let peer = peer.clone();
             async move { forward(&pods, &peer, PORT_API).await.map(TokioIo::new) }
         });
         let endpoint = Endpoint::from_static("http://localhost");

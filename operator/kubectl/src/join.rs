@@ -43,7 +43,8 @@ pub(super) async fn token(
     }
     let storing = join_token::store(&cluster.client, &network, &token, args.valid_for, now);
     progress::shown("waiting for the API server", storing).await?;
-    let (text, uri) = (token.to_text(), token.uri.as_str());
+    let text = token.to_text();
+    let uri = token.uri.as_str();
     if cluster.global.output != Format::Table {
         let value = json!({ "token": text, "uri": uri, "expires": format!("{until:.0}") });
         return console.value(cluster.global.output, &value);

@@ -187,7 +187,8 @@ enum Verb {
 pub fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     let called = args.first().map(PathBuf::from);
-    let (mut out, mut err) = (sorcha_cli::terminal::stdout(), sorcha_cli::terminal::stderr());
+    let mut out = sorcha_cli::terminal::stdout();
+    let mut err = sorcha_cli::terminal::stderr();
     let mut console = Console::standard(PROGRAM, &mut out, &mut err);
     if called.as_deref().and_then(|path| path.file_name()).is_some_and(|name| name == COMPLETER) {
         let words: Vec<String> =
@@ -296,7 +297,8 @@ mod tests {
     }
 
     fn ran(args: &[&str]) -> (u8, String, String) {
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let args = std::iter::once("kubectl-sorcha").chain(args.iter().copied()).map(OsString::from);
         let code = run(args.collect(), &mut Console::plain(PROGRAM, &mut out, &mut err));
         (code, String::from_utf8_lossy(&out).into_owned(), String::from_utf8_lossy(&err).into_owned())

@@ -18,7 +18,8 @@ pub(super) async fn change_at_all_peers(
     let out_width = console.out_width;
     let calls = stream::iter(cluster.peers(network).await?).map(|peer| async move {
         // Most peers warn that they do not have the problem themselves, which is usual in a network.
-        let (mut output, mut warnings) = (Vec::new(), std::io::sink());
+        let mut output = Vec::new();
+        let mut warnings = std::io::sink();
         let connection = cluster.peer_connection(&peer.name);
         let mut captured = Console { out_width, ..Console::plain(PROGRAM, &mut output, &mut warnings) };
         let result = change_mute(&connection, verb, &mut captured).await;

@@ -42,7 +42,8 @@ async fn version(cluster: &Cluster, checks: &mut Checks) -> Result<(), Failure> 
     let version = cluster.call("asking for the version", cluster.client.apiserver_version()).await?;
     let leading_number =
         |text: &str| text.trim_end_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(0_u32);
-    let (major, minor) = (leading_number(&version.major), leading_number(&version.minor));
+    let major = leading_number(&version.major);
+    let minor = leading_number(&version.minor);
     if (major, minor) < (1, MINOR_MIN) {
         let message = format!("{} is older than 1.{MINOR_MIN}: upgrade the cluster", version.git_version);
         checks.fail("Kubernetes", message);

@@ -43,7 +43,8 @@ impl<'a> ProblemReader<'a> {
         let mut status = status_of(network);
         let away = self.find_missing_operator(status.operator_lease.as_deref(), console).await;
         if away.is_some() {
-            (status.health, status.problems) = (None, Vec::new());
+            status.health = None;
+            status.problems = Vec::new();
         }
         let mut list = match peers {
             Some(peers) => {

@@ -60,7 +60,8 @@ pub(super) async fn status(
     if let Some(verb) = &args.mute {
         return mute::change_at_all_peers(cluster, &cluster.pick(name, all)?.name_any(), verb, console).await;
     }
-    let (mut reader, mut lists) = (ProblemReader::new(cluster), Vec::new());
+    let mut reader = ProblemReader::new(cluster);
+    let mut lists = Vec::new();
     // A check of a namespace without networks fails in `pick`.
     let printed = if name.is_some() || all.len() == 1 || args.check && all.is_empty() {
         let network = cluster.pick(name, all)?;
@@ -138,7 +139,8 @@ fn print_one(
     if cluster.global.output != Format::Table {
         return console.value(cluster.global.output, &Network::new(network, list, Some(peers)));
     }
-    let (name, status) = (network.name_any(), status_of(network));
+    let name = network.name_any();
+    let status = status_of(network);
     problems::print(console, &name, list)?;
     writeln!(console.out)?;
     let (state, tone, message) = ready(&status);
@@ -175,8 +177,9 @@ fn print_one(
     }
     if !status.registers.is_empty() {
         let row = |it: &RegisterStatus| {
-            let (members, writers, number) =
-                (it.members.to_string(), it.writers.to_string(), it.number.to_string());
+            let members = it.members.to_string();
+            let writers = it.writers.to_string();
+            let number = it.number.to_string();
             Vec::from([it.name.clone(), members, writers, number].map(Cell::new))
         };
         writeln!(console.out)?;

@@ -57,7 +57,8 @@ impl StoredAuthority {
             }
             certificates_from_pem(&pem).map_err(|error| unusable(name, error.to_string()))
         };
-        let (next, next_key) = (file(NEXT_FILE)?, file(NEXT_KEY_FILE)?);
+        let next = file(NEXT_FILE)?;
+        let next_key = file(NEXT_KEY_FILE)?;
         let next = (!next.is_empty()).then(|| Authority::from_pem(&next, &next_key));
         Ok(Self {
             signing: read_authority(directory).map_err(Failure::failed)?,
@@ -93,7 +94,8 @@ impl StoredAuthority {
                 self.cross_certificates =
                     crossed.chain(self.cross_certificates).take(CROSS_CERTIFICATES_MAX).collect();
                 self.previous = Some(self.signing.certificate().to_vec());
-                (self.signing, self.signs_since) = (next, Some(now));
+                self.signing = next;
+                self.signs_since = Some(now);
             }
             RotationStep::Retire => {
                 self.retired =
@@ -162,7 +164,8 @@ mod tests {
 
     #[test]
     fn every_step_of_a_rotation_is_read_back_from_the_folder() {
-        let (folder, now) = (tempfile::tempdir().unwrap(), Timestamp::now());
+        let folder = tempfile::tempdir().unwrap();
+        let now = Timestamp::now();
         let old = Authority::generate("sorcha.local", now, ROOT_VALIDITY).unwrap();
         write_authority(folder.path(), &old).unwrap();
         let execute = |step: &RotationStep| {

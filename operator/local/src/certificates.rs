@@ -25,7 +25,8 @@ pub(super) fn load_or_create_authority(
     let failed = |action, message: String| file_failure(action, directory, message);
     // A crash may have interrupted a step of a rotation.
     link_files(directory).map_err(Failure::failed)?;
-    let (certificate, key) = (directory.join(TRUST_FILE), directory.join(AUTHORITY_KEY_FILE));
+    let certificate = directory.join(TRUST_FILE);
+    let key = directory.join(AUTHORITY_KEY_FILE);
     if !certificate.exists() && !key.exists() {
         let made = Authority::generate(trust_domain, now, ROOT_VALIDITY)
             .map_err(|error| failed("making the CA in", error.to_string()))?;
@@ -98,11 +99,12 @@ pub(super) fn ensure_certificate(
 
 /// Writes the retired roots of the manifest and the replaced roots into a peer's folder, or removes them.
 pub(super) fn write_retired_roots(directory: &Path, roots: &str, replaced: &str) -> Result<(), Failure> {
-    let (file, marker) =
-        (directory.join(RETIRED_FILE), "# Written by `sorcha-operator local` from spec.partners.\n");
+    let file = directory.join(RETIRED_FILE);
+    let marker = "# Written by `sorcha-operator local` from spec.partners.\n";
     // A file without the marker is the user's, until the manifest lists all its roots.
     let is_listed = |content: &[u8]| {
-        let (found, listed) = (parse_roots(content), parse_roots(roots.as_bytes()));
+        let found = parse_roots(content);
+        let listed = parse_roots(roots.as_bytes());
         !found.is_empty() && found.iter().all(|root| listed.contains(root))
     };
     let is_own =
@@ -199,7 +201,8 @@ mod tests {
         let [first, second] = ["us.example", "uk.example"].map(|domain| {
             Authority::generate(domain, days(0), ROOT_VALIDITY).expect("a CA").certificate_pem().to_owned()
         });
-        let (file, both) = (folder.path().join(RETIRED_FILE), format!("{first}{second}"));
+        let file = folder.path().join(RETIRED_FILE);
+        let both = format!("{first}{second}");
         fs::write(&file, &first).expect("written");
         write_retired_roots(folder.path(), &second, "").expect_err("it would drop the first");
         assert_eq!(fs::read_to_string(&file).expect("there"), first);

@@ -49,7 +49,9 @@ pub struct RunningNetwork {
 
 /// A peer on this machine. It has no port while it does not run.
 pub fn local_member(pool: &str, name: &str, uri: &str, port: Option<u16>) -> NetworkMember {
-    let (pod, uri, address) = (name.to_owned(), uri.to_owned(), Ipv4Addr::LOCALHOST.into());
+    let pod = name.to_owned();
+    let uri = uri.to_owned();
+    let address = Ipv4Addr::LOCALHOST.into();
     NetworkMember {
         pool: pool.to_owned(),
         peer: PeerAddress { pod, pod_uid: String::new(), uri, address },

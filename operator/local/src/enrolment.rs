@@ -164,7 +164,8 @@ mod tests {
         let root = directory.path();
         let network =
             sorcha_operator_plan::validate(&sorcha_crds::load(sorcha_crds::QUICKSTART).unwrap()).unwrap();
-        let (now, hour) = (Timestamp::now(), Duration::from_secs(3600));
+        let now = Timestamp::now();
+        let hour = Duration::from_secs(3600);
         let made = |peer: &str| {
             let draft = draft_token(root, &network, peer)?;
             draft.store(hour, now).map(|()| (draft.token, draft.server))

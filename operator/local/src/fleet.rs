@@ -122,7 +122,8 @@ impl Fleet {
             shutdown_deadline,
             leaving: uris.into_iter().collect(),
         });
-        (self.planned, self.leaving) = (planned, leaving);
+        self.planned = planned;
+        self.leaving = leaving;
         difference
     }
 
@@ -261,7 +262,8 @@ impl Fleet {
     /// The progress event, if a number has changed, and whether the transition is complete.
     pub(super) fn check_progress(&mut self) -> (Option<Event>, Option<Completion>) {
         let Some(transition) = &self.transition else { return (None, None) };
-        let (first, since) = (transition.first, transition.since);
+        let first = transition.first;
+        let since = transition.since;
         let size = self.planned.len();
         let present = || self.planned.iter().filter_map(|process| self.members.get(&process.name));
         let running = present().filter(|member| !member.status.state.is_empty()).count();

@@ -116,7 +116,8 @@ impl Monitor {
             &show_entry,
         );
         if state.are_linked.is_some() && link_states(&state.partners) != link_states(&self.status.partners) {
-            let (reason, message) = (state.reason.to_owned(), state.message);
+            let reason = state.reason.to_owned();
+            let message = state.message;
             results.events.push(Event::Partners { reason, message, partners: state.partners.clone() });
         }
         self.status.partners = state.partners;
@@ -211,7 +212,8 @@ impl Monitor {
     /// Returns an event if a problem has begun or ended, or if its severity or mute has changed.
     fn update_problems(&mut self, seen: &Observation<'_>, found: Vec<(Problem, Duration)>) -> Option<Event> {
         let now_unix_ms = seen.now.as_millisecond() as u64;
-        let (earlier, mut own) = (std::mem::take(&mut self.first_seen), Vec::new());
+        let earlier = std::mem::take(&mut self.first_seen);
+        let mut own = Vec::new();
         for (problem, delay) in found {
             let key = (problem.code.clone(), problem.subject.clone());
             let since = earlier.get(&key).copied().unwrap_or(now_unix_ms);
@@ -256,7 +258,8 @@ mod tests {
 
     #[test]
     fn a_problem_is_reported_once_when_it_has_lasted_and_once_when_it_ends() {
-        let (base, start) = (tempfile::tempdir().unwrap(), Timestamp::now());
+        let base = tempfile::tempdir().unwrap();
+        let start = Timestamp::now();
         let directory = StateDirectory::open(base.path(), "quickstart").unwrap();
         load_or_create_authority(&directory.ca(), "sorcha.local", start).unwrap();
         let network =

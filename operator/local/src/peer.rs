@@ -109,7 +109,9 @@ pub(super) struct NetworkTarget {
 /// Starts the task. Dropping the sender stops the peer.
 pub(super) fn start(process: PeerProcess, context: PeerContext) -> mpsc::Sender<PeerCommand> {
     let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
-    let (generation, is_leaving, restarts) = (0, false, Restarts::default());
+    let generation = 0;
+    let is_leaving = false;
+    let restarts = Restarts::default();
     let task = Peer { generation, is_leaving, process, context, commands: receiver, restarts };
     tokio::spawn(task.run());
     commands

@@ -32,7 +32,8 @@ pub(super) async fn poll_peers(source: LocalNetwork, rounds: mpsc::Sender<PeerRe
 }
 
 async fn collect_reports(connections: &Connections, source: &LocalNetwork) -> PeerReports {
-    let (peers, identity) = (source.peers(), source.identity().ok());
+    let peers = source.peers();
+    let identity = source.identity().ok();
     let identity = identity.as_ref();
     let calls = peers.iter().map(|member| async move {
         let request = GetReportRequest { partners: true, ..GetReportRequest::default() };

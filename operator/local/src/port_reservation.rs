@@ -57,8 +57,10 @@ mod tests {
     #[test]
     fn a_port_belongs_to_one_network_until_that_releases_it() {
         // Above the range that the kernel gives to outgoing connections, so that no other test uses them.
-        let (first, second) = (65_001, 65_002);
-        let (mut one, mut other) = (PortReservations::default(), PortReservations::default());
+        let first = 65_001;
+        let second = 65_002;
+        let mut one = PortReservations::default();
+        let mut other = PortReservations::default();
         assert!(one.replace(&BTreeSet::from([first, second])));
         assert!(one.replace(&BTreeSet::from([first, second])), "its own ports do not hinder it");
         assert!(!one.is_unavailable(first, |_| false) && other.is_unavailable(first, |_| false));
@@ -69,8 +71,10 @@ mod tests {
 
     #[test]
     fn a_port_is_never_probed_while_another_network_has_it() {
-        let (reserved, free) = (65_003, 65_004);
-        let (mut one, other) = (PortReservations::default(), PortReservations::default());
+        let reserved = 65_003;
+        let free = 65_004;
+        let mut one = PortReservations::default();
+        let other = PortReservations::default();
         assert!(one.replace(&BTreeSet::from([reserved])));
         assert!(other.is_unavailable(reserved, |port| panic!("port {port} was probed")));
         assert!(one.is_unavailable(reserved, |_| true), "another program may use a reserved port");

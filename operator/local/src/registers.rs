@@ -56,7 +56,8 @@ pub(super) async fn keep_declared(
                 changes.into_iter().map(|message| Event::Declared { message }).collect();
             if state != reported && pending_since.is_none_or(|since| since.elapsed() >= REPORT_PENDING_AFTER)
             {
-                let (reason, message) = (state.reason().to_owned(), state.message());
+                let reason = state.reason().to_owned();
+                let message = state.message();
                 news.push(Event::Registers { reason, message, registers: state.registers.clone() });
                 reported = state;
             }

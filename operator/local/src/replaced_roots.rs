@@ -48,7 +48,8 @@ pub(super) fn update(
             .as_bytes(),
     );
     let stored = parse_roots(&read_optional(file).map_err(Failure::failed)?);
-    let (mut kept, mut warnings) = (stored.clone(), Vec::new());
+    let mut kept = stored.clone();
+    let mut warnings = Vec::new();
     for peer in plan.peers.iter().chain(&plan.leaving) {
         let trusted = parse_roots(
             &read_optional(&PeerFolder(&peer.directory).tls().join(TRUST_FILE)).unwrap_or_default(),

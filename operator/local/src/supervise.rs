@@ -285,7 +285,8 @@ impl Supervisor {
         self.prepare(&plan)?;
         self.manifest = manifest;
         self.enrolment.update(self.manifest.network.clone());
-        let (from, to) = (self.fleet.peer_count(), plan.peers.len());
+        let from = self.fleet.peer_count();
+        let to = plan.peers.len();
         // Removed peers are marked on disk first: if this process dies, the next run still lets them hand over their transactions.
         let stays: BTreeSet<&str> = plan.peers.iter().map(|peer| peer.name.as_str()).collect();
         for peer in self.fleet.planned().iter().filter(|peer| !stays.contains(peer.name.as_str())) {

@@ -84,7 +84,8 @@ pub(crate) fn notices(spec: &SorchaPeerNetworkSpec) -> Vec<Notice> {
     let default = json(SorchaPeerNetworkSpec::default());
     let mut written = spec.clone();
     written.pools.retain(|pool| {
-        let (name, replicas) = (pool.name.clone(), pool.replicas);
+        let name = pool.name.clone();
+        let replicas = pool.replicas;
         *pool != Pool { name, replicas, hold: pool.hold.clone(), ..Pool::default() }
     });
     let written = json(written);

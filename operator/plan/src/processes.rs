@@ -153,7 +153,9 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
             .with("tls.directory", text(&directory.join("tls"))?)
             .with("state.directory", text(&directory.join("state"))?);
         let uri = network.peer_uri(&name);
-        let (pool, denied, federated) = (pool.to_owned(), denied.clone(), federated.clone());
+        let pool = pool.to_owned();
+        let denied = denied.clone();
+        let federated = federated.clone();
         let bootstrap = network.spec.bootstrap.addresses.clone();
         Ok(PeerProcess {
             name,

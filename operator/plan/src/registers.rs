@@ -168,7 +168,8 @@ struct Planner<'a> {
 impl<'a> Planner<'a> {
     fn new(network: &'a Validated, answers: &'a [(&'a PoolPeer, RegistersAnswer)], now_unix_ms: u64) -> Self {
         let denied = denied::peers(network);
-        let (mut reports, mut known) = (Vec::new(), BTreeSet::new());
+        let mut reports = Vec::new();
+        let mut known = BTreeSet::new();
         let mut foreign: BTreeSet<&str> = BTreeSet::new();
         for (peer, answer) in answers {
             if peer.stage == PeerStage::Planned {
@@ -194,7 +195,8 @@ impl<'a> Planner<'a> {
     }
 
     fn plan_register(&mut self, register: &WantedRegister, restore_stage: RestoreStage) -> RegisterStatus {
-        let (network, name) = (self.network, &register.name);
+        let network = self.network;
+        let name = &register.name;
         let operator = sorcha_registers::operator_uri(&network.spec.tls.trust_domain, &network.network_id);
         let holders: Holders<'a> =
             self.reports.iter().filter_map(|&(uri, report)| Some((uri, report.held.get(name)?))).collect();
@@ -238,13 +240,15 @@ impl<'a> Planner<'a> {
             self.plan.to_send.extend(removal.map(|one| ((*uri).to_owned(), Arc::clone(&one.signed))));
         }
         let count_role = |role| i32::try_from(merged.with_role(role).count()).unwrap_or(i32::MAX);
-        let (members, writers) = (count_role(Role::Member), count_role(Role::Writer));
+        let members = count_role(Role::Member);
+        let writers = count_role(Role::Writer);
         RegisterStatus { name: name.clone(), number: merged.number.into(), members, writers }
     }
 
     /// The members and roles that the register shall have.
     fn edit(&mut self, register: &WantedRegister, merged: &Declaration, holders: &Holders<'_>) -> Edit {
-        let (network, name) = (self.network, &register.name);
+        let network = self.network;
+        let name = &register.name;
         let mut edit = Edit { retention_age_ms: register.retention_age_ms, ..Edit::default() };
         // A member of another organisation stays while it is offline.
         let foreign =
@@ -306,7 +310,8 @@ impl<'a> Planner<'a> {
         for writer in removals.writers() {
             let awaited = removals.awaited(merged, writer).members;
             let Some(members) = named_members(awaited.into_iter(), merged) else { continue };
-            let (name, writer) = (&merged.name, peer_name(writer, &merged.founder));
+            let name = &merged.name;
+            let writer = peer_name(writer, &merged.founder);
             let message = format!(
                 "Register {name}: {writer} can no longer publish, and {members} may hold valid transactions from that writer."
             );

@@ -113,7 +113,8 @@ fn is_skipped(network: &Validated, authority: &SigningRoot, name: &str) -> bool 
 
 /// When the last third of a root's life begins, in milliseconds since the Unix epoch.
 pub(crate) fn last_third_unix_ms(authority: &SigningRoot) -> i64 {
-    let (begin, end) = (authority.not_before_unix_ms, authority.not_after_unix_ms);
+    let begin = authority.not_before_unix_ms;
+    let end = authority.not_after_unix_ms;
     end.saturating_sub(end.saturating_sub(begin) / ROTATED_AT_SHARE)
 }
 

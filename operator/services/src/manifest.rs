@@ -114,7 +114,8 @@ mod tests {
             let authority = Authority::generate(domain, Timestamp::now(), ROOT_VALIDITY).expect("a root");
             authority.certificate_pem().to_owned()
         };
-        let (own, hidden) = (root("b.example"), root("c.example"));
+        let own = root("b.example");
+        let hidden = root("c.example");
         // The second item makes the reader of a file take the characters `\n` in the first for a line end.
         let roots = vec![format!("{own}x\\n{}\n", hidden.replace('\n', " ")), format!("{own}# -----\\n\n")];
         let mut manifest = load(QUICKSTART).expect("the example is right");

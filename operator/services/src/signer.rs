@@ -59,7 +59,8 @@ impl Signer {
         let request =
             IssueRequest { not_after: now + OPERATOR_VALIDITY, ..IssueRequest::new(uri.clone(), now) };
         let issued = self.authority.issue(&request).map_err(|error| failed("was not issued", &error))?;
-        let (bundle_pem, retired_pem) = (self.seen.bundle.clone(), self.seen.retired_with(""));
+        let bundle_pem = self.seen.bundle.clone();
+        let retired_pem = self.seen.retired_with("");
         let client = tls::client_config(&issued, &bundle_pem);
         let client = Arc::new(client.map_err(|error| failed("cannot be used for TLS", &error))?);
         Ok(Identity { uri, issued, bundle_pem, retired_pem, renew_at: now + OPERATOR_VALIDITY / 2, client })

@@ -52,7 +52,8 @@ pub(crate) fn write(
             }
             directory.list.clone_from(&write.list);
             directory.cluster_keys.clone_from(&write.cluster_keys);
-            (directory.digest, directory.is_complete) = (version.to_string(), true);
+            directory.digest = version.to_string();
+            directory.is_complete = true;
             world
                 .cluster
                 .others

@@ -76,7 +76,8 @@ fn rotate_root(world: &mut World, step: &RotationStep) {
     match step {
         RotationStep::Announce { request, stale_skips } => {
             authority.stale_skips.clone_from(stale_skips);
-            (authority.change, authority.answered_request) = (RootChange::NextTrusted, request.clone());
+            authority.change = RootChange::NextTrusted;
+            authority.answered_request = request.clone();
             authority.bundle = format!("{} {next}", authority.root);
             authority.next_root = next.to_string();
         }

@@ -45,8 +45,9 @@ pub(crate) fn write(
     manifest: &Manifest,
     plan: &BackupPlan,
 ) -> Result<bool, RequestFailed> {
-    let (secret, owner, now_ms) =
-        (secret_named(names::backup_secret(NETWORK)), manifest.uid, world.cluster.now_ms);
+    let secret = secret_named(names::backup_secret(NETWORK));
+    let owner = manifest.uid;
+    let now_ms = world.cluster.now_ms;
     if plan.remove {
         authorize(world, "delete", "Deployment");
         send_write(world, "the backup's writer", |world| world.cluster.backup_writer = None)?;

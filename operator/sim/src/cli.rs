@@ -44,7 +44,8 @@ pub fn failures(
     first_is_enough: bool,
 ) -> Vec<(u64, Outcome)> {
     let end = start.saturating_add(seeds);
-    let (next, first) = (AtomicU64::new(start), AtomicU64::new(u64::MAX));
+    let next = AtomicU64::new(start);
+    let first = AtomicU64::new(u64::MAX);
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let work = || {
         let mut found: Vec<(u64, Outcome)> = Vec::new();

@@ -115,7 +115,8 @@ pub(crate) struct PodStatus {
 impl PodStatus {
     pub(crate) fn set_ready(&mut self, is_ready: bool, now_ms: i64) {
         if self.is_ready != is_ready || self.ready_changed_ms.is_none() {
-            (self.is_ready, self.ready_changed_ms) = (is_ready, Some(now_ms));
+            self.is_ready = is_ready;
+            self.ready_changed_ms = Some(now_ms);
         }
     }
 }

@@ -95,8 +95,8 @@ impl Cluster for Connection<'_> {
     async fn dry_run(&mut self, set: &Value, name: &str) -> Result<Option<RefusedObject>, RequestFailed> {
         let is_refused =
             self.world.cluster.sets.get(name).is_some_and(|live| *live.immutable != immutable(set));
-        let (reason, message) =
-            ("Invalid".to_owned(), "updates to statefulset spec are forbidden".to_owned());
+        let reason = "Invalid".to_owned();
+        let message = "updates to statefulset spec are forbidden".to_owned();
         Ok(is_refused.then(|| RefusedObject { object: name_of(set), reason, message }))
     }
 
@@ -105,7 +105,8 @@ impl Cluster for Connection<'_> {
         if !exists {
             self.world.injected.corrupt_new_object(&mut object, &self.manifest.validated);
         }
-        let (name, digest) = (name_of(&object), digest(&object));
+        let name = name_of(&object);
+        let digest = digest(&object);
         let is_set = name.kind == "StatefulSet";
         authorize(self.world, "create", &name.kind);
         authorize(self.world, "patch", &name.kind);
@@ -222,7 +223,8 @@ impl Cluster for Connection<'_> {
 
 impl Connection<'_> {
     fn compare_object(&mut self, object: &Value) -> Result<Comparison, RequestFailed> {
-        let (name, digest) = (name_of(object), digest(object));
+        let name = name_of(object);
+        let digest = digest(object);
         let View { sets, others, verified, .. } = &mut *self.view;
         if verified.get(&name) == Some(&digest) && applied(sets, others, &name) == Some(digest) {
             return Ok(Comparison::Same);
@@ -325,7 +327,8 @@ fn prune(world: &mut World, manifest: &Manifest, object: &ObjectName) {
 /// Server-side apply of a StatefulSet, which is created if it does not exist.
 fn apply_set(world: &mut World, manifest: &Manifest, object: &Value, applied: u64) {
     let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-    let (spec, name) = (&object["spec"], text("/metadata/name").to_owned());
+    let spec = &object["spec"];
+    let name = text("/metadata/name").to_owned();
     let pool = text("/metadata/labels/sorcha.org~1pool").to_owned();
     let before = world.cluster.sets.get(&name);
     if before.is_some_and(|before| before.deletion.is_some()) {

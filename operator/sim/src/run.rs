@@ -38,7 +38,8 @@ pub struct Outcome {
 /// Runs a seed. The same seed gives the same run.
 pub fn run(seed: u64, inject: Option<InjectedBug>) -> Outcome {
     let mut random = RandomSource::new(seed);
-    let (nodes, has_local_disks) = (random.within(2..6) as usize, random.happens(0.2));
+    let nodes = random.within(2..6) as usize;
+    let has_local_disks = random.happens(0.2);
     let mut cluster = Cluster::new(BEGIN_MS, nodes, has_local_disks);
     cluster.binds_at_once = random.happens(0.5);
     let mut manifest = first_manifest(&mut random);
@@ -85,8 +86,9 @@ impl Run {
         let share = |random: &mut RandomSource, most: f64| {
             if random.happens(0.5) { most * random.within(0..100) as f64 / 100.0 } else { 0.0 }
         };
-        let (write_fails, write_kills, watch_late) =
-            (share(random, 0.3), share(random, 0.1), share(random, 0.9));
+        let write_fails = share(random, 0.3);
+        let write_kills = share(random, 0.1);
+        let watch_late = share(random, 0.9);
         self.world.faults = Faults { write_fails, write_kills, watch_late, ..self.world.faults.clone() };
         let seconds = self.world.random.within(60..600);
         let pause = self.world.random.within(3..60);

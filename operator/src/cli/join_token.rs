@@ -74,7 +74,8 @@ pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
     let now = Timestamp::now();
     let until = expiry(args.valid_for, now);
     if let Some(file) = &args.file {
-        let (namespace, state) = (args.namespace.as_deref(), args.state_dir.as_deref());
+        let namespace = args.namespace.as_deref();
+        let state = args.state_dir.as_deref();
         let draft = sorcha_operator_local::join_token(file, namespace, state, &args.peer)?;
         if is_dry_run(args, &draft.token, until)? {
             return Ok(());
@@ -86,7 +87,8 @@ pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
 }
 
 fn is_dry_run(args: &JoinTokenArgs, token: &JoinToken, until: Timestamp) -> Result<bool, Failure> {
-    let (mut out, mut err) = (terminal::stdout(), terminal::stderr());
+    let mut out = terminal::stdout();
+    let mut err = terminal::stderr();
     let console = &mut Console::standard("sorcha-operator", &mut out, &mut err);
     Ok(args.confirm.confirm(console, &describe_token(token, until))?.is_dry_run())
 }
@@ -119,7 +121,8 @@ fn create_in_cluster(_: &JoinTokenArgs, network: &str, _: Timestamp) -> Result<(
 }
 
 fn print(token: &JoinToken, until: Timestamp, server: Option<&str>, form: Form) -> std::io::Result<()> {
-    let (text, mut out) = (token.to_text(), std::io::stdout().lock());
+    let text = token.to_text();
+    let mut out = std::io::stdout().lock();
     match form {
         Form::Table => {
             writeln!(out, "{text}")?;

@@ -39,7 +39,8 @@ impl RequestContext {
     /// Adds an action of the caller to the log of administrative actions. Only an administrator's request waits for the disk, so that
     /// applications cannot occupy the peer's threads with syncs.
     pub(crate) async fn record(&self, kind: &'static str, message: String) {
-        let (log, entry) = (self.node.admin_log(), Entry::new(self.actor(), kind, message));
+        let log = self.node.admin_log();
+        let entry = Entry::new(self.actor(), kind, message);
         if self.access.is_full() {
             log.record(entry).await;
         } else {

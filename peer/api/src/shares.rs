@@ -95,7 +95,8 @@ impl HeldShare {
     /// only submission is never refused here.
     pub(crate) fn grow_to(&mut self, amount: usize) -> Result<(), ApiError> {
         let mut counts = self.shares.counts.lock();
-        let (own, more) = (counts.held_by(&self.owner), amount.saturating_sub(self.amount));
+        let own = counts.held_by(&self.owner);
+        let more = amount.saturating_sub(self.amount);
         if let ShareOwner::LocalApplication(name) = &self.owner
             && own > self.amount
             && own + more > self.shares.limit.saturating_sub(counts.total)

@@ -43,7 +43,8 @@ pub(crate) fn check_not_erased(store: &Store, stored: &StoredTransaction) -> Res
     if !is_erased(store, stored) {
         return Ok(());
     }
-    let (id, register) = (stored.envelope.id(), &stored.envelope.header().register);
+    let id = stored.envelope.id();
+    let register = &stored.envelope.header().register;
     let message = format!(
         "the body of transaction {id} is erased: `sorcha-peer register show {register} --erasures` says why"
     );
@@ -62,7 +63,8 @@ pub(crate) struct BodyReader {
 impl BodyReader {
     /// Starts before the first byte.
     pub(crate) fn new(store: Store, stored: &StoredTransaction) -> Self {
-        let (id, body_bytes) = (stored.envelope.id(), stored.envelope.header().body_bytes);
+        let id = stored.envelope.id();
+        let body_bytes = stored.envelope.header().body_bytes;
         Self { store, id, read_bytes: 0, body_bytes }
     }
 
@@ -76,7 +78,8 @@ impl BodyReader {
         if self.is_complete() {
             return Ok(None);
         }
-        let (id, from) = (self.id, self.read_bytes);
+        let id = self.id;
+        let from = self.read_bytes;
         let found =
             read_store(&self.store, move |store| store.body_part(&id, from, BODY_CHUNK_BYTES_MAX)).await?;
         let chunk = found.filter(|chunk| !chunk.is_empty()).ok_or_else(|| transaction_not_found(&id))?;
@@ -96,7 +99,8 @@ impl BodyReader {
 /// where the clock was set back.
 pub(crate) fn position_before_time(store: &Store, from_unix_ms: u64, head: u64) -> Result<u64, StoreFault> {
     // Positions up to `low` are earlier than the time; those after `high` are not.
-    let (mut low, mut high) = (0, head);
+    let mut low = 0;
+    let mut high = head;
     while low < high {
         let middle = low + (high - low) / 2;
         match store.transactions_after(middle, 1)?.first() {

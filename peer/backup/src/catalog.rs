@@ -58,7 +58,8 @@ impl Series {
 
     /// Notes an object of a listing. It counts as sound if any version has the right length.
     pub(crate) fn add_listed(&mut self, object: ObjectName, listed: &ListedObject) {
-        let (expected, newest) = (object.checksum().bytes, listed.sizes.first().copied().unwrap_or(0));
+        let expected = object.checksum().bytes;
+        let newest = listed.sizes.first().copied().unwrap_or(0);
         if listed.sizes.contains(&expected) {
             self.insert(object);
             self.hidden.extend((listed.is_hidden || newest != expected).then_some(object));
@@ -200,7 +201,8 @@ impl Series {
         kind: RecordKind,
         count: usize,
     ) -> Result<Vec<T>, Failure> {
-        let (mut names, mut records) = (self.records(kind), Vec::<T>::new());
+        let mut names = self.records(kind);
+        let mut records = Vec::<T>::new();
         while records.len() < count
             && let Some(name) = names.pop()
         {
@@ -255,7 +257,8 @@ impl Series {
     ) -> Result<Option<ObjectName>, Failure> {
         let read = read_content(repository, &self.name, object).await?;
         let Some(content) = self.note_read(object, read) else { return Ok(None) };
-        let (keys, series) = (repository.keys.clone(), self.name.clone());
+        let keys = repository.keys.clone();
+        let series = self.name.clone();
         let (checksum, stored) = compute(move || seal(&keys, &series, &object, content)).await?;
         let new = object.with_checksum(checksum);
         self.write(repository, new, stored).await?;

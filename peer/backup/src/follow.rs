@@ -254,7 +254,9 @@ impl<'a, A: Ask> Session<'a, A> {
     async fn follow(&self, console: &mut Console<'_>) -> Result<(), Failure> {
         let writer = &mut self.args.start_writer();
         let mut volumes = VolumeWatch::default();
-        let (mut pause, mut shown_state, mut shown_findings) = (RETRY_MIN, None, Vec::new());
+        let mut pause = RETRY_MIN;
+        let mut shown_state = None;
+        let mut shown_findings = Vec::new();
         loop {
             let next_run = Instant::now() + self.args.every;
             if volumes.is_swapped(self.find_volume().await) {
@@ -274,7 +276,8 @@ impl<'a, A: Ask> Session<'a, A> {
                         self.print_run(copied, console)?;
                         self.print_findings(&mut shown_findings, console)?;
                     }
-                    (pause, shown_state) = (RETRY_MIN, state);
+                    pause = RETRY_MIN;
+                    shown_state = state;
                     Box::pin(self.wait_for_run(next_run, writer, console)).await?;
                     continue;
                 }

@@ -68,7 +68,8 @@ fn hash_entry(entry: &BackupJournalEntry) -> u64 {
 impl Journal {
     /// Reads the entries of a series, except those that were merged into a later one. Damaged entries are noted in the series.
     pub(crate) async fn read(repository: &Repository, series: &mut Series) -> Result<Self, Failure> {
-        let (mut journal, mut newest_first) = (Self::default(), Vec::new());
+        let mut journal = Self::default();
+        let mut newest_first = Vec::new();
         for names in series.records(RecordKind::Journal).rchunks(READS_MAX) {
             let objects: Vec<ObjectName> = names
                 .iter()

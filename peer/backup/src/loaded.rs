@@ -111,8 +111,8 @@ impl LoadedSeries {
     pub(crate) fn supersedes(&self, objects: &[ObjectName]) -> bool {
         let kinds = [RecordKind::Checkpoint, RecordKind::Journal, RecordKind::Expiry, RecordKind::Admission];
         let last_number = kinds.into_iter().filter_map(|kind| self.latest_number(kind)).max();
-        let (last_checkpoint, last_position) =
-            (self.latest_number(RecordKind::Checkpoint), self.series.last_position());
+        let last_checkpoint = self.latest_number(RecordKind::Checkpoint);
+        let last_position = self.series.last_position();
         let is_old = |object: &ObjectName| match object {
             ObjectName::Pack(pack) => pack.until <= last_position,
             ObjectName::Record(record) if record.kind == RecordKind::Checkpoint => {
@@ -187,7 +187,8 @@ impl LoadedSeries {
         let number_min = self.lost_checkpoint().map_or(0, |lost| lost.saturating_add(1)).max(now_unix_ms);
         let name =
             self.series.write_record(repository, RecordKind::Checkpoint, &checkpoint, number_min).await?;
-        (self.checkpoint, self.acknowledged) = (checkpoint, receipt);
+        self.checkpoint = checkpoint;
+        self.acknowledged = receipt;
         self.series
             .write_numbered_record(repository, RecordKind::Receipt, name.number, &self.acknowledged)
             .await?;

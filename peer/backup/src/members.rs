@@ -31,7 +31,9 @@ pub(crate) async fn restore_members(client: &Client, rosters: &[Bytes]) -> Resul
         let notes = if rosters.is_empty() { Vec::new() } else { vec![PEER_WITHOUT_ROSTER.to_owned()] };
         return Ok(MembersOutcome { has_roster: false, notes });
     };
-    let (mut after, mut notes, mut has_merged) = (before.clone(), Vec::new(), false);
+    let mut after = before.clone();
+    let mut notes = Vec::new();
+    let mut has_merged = false;
     for result in after.merge_backups(rosters) {
         match result {
             Ok(()) => has_merged = true,

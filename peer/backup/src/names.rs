@@ -223,8 +223,8 @@ impl ObjectName {
             [after, until, transactions, private, _]
                 if (is_partial || folder == "packs") && after < until && until < u64::MAX =>
             {
-                let (transactions, private_bodies) =
-                    (transactions.try_into().ok()?, private.try_into().ok()?);
+                let transactions = transactions.try_into().ok()?;
+                let private_bodies = private.try_into().ok()?;
                 Some(Self::Pack(PackName {
                     after,
                     until,
@@ -254,7 +254,8 @@ impl fmt::Display for ObjectName {
 /// The series and the object at a path; `None` for anything that a writer has not named.
 pub(crate) fn parse_path(path: &str) -> Option<(SeriesName, ObjectName)> {
     let [_, series, folder, file] = path.split('/').collect::<Vec<_>>()[..] else { return None };
-    let (series, object) = (SeriesName::parse(series)?, ObjectName::parse(folder, file)?);
+    let series = SeriesName::parse(series)?;
+    let object = ObjectName::parse(folder, file)?;
     (series.path_of(&object) == path).then_some((series, object))
 }
 

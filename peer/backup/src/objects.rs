@@ -93,8 +93,10 @@ pub(crate) async fn read_content(
     series: &SeriesName,
     object: ObjectName,
 ) -> Result<Result<Bytes, ObjectFault>, Failure> {
-    let (path, bytes_max) = (series.path_of(&object), object.checksum().bytes.saturating_add(1));
-    let (keys, series) = (repository.keys.clone(), series.clone());
+    let path = series.path_of(&object);
+    let bytes_max = object.checksum().bytes.saturating_add(1);
+    let keys = repository.keys.clone();
+    let series = series.clone();
     let check = move |stored: Bytes| unseal(&keys, &series, &object, stored).map_err(ObjectFault::Damaged);
     Ok(repository.location.read_checked(path, bytes_max, check).await?.unwrap_or(Err(ObjectFault::Gone)))
 }
@@ -105,7 +107,8 @@ pub(crate) async fn read_stored(
     series: &SeriesName,
     object: ObjectName,
 ) -> Result<Result<Bytes, ObjectFault>, Failure> {
-    let (path, bytes_max) = (series.path_of(&object), object.checksum().bytes.saturating_add(1));
+    let path = series.path_of(&object);
+    let bytes_max = object.checksum().bytes.saturating_add(1);
     let check = move |stored: Bytes| check_stored(&object, stored).map_err(ObjectFault::Damaged);
     Ok(repository.location.read_checked(path, bytes_max, check).await?.unwrap_or(Err(ObjectFault::Gone)))
 }

@@ -88,7 +88,8 @@ impl Pack {
 
     /// The part after `after` and up to `until`. Neither may divide a run of removed positions.
     pub(crate) fn cut(&self, after: u64, until: u64) -> Self {
-        let (after, until) = (after.max(self.batch.after), until.min(self.batch.until));
+        let after = after.max(self.batch.after);
+        let until = until.min(self.batch.until);
         let positions = after + 1..=until;
         let removed =
             self.batch.removed.iter().filter(|run| positions.contains(&run.first)).copied().collect();
@@ -110,8 +111,9 @@ impl Pack {
             .filter(|(envelope, one)| envelope.header().private.is_some() && one.body.is_some());
         let prefixes: Vec<IdPrefix> =
             private.map(|(envelope, _)| prefix_of(envelope.id().as_bytes())).collect();
-        let (after, until, transactions) =
-            (self.batch.after, self.batch.until, self.batch.transactions.len() as u32);
+        let after = self.batch.after;
+        let until = self.batch.until;
+        let transactions = self.batch.transactions.len() as u32;
         let content =
             BackupPack { private_ids: prefixes.concat().into(), batch: Some(self.batch) }.encode_to_vec();
         let name = PackName {

@@ -8,7 +8,8 @@ use crate::verdict::{Evidence, SeriesSummary, Verdict, describe_finding, judge};
 
 /// Gathers all evidence that a location offers.
 pub(crate) async fn examine(repository: &Repository) -> Result<Evidence, Failure> {
-    let (mut evidence, mut progress) = (Evidence::read_existing(repository).await?, Progress::start());
+    let mut evidence = Evidence::read_existing(repository).await?;
+    let mut progress = Progress::start();
     evidence.check_contents(repository, |message| progress.show(&escape::text(&message))).await?;
     evidence.search_overwritten(repository).await?;
     // Only the writer knows the erasure delay, so an erasure is due here once a writer has recorded it as due.

@@ -132,7 +132,8 @@ impl Bridge {
         let read =
             tokio::time::timeout(PEER_TIMEOUT, async { PeerView::read(self.peer.client().await?).await });
         let late = || PeerError::Unreachable(format!("no response within {PEER_TIMEOUT:?}"));
-        let (result, before) = (read.await.unwrap_or_else(|_| Err(late())).map(Arc::new), self.view());
+        let result = read.await.unwrap_or_else(|_| Err(late())).map(Arc::new);
+        let before = self.view();
         match &result {
             Ok(view) => {
                 self.link_counters.lock().observe(&view.peers);
@@ -198,15 +199,20 @@ impl Bridge {
 
     /// Makes a note of this bridge count now, and not only when the peer delivers it.
     pub(crate) fn remember_note(&self, channel: &Channel, note: Note) {
-        let (view, now) = (self.view(), now_unix_ms());
-        let (channel, origin) = (channel.clone(), view.uri.clone());
+        let view = self.view();
+        let now = now_unix_ms();
+        let channel = channel.clone();
+        let origin = view.uri.clone();
         let entry = NoteEntry { channel, origin, note, published_unix_ms: now, received_unix_ms: now };
         self.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
     }
 
     pub(crate) fn with_planner<T>(&self, work: impl FnOnce(&Planner<'_>) -> T) -> T {
-        let (view, records, none) = (self.view(), self.records.borrow(), BTreeMap::new());
-        let (settings, records) = (&self.config.sharing, records.by_id.as_ref().unwrap_or(&none));
+        let view = self.view();
+        let records = self.records.borrow();
+        let none = BTreeMap::new();
+        let settings = &self.config.sharing;
+        let records = records.by_id.as_ref().unwrap_or(&none);
         let known_roles = &self.roles.lock().by_id.clone();
         work(&Planner { settings, view: &view, notes: &self.notes.borrow(), records, known_roles })
     }
@@ -220,7 +226,8 @@ impl Bridge {
     }
 
     fn with_status_inputs<T>(&self, work: impl FnOnce(&StatusInputs<'_>) -> T) -> T {
-        let (view, service_error) = (self.view(), self.records.borrow().error.clone());
+        let view = self.view();
+        let service_error = self.records.borrow().error.clone();
         work(&StatusInputs {
             config: &self.config,
             view: &view,
@@ -247,7 +254,8 @@ impl Bridge {
 
     /// What other bridges offer to this one.
     pub(crate) fn offers(&self) -> Vec<Offer> {
-        let (view, registers) = (self.view(), self.registers.read().clone());
+        let view = self.view();
+        let registers = self.registers.read().clone();
         offers::list(&self.notes.borrow(), &view, |id, home| {
             registers.iter().map(|register| &register.assignment).any(|it| {
                 it.id == id

@@ -34,7 +34,8 @@ impl RedisAddress {
 
     /// Ignores the options that only tune .NET's client, such as `abortConnect`.
     fn parse_connection_string(text: &str) -> Result<Self, &'static str> {
-        let (mut options, mut endpoints) = (HashMap::new(), Vec::new());
+        let mut options = HashMap::new();
+        let mut endpoints = Vec::new();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             if let Some((name, value)) = part.split_once('=') {
                 options.insert(name.trim().to_ascii_lowercase(), value.trim());

@@ -129,7 +129,8 @@ mod tests {
     #[test]
     fn a_configured_address_is_tried_every_other_second_for_half_a_minute() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (mut retry, mut now) = (Retry::default(), Time::ZERO);
+        let mut retry = Retry::default();
+        let mut now = Time::ZERO;
         while retry.failures < INITIAL_FAILURES {
             retry.failed_at_first(now, &mut rng);
             assert!(retry.next.since(now) <= INITIAL_RETRY_MAX);

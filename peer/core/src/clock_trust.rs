@@ -59,7 +59,8 @@ impl ClockTrust {
         let is_jump = has_jumped(previous, now);
         if is_jump {
             self.before_jumps.get_or_insert(previous);
-            (self.jumped_at, self.lead_ms) = (now.time, 0);
+            self.jumped_at = now.time;
+            self.lead_ms = 0;
         }
         is_jump
     }
@@ -173,7 +174,8 @@ mod tests {
 
     #[test]
     fn two_peers_outvote_the_clock_but_one_does_not() {
-        let (now, mut clock) = (reading(20, 0), ClockTrust::new(reading(0, 0)));
+        let now = reading(20, 0);
+        let mut clock = ClockTrust::new(reading(0, 0));
         for (lead_ms, majority, expected_ms) in [
             (DAY_MS, 1, [0, 0]),
             (DAY_MS, 2, [-DAY_MS, 0]),

@@ -157,7 +157,8 @@ pub const INCARNATION_SPREAD_MS: u64 = 1 << 16;
 /// `is_steady`: the machine has been up long enough that its clock cannot repeat the time of an earlier start. The plain time is
 /// then safer, because two random incarnations within a minute can collide.
 pub fn next_incarnation(last: u64, wall: WallTime, is_steady: bool, entropy: u64) -> u64 {
-    let (wall, clock_set_min) = (wall.as_unix_ms(), WallTime::CLOCK_SET_MIN.as_unix_ms());
+    let wall = wall.as_unix_ms();
+    let clock_set_min = WallTime::CLOCK_SET_MIN.as_unix_ms();
     if is_steady && last < wall && wall >= clock_set_min {
         return wall;
     }

@@ -38,7 +38,8 @@ pub(crate) fn split_into_frames<T>(
     entries: impl IntoIterator<Item = T>,
     bytes_of: impl Fn(&T) -> usize,
 ) -> Vec<Vec<T>> {
-    let (mut frames, mut room): (Vec<Vec<T>>, usize) = (Vec::new(), 0);
+    let mut frames: Vec<Vec<T>> = Vec::new();
+    let mut room: usize = 0;
     for entry in entries {
         let bytes = bytes_of(&entry) + OVERHEAD_BYTES;
         if bytes > room {

@@ -361,7 +361,8 @@ pub struct SignedRecord {
 impl SignedRecord {
     /// Whether this is only a periodic renewal of `old`: nothing but the sequence has changed, and by at least the refresh interval.
     pub(crate) fn only_renews(&self, old: &Self, refresh_ms: u64) -> bool {
-        let (new, before) = (&self.record, &old.record);
+        let new = &self.record;
+        let before = &old.record;
         let later = new.sequence.saturating_sub(before.sequence) >= refresh_ms;
         let as_before = Record { sequence: new.sequence, ..before.clone() };
         later && *new == as_before && self.certificate == old.certificate

@@ -168,7 +168,8 @@ impl ErasureTable {
         signed: &SignedErasure,
         registers: &RegisterTable,
     ) -> Result<(), String> {
-        let (register, domain) = (&signed.erasure.register, trust_domain_of(&signed.erasure.name));
+        let register = &signed.erasure.register;
+        let domain = trust_domain_of(&signed.erasure.name);
         let count = if registers.participation(register) == Participation::Resumed {
             self.count_of(register)
         } else {

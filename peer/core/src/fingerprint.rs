@@ -35,14 +35,16 @@ impl Fingerprint {
     /// Takes all of a subset away.
     pub fn subtract(&mut self, subset: &Self) {
         self.count = self.count.wrapping_sub(subset.count);
-        let ((low, high), (other_low, other_high)) = (halves(&self.sum), halves(&subset.sum));
+        let (low, high) = halves(&self.sum);
+        let (other_low, other_high) = halves(&subset.sum);
         let (low, borrow) = low.overflowing_sub(other_low);
         self.sum = from_halves(low, high.wrapping_sub(other_high).wrapping_sub(borrow.into()));
     }
 }
 
 fn add_256(sum: &mut [u8; 32], term: &[u8; 32]) {
-    let ((low, high), (term_low, term_high)) = (halves(sum), halves(term));
+    let (low, high) = halves(sum);
+    let (term_low, term_high) = halves(term);
     let (low, carry) = low.overflowing_add(term_low);
     *sum = from_halves(low, high.wrapping_add(term_high).wrapping_add(carry.into()));
 }

@@ -61,7 +61,8 @@ impl Grid {
             return Self::of(1);
         }
         // Index n + r holds the number of dialable members in row r of a grid with n rows.
-        let (count, mut dialable) = (rows as usize, vec![0; 2 * rows as usize]);
+        let count = rows as usize;
+        let mut dialable = vec![0; 2 * rows as usize];
         for finest in others.chunks(count) {
             dialable[count..].iter_mut().zip(finest).for_each(|(sum, one)| *sum += one);
         }

@@ -42,9 +42,11 @@ impl Headers {
     pub fn new(
         pairs: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>,
     ) -> Result<Self, HeadersError> {
-        let (mut lines, mut bytes) = (BTreeMap::new(), 0);
+        let mut lines = BTreeMap::new();
+        let mut bytes = 0;
         for (name, value) in pairs {
-            let (name, value) = (name.as_ref(), value.as_ref());
+            let name = name.as_ref();
+            let value = value.as_ref();
             bytes += name.len() + value.len() + ":\n".len();
             if bytes > Self::BYTES_MAX {
                 return Err(HeadersError::TooLarge);

@@ -32,7 +32,8 @@ pub struct Spelling {
 impl Spelling {
     /// The spelling of a label.
     pub fn of(label: &str) -> Self {
-        let (mut text, mut rest) = (String::new(), label);
+        let mut text = String::new();
+        let mut rest = label;
         // A character outside ASCII takes several escapes, so the `%ac` in `%acme` is none.
         let has_several = label.matches('%').nth(1).is_some();
         while let Some(first) = rest.chars().next() {
@@ -107,7 +108,8 @@ fn contains(whole: &[&str], part: &[&str]) -> bool {
 /// is compared with thousands of names.
 fn is_within_one_edit(one: &[u8], other: &[u8]) -> bool {
     let same = one.iter().zip(other).take_while(|(a, b)| a == b).count();
-    let (one, other) = (&one[same..], &other[same..]);
+    let one = &one[same..];
+    let other = &other[same..];
     let same = one.iter().rev().zip(other.iter().rev()).take_while(|(a, b)| a == b).count();
     match (&one[..one.len() - same], &other[..other.len() - same]) {
         ([] | [_], [] | [_]) => true,

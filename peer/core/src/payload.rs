@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn a_peer_without_the_coding_gets_plain_bytes() {
-        let (plain, packed) = (Bytes::from_static(b"aaaaaaaa"), Bytes::from_static(b"a8"));
+        let plain = Bytes::from_static(b"aaaaaaaa");
+        let packed = Bytes::from_static(b"a8");
         let payload = Payload::packed(plain.clone(), Coding::Lz4Block, packed);
         assert_eq!((payload.len(), payload.carried_len(), payload.memory()), (8, 2, 10));
         assert_eq!(payload.clone().for_reader_of(Codings::ALL), payload);

@@ -107,7 +107,9 @@ mod tests {
 
     #[test]
     fn a_refusal_ends_with_an_admission_or_with_the_offers_and_few_are_kept() {
-        let (mut refused, table, now) = (RefusedRegisters::default(), RegisterTable::default(), Time::ZERO);
+        let mut refused = RefusedRegisters::default();
+        let table = RegisterTable::default();
+        let now = Time::ZERO;
         refused.observe(&refusal("a/other", "it does not list this peer as a member"), now);
         refused.observe(&refusal("a/orders", "its root is retired"), now);
         assert_eq!(refused.views(&table, now).len(), 1);

@@ -148,7 +148,8 @@ impl Register {
         &mut self,
         update: impl FnOnce(&mut PendingRemovals, &Declaration),
     ) -> bool {
-        let (declaration, before) = (self.declaration(), self.reports.clone());
+        let declaration = self.declaration();
+        let before = self.reports.clone();
         let mut removals = PendingRemovals::decode(&declaration, &before);
         update(&mut removals, &declaration);
         self.set_removals(&removals, &declaration);
@@ -202,7 +203,8 @@ impl Register {
 
     /// Remembers a claim of a present or former member, and returns why it is not followed.
     fn note_claim(&mut self, claim: Arc<SignedDeclaration>) -> String {
-        let (name, signer) = (&self.name, claim.declaration.signer.clone());
+        let name = &self.name;
+        let signer = claim.declaration.signer.clone();
         if self.declaration().changes(&signer, Role::Member).is_empty() {
             return format!("its signer {signer} claims the register, and never was a member");
         }
@@ -251,7 +253,8 @@ impl RegisterTable {
         for stored in stored {
             let StoredRegister { declarations, bases, reports, participation, .. } = stored;
             if let Some(declarations) = Declarations::load(declarations, &bases, me) {
-                let (register, merged) = (table.insert(&declarations, me), declarations.merged());
+                let register = table.insert(&declarations, me);
+                let merged = declarations.merged();
                 register.has_transactions = stored.has_transactions;
                 register.ignored_expiry = stored.ignored_expiry;
                 register.set_removals(&PendingRemovals::decode(merged, &reports), merged);
@@ -386,8 +389,10 @@ impl RegisterTable {
                 ignored_expiry,
             };
         };
-        let (all, reports) = (register.declarations(), register.reports.clone());
-        let ((declarations, bases), merged) = (all.to_stored(), all.merged());
+        let all = register.declarations();
+        let reports = register.reports.clone();
+        let (declarations, bases) = all.to_stored();
+        let merged = all.merged();
         let removals = PendingRemovals::decode(merged, &reports);
         let last_valid = numbers_by_origin(merged, |peer| removals.last_kept(merged, peer, me));
         let ignored_expiry = register.ignored_expiry;
@@ -421,8 +426,10 @@ impl RegisterTable {
         let new = self.insert(&declarations, me);
         new.set_removals(&old.removals().carried_over(declarations.merged()), declarations.merged());
         new.was_writer = old.was_writer || old.declaration().has(me, Role::Writer);
-        (new.has_transactions, new.conflict) = (old.has_transactions, old.conflict);
-        (new.is_held_back, new.claims) = (old.is_held_back, old.claims);
+        new.has_transactions = old.has_transactions;
+        new.conflict = old.conflict;
+        new.is_held_back = old.is_held_back;
+        new.claims = old.claims;
         new.claims.retain(|claim| claim.declaration.recoveries > declarations.merged().recoveries);
         new.ignored_expiry = old.ignored_expiry;
         new.is_caught_up = old.is_caught_up && old.is_member;
@@ -512,7 +519,8 @@ impl RegisterTable {
 
     fn insert(&mut self, declarations: &Declarations, me: &str) -> &mut Register {
         let declaration = declarations.merged();
-        let (id, is_member) = (declaration.id(), declaration.has(me, Role::Member));
+        let id = declaration.id();
+        let is_member = declaration.has(me, Role::Member);
         let members = self.members_of(declaration, me);
         if is_member {
             self.sets.entry(members.clone()).or_default().insert(id);

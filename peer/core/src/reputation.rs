@@ -87,7 +87,8 @@ impl Reputation {
             // The evidence was in flight when the ban began, or was relayed by other peers. It does not extend the ban.
             return None;
         }
-        (score.points, score.at) = (score.now(now) + points(kind), now);
+        score.points = score.now(now) + points(kind);
+        score.at = now;
         if score.points < BANNED {
             return None;
         }
@@ -96,7 +97,9 @@ impl Reputation {
         }
         let length = BAN_MIN.saturating_mul(2_u32.saturating_pow(score.bans)).min(BAN_MAX);
         // The peer returns graylisted, so that further misbehaviour is caught quickly.
-        (score.points, score.bans, score.banned_at) = (GRAYLISTED, score.bans.saturating_add(1), now);
+        score.points = GRAYLISTED;
+        score.bans = score.bans.saturating_add(1);
+        score.banned_at = now;
         score.banned_until = now + length;
         Some(length)
     }
@@ -146,7 +149,8 @@ mod tests {
         assert_eq!(ban(4), None, "what comes meanwhile makes it no longer");
         assert_eq!(ban(10), Some(BAN_MIN * 2));
         assert_eq!(ban(30), Some(BAN_MIN * 4));
-        let (mut minutes, mut lengths) = (3 * 24 * 60, Vec::new());
+        let mut minutes = 3 * 24 * 60;
+        let mut lengths = Vec::new();
         for _ in 0..12 {
             lengths.push(ban(minutes).expect("the last one has ended"));
             minutes += lengths[lengths.len() - 1].as_secs() / 60;

@@ -109,7 +109,8 @@ impl Restores {
                 continue;
             }
             batch.waiting += 1;
-            let (op, envelope) = (self.operations.begin((token, index), ctx), transaction.envelope.clone());
+            let op = self.operations.begin((token, index), ctx);
+            let envelope = transaction.envelope.clone();
             ctx.output(match transaction.body.clone().filter(|_| !ctx.erasures.covers(&envelope)) {
                 Some(body) => Output::Persist { op, envelope, body, submitted: None },
                 None => Output::PersistHeader { op, envelope },
@@ -169,7 +170,8 @@ fn check(
     RestoredTransaction { envelope, body, .. }: &RestoredTransaction,
     ctx: &Context,
 ) -> Result<(), RestoreRefusal> {
-    let (header, published) = (envelope.header(), envelope.key().published);
+    let header = envelope.header();
+    let published = envelope.key().published;
     let register = || header.register.clone();
     let is_whole = |bytes: usize, root| bytes as u64 == header.body_bytes && root == header.body_root;
     if header.body_bytes > BODY_BYTES_MAX
@@ -237,7 +239,8 @@ mod tests {
         let identity = Identity { uri: "spiffe://test/test/me".to_owned() };
         let now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(0) };
         let ctx = Context::new(ProtocolConfig::default(), identity, 1, 1, StoreStatus::new(0, now.wall), now);
-        let (envelope, body) = (envelope(1, 1), Some(Arc::new(Body::new(vec![1_u8].into()))));
+        let envelope = envelope(1, 1);
+        let body = Some(Arc::new(Body::new(vec![1_u8].into())));
         assert!(envelope.key().published.as_unix_ms() > PUBLISHED_AHEAD_MS_MAX);
         assert_eq!(check(&RestoredTransaction { envelope, body, is_vouched: false }, &ctx), Ok(()));
     }

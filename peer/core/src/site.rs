@@ -120,7 +120,8 @@ impl Sites {
     pub(crate) fn new(claimed: &BTreeMap<SiteId, Site>, location: Location) -> Self {
         let peers: usize = claimed.values().map(|site| site.members).sum();
         let allowed = (2 * peers.isqrt()).clamp(SITES_ALLOWED_MIN, SITES_MAX);
-        let (mut all, mut pool) = (Vec::new(), Site::default());
+        let mut all = Vec::new();
+        let mut pool = Site::default();
         for site in claimed.values() {
             // Fewer than `allowed` sites are larger than that.
             let is_small = claimed.len() > allowed && site.members * allowed <= peers.max(allowed);
@@ -235,10 +236,8 @@ mod tests {
 
     #[test]
     fn a_cluster_is_a_site_whatever_its_label() {
-        let (pod, public) = (
-            addresses(&["p-0.p.ns.svc:7450"]),
-            addresses(&["p-0.p.ns.svc.cluster.local:7450", "p.example:443"]),
-        );
+        let pod = addresses(&["p-0.p.ns.svc:7450"]);
+        let public = addresses(&["p-0.p.ns.svc.cluster.local:7450", "p.example:443"]);
         let locate = |domain: &str, label, addresses| {
             Location::of(&format!("spiffe://{domain}/n/p"), label, addresses)
         };

@@ -114,13 +114,17 @@ pub fn levels(leaves: Vec<Hash>) -> Vec<Vec<Hash>> {
 
 /// Which nodes of [`levels`] the proof of leaf `index` of `count` consists of: (level, place in it), leaf side first.
 pub fn proof_nodes(index: u64, count: u64) -> Vec<(u32, u64)> {
-    let (mut at, mut length, mut level) = (index, count, 0);
+    let mut at = index;
+    let mut length = count;
+    let mut level = 0;
     let mut nodes = Vec::new();
     while length > 1 {
         if at ^ 1 < length {
             nodes.push((level, at ^ 1));
         }
-        (at, length, level) = (at >> 1, length.div_ceil(2), level + 1);
+        at = at >> 1;
+        length = length.div_ceil(2);
+        level = level + 1;
     }
     nodes
 }
@@ -150,7 +154,10 @@ pub fn follow_proof(
     if index >= count {
         return None;
     }
-    let (mut hash, mut at, mut last, mut level) = (leaf, index, count - 1, 0);
+    let mut hash = leaf;
+    let mut at = index;
+    let mut last = count - 1;
+    let mut level = 0;
     while last > 0 {
         // A last node without a sibling rises unchanged.
         if at & 1 == 1 {
@@ -158,7 +165,9 @@ pub fn follow_proof(
         } else if at < last {
             hash = parent_of(level, [hash, next_sibling()?]);
         }
-        (at, last, level) = (at >> 1, last >> 1, level + 1);
+        at = at >> 1;
+        last = last >> 1;
+        level = level + 1;
     }
     Some(hash)
 }

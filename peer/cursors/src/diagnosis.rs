@@ -45,7 +45,8 @@ impl Diagnosis<'_> {
         } else {
             self.queue.exhausted() > 0 && (self.queue.is_outage() || self.queue.parking_room == 0)
         };
-        let (name, count) = (&self.session.name, self.queue.failing().count());
+        let name = &self.session.name;
+        let count = self.queue.failing().count();
         let id = self.queue.failing().max_by_key(|job| job.failures)?.item.id()?;
         let subject = if count == 1 {
             format!("transaction {id} keeps")
@@ -68,7 +69,8 @@ impl Diagnosis<'_> {
         (!self.is_outage()).then(|| {
             let next = self.queue.deadline().map_or(Duration::ZERO, |deadline| deadline.since(now));
             let next = format_duration(Duration::from_mins(next.as_secs().div_ceil(60)));
-            let (name, count) = (&self.session.name, self.queue.unfinished());
+            let name = &self.session.name;
+            let count = self.queue.unfinished();
             format!(
                 "{count} transactions are leased or being retried, as many as a cursor allows, and the next returns within {next}: \
                  if their consumers are gone, run `sorcha-peer cursors release {name}`"

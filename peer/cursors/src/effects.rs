@@ -133,7 +133,8 @@ impl Context<'_> {
         write: CursorWrite,
         purpose: WritePurpose,
     ) -> OperationId {
-        let (id, replicated) = (self.effects.next_id(), fails_over(cursor).then(|| write.clone()));
+        let id = self.effects.next_id();
+        let replicated = fails_over(cursor).then(|| write.clone());
         let pending = PendingWrite { cursor: Arc::clone(cursor), purpose, replicated, began: self.now.time };
         self.effects.writes.insert(id, pending);
         self.emit(Output::Write(id, Arc::clone(cursor), write));

@@ -103,8 +103,10 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn take(&mut self, cx: &mut Context<'_>, id: RequestId, take: Take, wants_erasures: bool) {
-        (self.queue.policy, self.read_ahead) = (take.policy, take.max);
-        (self.last_used, self.has_left) = (cx.now.time, false);
+        self.queue.policy = take.policy;
+        self.read_ahead = take.max;
+        self.last_used = cx.now.time;
+        self.has_left = false;
         self.waiters.push_back(Waiter { id, take, wants_erasures, since: cx.now.time });
         self.advance(cx);
     }
@@ -127,7 +129,8 @@ impl ConsumerGroup {
         for waiter in self.waiters.drain(..) {
             cx.reply(waiter.id, Err(error.clone()));
         }
-        (self.read_ahead, self.deadline) = (0, None);
+        self.read_ahead = 0;
+        self.deadline = None;
     }
 
     /// Takes a consumer's results, and replies once they are durable.
@@ -151,7 +154,8 @@ impl ConsumerGroup {
             }
         };
         let Some(done) = done else { return cx.reply(id, Ok(Reply::Settled(false))) };
-        (self.last_used, self.has_left) = (cx.now.time, then == AfterResults::Leave);
+        self.last_used = cx.now.time;
+        self.has_left = then == AfterResults::Leave;
         self.acknowledge(cx, done);
         self.parking.park(cx, &mut self.session, self.queue.take_parked());
         let has_lost_rest = matches!(then, AfterResults::Extend(_)) && !self.session.is_current(cx.store);
@@ -294,7 +298,8 @@ impl ConsumerGroup {
     /// How many more events may be unacknowledged. Transactions that have used up their attempts count only by the runs that they split
     /// off, so that the cursor can reach good transactions behind a long series of bad ones.
     fn room(&self) -> usize {
-        let (unfinished, exhausted) = (self.queue.unfinished(), self.queue.exhausted());
+        let unfinished = self.queue.unfinished();
+        let exhausted = self.queue.exhausted();
         let splits = exhausted.min(self.session.acknowledged().ahead.len());
         let used = unfinished - exhausted + splits + self.session.held_runs();
         WINDOW.saturating_sub(used).min(UNFINISHED_MAX.saturating_sub(unfinished))
@@ -312,7 +317,8 @@ impl ConsumerGroup {
         }
         if let ReadState::Failed(fault) = &self.read_state {
             cx.reply(waiter.id, Err(fault.clone().into()));
-            (self.read_state, self.read_ahead) = (ReadState::Idle(None), 0);
+            self.read_state = ReadState::Idle(None);
+            self.read_ahead = 0;
             return true;
         }
         let is_over = cx.now.time >= self.end_of_wait(waiter);
@@ -385,7 +391,8 @@ impl ConsumerGroup {
     }
 
     fn lease_repeats(&mut self, cx: &mut Context<'_>, waiter: &Waiter) -> bool {
-        let (mut jobs, mut erased) = (Vec::new(), Vec::new());
+        let mut jobs = Vec::new();
+        let mut erased = Vec::new();
         while jobs.is_empty() {
             let due = self.queue.take_repeats(waiter.take.max, cx.now.time);
             if due.is_empty() {

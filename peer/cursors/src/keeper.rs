@@ -138,7 +138,8 @@ impl Keeper {
             return Ok(());
         }
         let Some(exchange) = &self.exchange else { return self.check_keeps() };
-        let (claim, now) = (cx.store.replica(name).and_then(|replica| replica.claim), cx.now.time);
+        let claim = cx.store.replica(name).and_then(|replica| replica.claim);
+        let now = cx.now.time;
         let route = match members {
             Members::These(members) => {
                 exchange.route_among(name, claim, takes_over, |peer| members.contains(peer), now)

@@ -258,7 +258,8 @@ impl Reader {
             LogData::Items(items) => self.accept_items(now, items, store),
             LogData::Stretch(stretch) => self.accept_stretch(now, stretch),
             window if self.erasures.is_none() => {
-                let (window, start) = (window.into_transactions(), self.feed.start_window().position);
+                let window = window.into_transactions();
+                let start = self.feed.start_window().position;
                 self.erasures =
                     Some(ErasureFeed::after(window.iter().rfind(|stored| stored.position <= start)));
                 self.feed.read_start_window(window.iter().map(to_arrival), now.wall);
@@ -354,7 +355,8 @@ impl Reader {
         late: bool,
         store: &dyn StoreView,
     ) -> ReaderOutput {
-        let (header, position) = (stored.envelope.header(), stored.position);
+        let header = stored.envelope.header();
+        let position = stored.position;
         let selects = |selection: &Selection| selection.matches(&header.origin, &header.register);
         // An erased transaction is skipped, because a released client would wait for its body.
         let is_open = || {

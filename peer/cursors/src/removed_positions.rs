@@ -55,7 +55,8 @@ pub(crate) fn is_settled(
 
 /// Where a cursor starts that this peer learns of from another keeper: at `earliest`, unless it owes a transaction before that.
 pub(crate) fn find_replica_start(store: &dyn StoreView, replica: &CursorReplica, earliest: u64) -> u64 {
-    let (removed, selections) = (store.removed_ranges(), list_selections(replica));
+    let removed = store.removed_ranges();
+    let selections = list_selections(replica);
     let owed = find_owed(&removed, replica, &selections, (1, earliest));
     owed.map(|(first, _)| first.saturating_sub(1)).fold(earliest, u64::min)
 }
@@ -67,7 +68,8 @@ pub(crate) fn find_passable(
     (mut after, end): (u64, u64),
     held: &[Numbered],
 ) -> Vec<Run> {
-    let (removed, last_unnumbered) = (store.removed_ranges(), store.last_unnumbered());
+    let removed = store.removed_ranges();
+    let last_unnumbered = store.last_unnumbered();
     if removed.last_position() <= after {
         return replica.acknowledged.find_positions(after, held);
     }
@@ -109,11 +111,13 @@ pub(crate) fn find_passed_numbers(
     passed: &CursorState,
     runs: &[Run],
 ) -> AcknowledgedNumbers {
-    let (removed, mut numbers) = (store.removed_ranges(), AcknowledgedNumbers::default());
+    let removed = store.removed_ranges();
+    let mut numbers = AcknowledgedNumbers::default();
     if runs.first().is_none_or(|(first, _)| *first > removed.last_position()) {
         return numbers;
     }
-    let (selections, kept_from) = (list_selections(replica), store.kept_from());
+    let selections = list_selections(replica);
+    let kept_from = store.kept_from();
     for range in removed.iter() {
         let next_run = runs.get(runs.partition_point(|(_, to)| *to < range.positions.0));
         // A restore or a longer retention can bring removed transactions back, at new positions.

@@ -79,7 +79,8 @@ fn limit_splits(ranges: &mut Vec<RemovedRange>) {
     loop {
         let splits = || (1..ranges.len()).filter(|at| ranges[at - 1].touches(&ranges[*at]));
         let relative_length = |at: &usize| {
-            let (from, to) = (ranges[at - 1].numbers.0, ranges[*at].numbers.1);
+            let from = ranges[at - 1].numbers.0;
+            let to = ranges[*at].numbers.1;
             (u128::from(to - from) << 32) / (u128::from(last - to) + 1)
         };
         let Some(at) = splits().nth(SPLITS_MAX).and_then(|_| splits().min_by_key(relative_length)) else {
@@ -197,7 +198,8 @@ mod tests {
 
     #[test]
     fn beyond_the_bound_the_oldest_ranges_are_evicted_and_no_number_is_invented() {
-        let (mut removed, all) = (RemovedRanges::default(), (1..=10_000).map(|it| range(2 * it)));
+        let mut removed = RemovedRanges::default();
+        let all = (1..=10_000).map(|it| range(2 * it));
         removed.add(&all.clone().collect::<Vec<_>>());
         assert!(removed.iter().count() <= RANGES_MAX);
         assert!(removed.iter().cloned().eq(all.filter(|it| it.positions.0 > removed.evicted().position)));

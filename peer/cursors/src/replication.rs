@@ -75,13 +75,15 @@ impl Replication {
             keeper.hand_over = HandOver::Done;
             cx.emit(Output::HandedOver);
         } else if keeper.hand_over == HandOver::NotBegun {
-            (keeper.hand_over, self.next_tick) = (HandOver::Closing(cx.now.time + CLOSING_MAX), cx.now.time);
+            keeper.hand_over = HandOver::Closing(cx.now.time + CLOSING_MAX);
+            self.next_tick = cx.now.time;
         }
     }
 
     pub(crate) fn resume(&mut self, now: Time, keeper: &mut Keeper) {
-        (keeper.hand_over, self.final_export, self.next_tick) =
-            (HandOver::NotBegun, FinalExport::NotBegun, now);
+        keeper.hand_over = HandOver::NotBegun;
+        self.final_export = FinalExport::NotBegun;
+        self.next_tick = now;
     }
 
     pub(crate) fn note_refused_write(&mut self, now: Time, name: &Arc<str>, write: CursorWrite) {
@@ -143,11 +145,13 @@ impl Replication {
                 .begin(&shared_replicas(cx.store), |name| !is_sending && !sessions.has_claim(name, cx.store));
         }
         let is_handing_over = matches!(keeper.hand_over, HandOver::Closing(_) | HandOver::Sending);
-        (self.next_tick, self.has_news) = (now + if is_handing_over { BUSY_TICK } else { TICK }, true);
+        self.next_tick = now + if is_handing_over { BUSY_TICK } else { TICK };
+        self.has_news = true;
     }
 
     fn advance_phase(&self, cx: &mut Context<'_>, keeper: &mut Keeper) {
-        let (now, accepts_progress) = (cx.now.time, keeper.accepts_progress());
+        let now = cx.now.time;
+        let accepts_progress = keeper.accepts_progress();
         let Some(exchange) = &mut keeper.exchange else { return };
         if let Some(health) = keeper.health.filter(|_| !exchange.is_settled()) {
             // A peer with a new disk knows no other peer yet.

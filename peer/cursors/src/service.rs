@@ -346,7 +346,8 @@ impl Parts {
             return Ok(());
         };
         // The state is read first. If the cursor is replaced in between, the replica shows that.
-        let (state, replica) = (cx.store.cursor_state(name)?, cx.store.replica(name).unwrap_or_default());
+        let state = cx.store.cursor_state(name)?;
+        let replica = cx.store.replica(name).unwrap_or_default();
         let is_adopted = replica
             .history
             .current()
@@ -355,7 +356,8 @@ impl Parts {
             return Err(self.keeper.explain_lost_claim(cx, name));
         };
         self.keeper.check_serves(cx, name)?;
-        let (generation, position) = (self.sessions.next_generation(), state.position);
+        let generation = self.sessions.next_generation();
+        let position = state.position;
         let mode = if matches!(subscriber, Subscriber::Stream(_)) {
             AckMode::Cumulative
         } else {

@@ -116,7 +116,8 @@ impl Session {
         }
         match mark {
             Mark::Delivered(last) | Mark::Gap((_, last)) => {
-                (self.last_sent, self.last_skipped) = (last, None);
+                self.last_sent = last;
+                self.last_skipped = None;
                 Ok(mark.apply(&mut self.progress)?)
             }
             Mark::Skipped(run) => self.skip(run),

@@ -117,7 +117,8 @@ impl Sessions {
 
     /// Sends the clients of cursors that this peer no longer serves to the keeper that does.
     pub(crate) fn end_lost_claims(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper) {
-        let (store, goes_on) = (cx.store, keeper.keeps_subscriptions());
+        let store = cx.store;
+        let goes_on = keeper.keeps_subscriptions();
         let has_lost = |session: &Session| !goes_on || !session.is_current(store);
         for (name, group) in
             self.groups.iter_mut().filter(|(name, group)| fails_over(name) && group.has_waiters())

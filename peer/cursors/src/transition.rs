@@ -113,7 +113,8 @@ impl Transition {
         let known = cx.store.replica(&self.name);
         match &self.goal {
             Goal::Subscribe(Subscription { filter, start, .. }, _) => {
-                let (filter, start) = (Arc::clone(filter), *start);
+                let filter = Arc::clone(filter);
+                let start = *start;
                 if fails_over(&self.name) {
                     self.plan_claim(cx, keeper, &filter, position.map(|position| (start, position)))?;
                 } else {
@@ -182,8 +183,8 @@ impl Transition {
         replica: &CursorReplica,
         selection: &Selection,
     ) -> FilterHistory {
-        let (mut history, author) =
-            (replica.history.clone(), keeper.me.prefix() ^ keeper.incarnation.rotate_left(32));
+        let mut history = replica.history.clone();
+        let author = keeper.me.prefix() ^ keeper.incarnation.rotate_left(32);
         // A clock that is behind must not shorten the day for which the cursor holds transactions back.
         let now = cx.now.wall.max(cx.time_bounds.latest);
         if history.uses.is_empty()
@@ -196,8 +197,8 @@ impl Transition {
 
     /// Progress only grows, so a new cursor takes the place of the old one. It keeps the filter and the parked transactions.
     fn plan_move(&mut self, cx: &Context<'_>, keeper: &Keeper, to: Start, start: u64) {
-        let (old, filter) =
-            (cx.store.replica(&self.name).unwrap_or_default(), cx.store.cursor_filter(&self.name));
+        let old = cx.store.replica(&self.name).unwrap_or_default();
+        let filter = cx.store.cursor_filter(&self.name);
         self.result = CursorReplica::empty(CursorIdentity::created(
             Some(old.identity.deleted()),
             self.started_unix_ms(to),
@@ -208,7 +209,8 @@ impl Transition {
             .unwrap_or_default();
         if fails_over(&self.name) {
             let filter = filter.map(|(selection, encoded)| share_filter(&selection, encoded));
-            (self.result, self.needs_confirmation) = (self.result.claimed_by(keeper.me, filter), true);
+            self.result = self.result.claimed_by(keeper.me, filter);
+            self.needs_confirmation = true;
             let mut update = CursorReplica { history, parked: old.parked.clone(), ..self.result.clone() };
             record_start(cx.store, cx.now.wall, keeper.is_caught_up(), to, &mut update);
             self.writes.push_back(CursorChange { start, ..update.into() }.into());
@@ -265,8 +267,8 @@ fn check_room(cx: &Context<'_>, name: &Arc<str>) -> Result<(), CursorError> {
     names.extend(cx.effects.cursors_in_transition().map(str::to_owned));
     names.sort_unstable();
     names.dedup();
-    let (own, cursor) =
-        (names.iter().filter(|other| owner_of(other) == owner_of(name)).count(), Arc::clone(name));
+    let own = names.iter().filter(|other| owner_of(other) == owner_of(name)).count();
+    let cursor = Arc::clone(name);
     if fails_over(name) && own >= CURSORS_PER_APPLICATION_MAX {
         Err(CursorError::TooManyApplicationCursors { cursor, limit: CURSORS_PER_APPLICATION_MAX })
     } else if !fails_over(name) && !has_room(own, names.len(), cx.store.cursors_max() / 2) {

@@ -117,7 +117,9 @@ impl Translation {
         let numbers = match result {
             Ok(data) => data.map(LogData::into_numbers).unwrap_or_default(),
             Err(fault) => {
-                (converted.imported, converted.import_after, pass.fault) = (None, 0, Some(fault));
+                converted.imported = None;
+                converted.import_after = 0;
+                pass.fault = Some(fault);
                 return;
             }
         };

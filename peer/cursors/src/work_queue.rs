@@ -81,7 +81,8 @@ pub(crate) struct Job<T> {
 impl<T> Job<T> {
     /// A first attempt.
     pub(crate) fn new(item: T, is_transaction: bool) -> Self {
-        let (failures, was_parked) = (0, false);
+        let failures = 0;
+        let was_parked = false;
         Self {
             item,
             failures,
@@ -114,7 +115,8 @@ pub(crate) struct Lease<T> {
 impl<T> Lease<T> {
     /// Takes out the deliveries that are processed, and those that have failed.
     fn take_results(&mut self, results: &BatchResults) -> (Vec<Job<T>>, Vec<Job<T>>) {
-        let (mut done, mut failed) = (Vec::new(), Vec::new());
+        let mut done = Vec::new();
+        let mut failed = Vec::new();
         for (index, job) in std::mem::take(&mut self.jobs) {
             let result = match results {
                 BatchResults::Each(each) => each.get(index).copied().unwrap_or(EventResult::Open),
@@ -266,7 +268,8 @@ impl<T> WorkQueue<T> {
             if self.is_outage() {
                 self.retries.iter_mut().for_each(|(due, _)| *due = Time::default());
             }
-            (self.successes, self.failing) = (self.successes + 1, 0);
+            self.successes = self.successes + 1;
+            self.failing = 0;
             self.last_succeeded_batch = self.last_succeeded_batch.max(batch);
         }
         self.fail(failed, matches!(results, BatchResults::Each(_)), reason, now);
@@ -300,8 +303,8 @@ impl<T> WorkQueue<T> {
             let is_counted = job.failed_after_successes.replace(self.successes) == Some(self.successes);
             self.failing += usize::from(job.is_transaction && !job.was_parked && !is_counted);
         }
-        let (is_alone, RetryPolicy { park_after, backoff }) =
-            (is_each_at_fault || jobs.len() == 1, self.policy);
+        let is_alone = is_each_at_fault || jobs.len() == 1;
+        let RetryPolicy { park_after, backoff } = self.policy;
         let (retried, repeated) =
             jobs.into_iter().partition(|job| job.is_transaction && (park_after > 0 || job.was_parked));
         self.give_back(repeated);

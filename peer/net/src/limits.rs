@@ -126,7 +126,8 @@ mod tests {
 
     #[test]
     fn a_used_rate_limit_refills_in_time_or_by_a_refund() {
-        let (limit, now) = (KeyedRateLimit::new(Duration::from_secs(2), 3), Instant::now());
+        let limit = KeyedRateLimit::new(Duration::from_secs(2), 3);
+        let now = Instant::now();
         let takes = |key, ms| limit.try_take(key, now + Duration::from_millis(ms)).is_some();
         assert!((0..3).all(|_| takes("one", 0)));
         assert!(!takes("one", 0) && !takes("one", 1_999) && takes("two", 0));
@@ -139,7 +140,8 @@ mod tests {
 
     #[test]
     fn keys_with_a_full_burst_are_removed() {
-        let (limit, now) = (KeyedRateLimit::new(Duration::from_secs(1), 3), Instant::now());
+        let limit = KeyedRateLimit::new(Duration::from_secs(1), 3);
+        let now = Instant::now();
         assert!((0..2 * KEYS_MAX).all(|key| limit.try_take(key, now).is_some()));
         assert_eq!(limit.keys.lock().by_key.len(), KEYS_MAX);
         assert!(limit.try_take(usize::MAX, now + Duration::from_secs(4)).is_some());
@@ -149,7 +151,8 @@ mod tests {
     #[test]
     fn each_key_has_its_own_permits_and_gets_them_back() {
         let semaphore = KeyedSemaphore::new(2);
-        let (first, second) = (semaphore.try_acquire(&"one"), semaphore.try_acquire(&"one"));
+        let first = semaphore.try_acquire(&"one");
+        let second = semaphore.try_acquire(&"one");
         assert!(first.is_some() && second.is_some() && semaphore.try_acquire(&"one").is_none());
         let other = semaphore.try_acquire(&"two");
         assert!(other.is_some());

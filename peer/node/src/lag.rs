@@ -57,7 +57,8 @@ pub async fn measure_lag(node: &NodeHandle) -> Result<Option<Lag>, Stopped> {
 }
 
 async fn sample_lag(node: &NodeHandle) -> Result<Option<Lag>, Stopped> {
-    let (now, cause) = (wall_now(), find_cause(node).await?);
+    let now = wall_now();
+    let cause = find_cause(node).await?;
     let mut caught_up_at = node.caught_up_at().lock();
     if cause.is_none() {
         *caught_up_at = Some(now);

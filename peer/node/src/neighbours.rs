@@ -31,7 +31,8 @@ pub(crate) fn load_saved(state: &Path) -> Neighbours {
 /// Saves the neighbours after each change, until their sender is dropped.
 pub(crate) async fn save_changes(state: PathBuf, mut latest: watch::Receiver<Neighbours>) {
     while latest.changed().await.is_ok() {
-        let (path, text) = (state.join(NEIGHBOURS_FILE), encode(&latest.borrow_and_update()));
+        let path = state.join(NEIGHBOURS_FILE);
+        let text = encode(&latest.borrow_and_update());
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || files::write(&path, &text, 0o600)).await {
             tracing::warn!(
                 "the addresses of the peers on this LAN could not be saved for the next start: {error}"

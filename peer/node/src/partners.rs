@@ -166,7 +166,8 @@ pub fn find_faults(file: &Path) -> Vec<String> {
 
 /// The valid addresses of the file, and a message for each other one.
 fn parse(text: &str) -> (Addresses, Vec<String>) {
-    let (mut addresses, mut faults) = (Addresses::new(), Vec::new());
+    let mut addresses = Addresses::new();
+    let mut faults = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
         let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
         let Some(trust_domain) = words.next() else { continue };

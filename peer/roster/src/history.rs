@@ -107,7 +107,9 @@ impl KnownRemoval {
 
     fn absorb(&mut self, other: Self) {
         if (!other.is_firm, other.since) < (!self.is_firm, self.since) {
-            (self.origin, self.since, self.is_firm) = (other.origin, other.since, other.is_firm);
+            self.origin = other.origin;
+            self.since = other.since;
+            self.is_firm = other.is_firm;
         }
         self.is_signed |= other.is_signed;
         self.key = self.key.take().or(other.key);

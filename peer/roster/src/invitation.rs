@@ -93,7 +93,8 @@ impl Invitation {
         addresses: Vec<String>,
         expires: Timestamp,
     ) -> Option<(Self, IssuedInvitation)> {
-        let (mut id, mut secret) = ([0; 8], [0; 16]);
+        let mut id = [0; 8];
+        let mut secret = [0; 16];
         let random = SystemRandom::new();
         random.fill(&mut id).and_then(|()| random.fill(&mut secret)).ok()?;
         let basis = Basis::Known {
@@ -101,7 +102,8 @@ impl Invitation {
             removals: roster.history(uri.peer()).removals.iter().map(|removal| removal.id).collect(),
         };
         let issued = IssuedInvitation { id, uri: uri.clone(), expires, secret, used_by: None, basis };
-        let (network_key, issuer_calls) = (*roster.network_key(), roster.member(uri.peer()).is_some());
+        let network_key = *roster.network_key();
+        let issuer_calls = roster.member(uri.peer()).is_some();
         Some((Self { uri, network_key, id, secret, addresses, issuer_calls }, issued))
     }
 

@@ -135,7 +135,8 @@ impl Issuer {
         invitation: Option<InvitationId>,
         now: Timestamp,
     ) -> Result<(), IssueError> {
-        let (name, mut draft) = (uri.peer(), Draft::begin(roster, &self.digest)?);
+        let name = uri.peer();
+        let mut draft = Draft::begin(roster, &self.digest)?;
         draft.check_room()?;
         let history = roster.history(name);
         // The new machine inherits nothing, whatever becomes of the issuer that has removed the old one.
@@ -151,7 +152,8 @@ impl Issuer {
 
     /// Undoes the removal of a member, which goes on with the key that it had. Returns false if the name is not removed, or its key unknown.
     pub fn readmit(&self, roster: &mut Roster, uri: &SpiffeId, now: Timestamp) -> Result<bool, IssueError> {
-        let (name, mut draft) = (uri.peer(), Draft::begin(roster, &self.digest)?);
+        let name = uri.peer();
+        let mut draft = Draft::begin(roster, &self.digest)?;
         let history = roster.history(name);
         let Some(last) = history.last().filter(|_| history.current().is_none()) else { return Ok(false) };
         draft.check_room()?;
@@ -244,7 +246,8 @@ impl Issuer {
         for (name, history) in roster.histories() {
             let top = roster.entries(name).map(|entry| entry.rank()).max();
             if let Some(current) = history.current() {
-                let (change, key) = (current.to_change(), &current.terms.key);
+                let change = current.to_change();
+                let key = &current.terms.key;
                 let is_listed = roster.entries(name).any(|entry| {
                     Some(entry.rank()) == top
                         && entry.certificate.as_ref().is_some_and(|it| it.key == *key && is_fresh(it))

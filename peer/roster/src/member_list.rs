@@ -149,7 +149,8 @@ impl MemberList {
         for v1::RosterMember { name, certificate, generation, since_unix_ms } in members {
             let certificate =
                 (!certificate.is_empty()).then(|| MemberCertificate::from_der(certificate.into(), None));
-            let (since, certificate) = (read_time(since_unix_ms)?, certificate.transpose()?);
+            let since = read_time(since_unix_ms)?;
+            let certificate = certificate.transpose()?;
             entries.insert(name, ListEntry { generation, since, certificate });
         }
         Ok(Some(Self { signer, version, entries, signed }))

@@ -114,7 +114,8 @@ impl Acquaintance {
 
     /// Records a mistake if what `peer` believed about `other` until now was wrong.
     fn judge(&mut self, at: Micros, peer: usize, other: usize, pair: Pair) {
-        let (mine, theirs) = (self.lives[peer], self.lives[other]);
+        let mine = self.lives[peer];
+        let theirs = self.lives[other];
         if !mine.counts || !theirs.counts || mine.from > at || theirs.from > at {
             return;
         }
@@ -132,7 +133,8 @@ impl Acquaintance {
             (false, false) => (&mut self.verdict.strangers, both_from, until.min(theirs.until.unwrap_or(at))),
         };
         if until > since {
-            let (since_s, lasted_s) = (since as f64 / 1e6, (until - since) as f64 / 1e6);
+            let since_s = since as f64 / 1e6;
+            let lasted_s = (until - since) as f64 / 1e6;
             list.push(Mistake { peer, about: other, since_s, lasted_s });
         }
     }

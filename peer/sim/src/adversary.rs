@@ -174,7 +174,8 @@ impl Adversary {
 
     fn twist_push(&mut self, push: &mut Push<Carried>) {
         let refer = |envelope: &Carried, signature, digest| {
-            let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
+            let header = envelope.header().clone();
+            let signed = envelope.signed().clone();
             Carried::Referring(Referring::new(header, signed, signature, digest))
         };
         if self.does(Malice::ForgedSignatures) {
@@ -219,7 +220,8 @@ fn altered(data: &Bytes) -> Bytes {
 
 /// The same header with an invalid signature.
 fn forged(envelope: &Envelope) -> Arc<Envelope> {
-    let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
+    let header = envelope.header().clone();
+    let signed = envelope.signed().clone();
     let signature = invalidate(envelope.signature());
     Arc::new(Envelope::new(header, signed, signature, envelope.certificate().clone()))
 }

@@ -59,7 +59,8 @@ pub struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (at, description) = (self.at as f64 / 1e6, self.property.description());
+        let at = self.at as f64 / 1e6;
+        let description = self.property.description();
         write!(f, "at {at:.6} s, violated \"{description}\": {}", self.detail)
     }
 }
@@ -343,7 +344,8 @@ impl Checker {
         self.record(at, self.holdings.find_lost(machines, &self.secrecy));
         for machine in convergence::counted(machines) {
             self.record(at, convergence::find_unconverged(machine, machines, &self.secrecy));
-            let (peer, store) = (machine.number, &machine.disk.store);
+            let peer = machine.number;
+            let store = &machine.disk.store;
             let delivery = self.deliveries.entry(peer).or_default();
             if let Some(id) = delivery.find_undelivered(store, store.log.len()).filter(|_| machine.runs()) {
                 let detail = format!("peer {peer}: the subscriber never got {id}");

@@ -220,7 +220,8 @@ impl Machine {
     /// The input that another peer gets when its link to this machine comes up.
     pub fn link_up(&self, link: LinkId, opened: LinkOrigin, address: Address) -> Input {
         let peer = LinkPeer { id: self.id, uri: self.identity.uri.clone() };
-        let (transport, path) = (TransportKind::Stream, LinkPath::Direct);
+        let transport = TransportKind::Stream;
+        let path = LinkPath::Direct;
         Input::LinkUp(LinkUp { link, opened, peer, address, transport, path, ends: None })
     }
 

@@ -25,7 +25,8 @@ pub fn reach_over_time(cells: &[CellReport]) -> String {
     let shown = &cells[..cells.len().min(LINES_MAX)];
     let ends = shown.iter().filter_map(|cell| cell.reach_over_time.last()).map(|(ms, _)| *ms);
     let until = ends.fold(100.0, f64::max);
-    let (x, y) = (|ms: f64| LEFT + PLOT_WIDTH * ms / until, |share: f64| TOP + PLOT_HEIGHT * (1.0 - share));
+    let x = |ms: f64| LEFT + PLOT_WIDTH * ms / until;
+    let y = |share: f64| TOP + PLOT_HEIGHT * (1.0 - share);
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" font-family=\"sans-serif\" font-size=\"12\">\n\
          <rect width=\"{WIDTH}\" height=\"{HEIGHT}\" fill=\"#fff\"/>\n\
@@ -37,7 +38,8 @@ pub fn reach_over_time(cells: &[CellReport]) -> String {
     };
     for tenth in 0..=10_u32 {
         let share = f64::from(tenth) / 10.0;
-        let (at, strong) = (y(share), if tenth == 9 { "#c00" } else { "#ddd" });
+        let at = y(share);
+        let strong = if tenth == 9 { "#c00" } else { "#ddd" };
         line(format!("<path d=\"M{LEFT} {at:.1}h{PLOT_WIDTH}\" stroke=\"{strong}\" fill=\"none\"/>"));
         line(format!(
             "<text x=\"{}\" y=\"{:.1}\" text-anchor=\"end\">{} %</text>",
@@ -61,7 +63,8 @@ pub fn reach_over_time(cells: &[CellReport]) -> String {
         HEIGHT - 18.0
     ));
     for (at, cell) in shown.iter().enumerate() {
-        let (colour, dash) = (COLOURS[at % COLOURS.len()], DASHES[at / COLOURS.len() % DASHES.len()]);
+        let colour = COLOURS[at % COLOURS.len()];
+        let dash = DASHES[at / COLOURS.len() % DASHES.len()];
         let mut path = String::new();
         for (point, (ms, share)) in cell.reach_over_time.iter().enumerate() {
             let step = if point == 0 { 'M' } else { 'L' };
@@ -70,7 +73,8 @@ pub fn reach_over_time(cells: &[CellReport]) -> String {
         line(format!(
             "<path d=\"{path}\" stroke=\"{colour}\" stroke-dasharray=\"{dash}\" stroke-width=\"1.5\" fill=\"none\"/>"
         ));
-        let (left, top) = (LEFT + PLOT_WIDTH + 16.0, TOP + 8.0 + 19.0 * at as f64);
+        let left = LEFT + PLOT_WIDTH + 16.0;
+        let top = TOP + 8.0 + 19.0 * at as f64;
         line(format!(
             "<path d=\"M{left} {top}h22\" stroke=\"{colour}\" stroke-dasharray=\"{dash}\" stroke-width=\"2\"/>"
         ));

@@ -119,8 +119,10 @@ mod tests {
             steps in prop::collection::vec((0..4_u8, 0..6_000_000_u64, 1..6_usize), 1..60)
         ) {
             // Each step plans some events, near or far from now or for a time that has passed, and pops what is due then.
-            let (mut queue, mut map) = (Queue::new(), BTreeMap::new());
-            let (mut now, mut order) = (0_u64, 0_u64);
+            let mut queue = Queue::new();
+            let mut map = BTreeMap::new();
+            let mut now = 0_u64;
+            let mut order = 0_u64;
             for (scale, after, count) in steps {
                 let after = after >> (scale * 6);
                 for number in 0..count as u64 {

@@ -25,7 +25,8 @@ pub(crate) fn sha256(parts: &[&[u8]]) -> [u8; 32] {
         remembered.resize_with(CHUNKS_MAX, Default::default);
         let (known, hash) = &mut remembered[place];
         if *known != *chunk {
-            (*known, *hash) = (chunk.to_vec(), portable(parts));
+            *known = chunk.to_vec();
+            *hash = portable(parts);
         }
         *hash
     })

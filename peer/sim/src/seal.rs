@@ -41,7 +41,8 @@ pub fn envelope(header: Header, certificate: &Bytes) -> Arc<Envelope> {
 
 /// Signs a header again for republication.
 pub fn again(envelope: &Envelope, at: WallTime, certificate: &Bytes) -> Arc<Envelope> {
-    let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
+    let header = envelope.header().clone();
+    let signed = envelope.signed().clone();
     let signature = signature(&signed_message(&signed, Some(at)), certificate);
     Arc::new(Envelope::published_again(header, signed, Some(at), signature, certificate.clone()))
 }
@@ -57,7 +58,8 @@ pub fn record(record: Record, certificate: &Bytes) -> Arc<SignedRecord> {
 /// Signs a declaration.
 pub fn declaration(declaration: Declaration, certificate: &Bytes) -> Arc<SignedDeclaration> {
     let signed = sorcha_proto::declaration::encode(&declaration);
-    let (declaration, signature) = (Arc::new(declaration), signature(&signed, certificate));
+    let declaration = Arc::new(declaration);
+    let signature = signature(&signed, certificate);
     Arc::new(SignedDeclaration { declaration, signed, signature, certificate: certificate.clone() })
 }
 

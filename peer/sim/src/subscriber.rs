@@ -106,7 +106,8 @@ impl Subscriber {
         draws: (u64, u64, u64),
         injected: Option<InjectedFault>,
     ) -> Self {
-        let (state, held) = (store.cursor.clone(), store.log.len() as u64);
+        let state = store.cursor.clone();
+        let held = store.log.len() as u64;
         let feed = Feed::new(state.clone(), held);
         let mut feed = if store.is_partial { feed.by_register() } else { feed };
         feed.read_start_window(read_window(store, feed.start_window()).into_iter(), now.wall);
@@ -217,7 +218,8 @@ impl Subscriber {
     /// Decides at random whether to acknowledge after this many deliveries. Returns the new cursor if so.
     pub(crate) fn acknowledge(&mut self, deliveries: usize) -> Option<CursorState> {
         let asks = (0..deliveries).fold(false, |asks, _| self.draw() < ACK_PROBABILITY || asks);
-        let (kind, which) = (self.draw(), self.draw());
+        let kind = self.draw();
+        let which = self.draw();
         if !asks || self.open.is_empty() {
             return None;
         }
@@ -360,7 +362,8 @@ mod tests {
     /// Generates the arrivals of several origins over several incarnations, each with a random delay; a random share never arrives.
     fn arrivals_of(rng: &mut impl Rng, apart: Micros) -> Vec<(Micros, Published)> {
         let mut arrivals = Vec::new();
-        let (lost, stray) = (rng.random_range(0.0..0.1), rng.random_range(0..3_000_000));
+        let lost = rng.random_range(0.0..0.1);
+        let stray = rng.random_range(0..3_000_000);
         for origin in 0..rng.random_range(1..5) {
             let mut at = rng.random_range(0..30 * apart);
             let clock_ahead_ms = rng.random_range(0..10_000);
@@ -391,7 +394,8 @@ mod tests {
         let mut bench = Bench::new(seed, injected);
         // Transactions younger than a minute are always kept, so a run with retention must be longer.
         let arrivals = arrivals_of(rng, if with_retention { 5_000_000 } else { 1_000_000 });
-        let (crashes, jumps) = (rng.random_range(0.0..0.1), rng.random_range(0.0..0.05));
+        let crashes = rng.random_range(0.0..0.1);
+        let jumps = rng.random_range(0.0..0.05);
         let mut left = arrivals.as_slice();
         while let Some((at, _)) = left.first() {
             // Transactions that arrive close together are committed as one group.

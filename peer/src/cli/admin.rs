@@ -24,7 +24,8 @@ pub(super) fn select(options: &GlobalOptions, admin: Option<&str>) -> Result<(St
 /// Reads one path of the admin port.
 pub(super) async fn get(options: &GlobalOptions, address: &str, path: &str) -> Result<Bytes, Failure> {
     let within = options.timeout.unwrap_or(TIMEOUT_DEFAULT);
-    let (connected, token) = (connect(address).await?, read_token(options)?);
+    let connected = connect(address).await?;
+    let token = read_token(options)?;
     admin::get(connected, path, token.as_deref(), within).await
 }
 

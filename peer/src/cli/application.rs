@@ -109,7 +109,8 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let secrets = args.secrets.clone().map_or_else(|| default_secrets(directory), Ok)?;
     let list_path = directory.join(APPLICATIONS_FILE);
     let is_first_run = !list_path.exists();
-    let (name, token) = (args.application.as_deref().unwrap_or(APPLICATION_DEFAULT), random_text());
+    let name = args.application.as_deref().unwrap_or(APPLICATION_DEFAULT);
+    let token = random_text();
     let list = match (is_first_run, &args.application) {
         (true, _) => first_list(name, &token),
         (false, None) => read_text_file(&list_path).map_err(Failure::usage)?,
@@ -159,7 +160,8 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
         write(directory, APPLICATIONS_FILE, &new_list, SECRET_MODE)?;
     }
 
-    let (shown, until) = (directory.display(), certificate.not_after);
+    let shown = directory.display();
+    let until = certificate.not_after;
     writeln!(
         console.out,
         "wrote {shown}: its certificate is for {}, and valid until {until:.0}",
@@ -196,7 +198,8 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
 }
 
 fn add_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure> {
-    let (name, token) = (&args.application, random_text());
+    let name = &args.application;
+    let token = random_text();
     let secrets = args.secrets.clone().map_or_else(|| default_secrets(&args.directory), Ok)?;
     let list_path = args.directory.join(APPLICATIONS_FILE);
     let invalid = |error: String| Failure::Usage(format!("{}: {error}", list_path.display()));
@@ -254,7 +257,8 @@ fn retire_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failu
 
     files::write(&list_path, list.as_bytes(), SECRET_MODE).map_err(Failure::failed)?;
     if next.is_some() {
-        let (from, to) = (next_file.display(), token_file.display());
+        let from = next_file.display();
+        let to = token_file.display();
         std::fs::rename(&next_file, &token_file)
             .map_err(|error| Failure::Failed(format!("cannot rename {from} to {to}: {error}")))?;
         writeln!(console.out, "renamed {from} to {to}")?;
@@ -297,7 +301,8 @@ fn has_certificate_of_another_root(directory: &Path, root: &ApplicationRoot) -> 
 
 /// The root in `secrets`, or a new one for a directory without a certificate.
 fn load_root(directory: &Path, secrets: &Path) -> Result<ApplicationRoot, Failure> {
-    let (key, certificate) = (secrets.join(AUTHORITY_KEY_FILE), directory.join(CERTIFICATE_FILE));
+    let key = secrets.join(AUTHORITY_KEY_FILE);
+    let certificate = directory.join(CERTIFICATE_FILE);
     if key.exists() {
         let read = |path: &Path| files::read(path).map_err(Failure::usage);
         return ApplicationRoot::from_pem(read(&secrets.join(TRUST_FILE))?, read(&key)?)
@@ -329,7 +334,8 @@ mod tests {
             application: None,
             confirm: ConfirmArgs::default(),
         };
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         init(&args, &mut Console::plain("sorcha-peer", &mut out, &mut err)).map_err(|it| it.to_string())?;
         Ok(String::from_utf8_lossy(&[err, out].concat()).into_owned())
     }
@@ -337,7 +343,8 @@ mod tests {
     #[test]
     fn a_second_run_adds_a_peer_and_keeps_the_root_the_keys_and_the_edits() {
         let parent = tempfile::tempdir().expect("a temporary directory");
-        let (directory, secrets) = (parent.path().join("apps"), parent.path().join("apps-secrets"));
+        let directory = parent.path().join("apps");
+        let secrets = parent.path().join("apps-secrets");
         let read = |path: PathBuf| std::fs::read_to_string(path).expect("written");
         let output = run(&directory, &["a=a.example.org", "b=[::1]:9"]).expect("created");
         assert!(output.contains("SORCHA_API=https://a.example.org:7453,https://[::1]:9\n"), "{output}");
@@ -397,7 +404,8 @@ mod tests {
     #[test]
     fn a_second_token_is_added_and_then_replaces_the_first() {
         let parent = tempfile::tempdir().expect("a temporary directory");
-        let (directory, secrets) = (parent.path().join("apps"), parent.path().join("apps-secrets"));
+        let directory = parent.path().join("apps");
+        let secrets = parent.path().join("apps-secrets");
         run(&directory, &["a=a.example.org"]).expect("created");
         let read = |path: PathBuf| std::fs::read_to_string(path).expect("written");
         let hash_of = |file: &str| hash_token(&read(secrets.join(file)));
@@ -408,7 +416,8 @@ mod tests {
             secrets: None,
             confirm: ConfirmArgs::default(),
         };
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let mut console = Console::plain("sorcha-peer", &mut out, &mut err);
 
         retire_token(&args, &mut console).expect_err("the only token stays");

@@ -120,7 +120,8 @@ pub(super) async fn cert(
 
 /// Advice on how to get a certificate, for the end of a message. Its commands can be pasted into a shell.
 fn advise_issuing(trust_domain: &str, uri: &str, directory: &Path) -> String {
-    let (uri, out) = (shell_word(uri), shell_word(&directory.display().to_string()));
+    let uri = shell_word(uri);
+    let out = shell_word(&directory.display().to_string());
     let issue = format!("sorcha-peer cert issue --ca {EXAMPLE_CA_DIRECTORY} --uri {uri} --out {out}");
     if Path::new(EXAMPLE_CA_DIRECTORY).join(AUTHORITY_KEY_FILE).exists() {
         return format!("issue one: `{issue}`");
@@ -146,7 +147,8 @@ fn create(args: &CreateArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let authority =
         Authority::generate(&args.trust_domain, Timestamp::now(), days(args.days)).map_err(Failure::usage)?;
     files::write_authority(&args.out, &authority).map_err(Failure::failed)?;
-    let (out, until) = (args.out.display(), authority.not_after());
+    let out = args.out.display();
+    let until = authority.not_after();
     Ok(writeln!(
         console.out,
         "created a CA for spiffe://{}/ in {out}: it is valid until {until:.0}; keep ca.key secret",
@@ -190,7 +192,8 @@ pub(super) fn check_directory(directory: &Path, name: &str) -> Result<Credential
 
 /// Checks that the configured peer could use its certificate directory now.
 pub(super) fn check_certificate(config: &Config) -> Result<Credentials, Failure> {
-    let (directory, wanted) = (&config.tls_directory, config.uri());
+    let directory = &config.tls_directory;
+    let wanted = config.uri();
     let advice = advise_issuing(&config.trust_domain, &wanted, directory);
     let found = check_directory(directory, &config.name)
         .map_err(|failure| Failure::Usage(format!("{failure}; {advice}")))?;

@@ -145,7 +145,8 @@ fn find_store(loaded: &mut LoadedConfig, raw: &Path) {
     if old == wanted || !has_store(&old) {
         return;
     }
-    let (old_shown, shown) = (old.display(), wanted.display());
+    let old_shown = old.display();
+    let shown = wanted.display();
     let message = if has_store(&wanted) {
         format!(
             "the store in {shown} is used, and an older one in '{old_shown}' is ignored: earlier versions took quotes, comments and line ends for a part of the name"
@@ -176,7 +177,9 @@ fn surroundings(name: Option<&str>) -> Surroundings {
 
 /// The proxy that the environment variables set, for a peer that has no configuration file yet.
 pub(super) fn proxy_of_environment(uri: &SpiffeId) -> Result<Option<Proxy>, Failure> {
-    let (network, domain, name) = (uri.network(), uri.trust_domain(), uri.peer());
+    let network = uri.network();
+    let domain = uri.trust_domain();
+    let name = uri.peer();
     let mut surroundings = surroundings(None);
     surroundings.environment.retain(|variable, _| variable.to_ascii_uppercase().contains("PROXY"));
     let yaml = format!("networkId: '{network}'\ntrustDomain: '{domain}'\nname: '{name}'\n");

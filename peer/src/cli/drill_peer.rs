@@ -71,7 +71,8 @@ impl DrillHost for InProcessHost {
 /// The peer holds private data. With a file of applications, other users of this machine need its token too.
 fn configure(uri: &SpiffeId, trust: &DrillTrust, directory: &Path) -> Result<Config, Failure> {
     let write = |file: &Path, text: &str| files::write(file, text.as_bytes(), 0o600).map_err(Failure::failed);
-    let (token, applications) = (directory.join("token"), directory.join("applications.yaml"));
+    let token = directory.join("token");
+    let applications = directory.join("applications.yaml");
     write(&token, &hex::encode(random::bytes::<32>()))?;
     write(&applications, "applications: []\n")?;
     let file = json!({

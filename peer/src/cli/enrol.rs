@@ -53,7 +53,9 @@ pub(super) async fn enrol(args: &EnrolArgs, console: &mut Console<'_>) -> Result
         directory.display()
     )?;
     if args.out.is_some() {
-        let (domain, network, name) = (uri.trust_domain(), uri.network(), uri.peer());
+        let domain = uri.trust_domain();
+        let network = uri.network();
+        let name = uri.peer();
         writeln!(
             console.out,
             "set in the peer's configuration: networkId: {network}, trustDomain: {domain}, name: {name}, and this directory as tls.directory"
@@ -67,7 +69,9 @@ fn check_identity(config: &Config, token: &JoinToken) -> Result<(), Failure> {
     if config.uri() == token.uri.as_str() {
         return Ok(());
     }
-    let (domain, network, name) = (token.uri.trust_domain(), token.uri.network(), token.uri.peer());
+    let domain = token.uri.trust_domain();
+    let network = token.uri.network();
+    let name = token.uri.peer();
     Err(Failure::Usage(format!(
         "the token is for {}, but this peer is configured as {}: set networkId: {network}, trustDomain: {domain}, name: {name}, or use a token for this peer",
         token.uri,

@@ -52,7 +52,8 @@ use self::config_file::FILE_DEFAULT;
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
     // Not locked, because other threads write the log of `run`.
-    let (mut out, mut err) = (sorcha_cli::terminal::stdout(), sorcha_cli::terminal::stderr());
+    let mut out = sorcha_cli::terminal::stdout();
+    let mut err = sorcha_cli::terminal::stderr();
     ExitCode::from(run(std::env::args_os(), &mut Console::standard("sorcha-peer", &mut out, &mut err)))
 }
 

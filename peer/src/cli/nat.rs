@@ -59,7 +59,8 @@ struct MappingTask {
 
 pub(super) async fn nat(args: &NatArgs, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
     if args.servers.len() > stun::SERVERS_MAX {
-        let (count, max) = (args.servers.len(), stun::SERVERS_MAX);
+        let count = args.servers.len();
+        let max = stun::SERVERS_MAX;
         return Err(Failure::Usage(format!("--stun was given {count} times, the maximum is {max}")));
     }
     let local = interfaces::local_addresses()

@@ -108,7 +108,8 @@ impl GlobalOptions {
 
     /// These options, for the peer with this configuration.
     pub(super) fn with_config(&self, config: &Config) -> Self {
-        let (mut options, api) = (self.clone(), config.listen_api.to_string());
+        let mut options = self.clone();
+        let api = config.listen_api.to_string();
         options.typed.push(("--api", api.clone()));
         options.api = Some(api);
         if let (None, Some(file)) = (&self.token_file, &config.token_file) {

@@ -181,7 +181,8 @@ fn state_directory(config: &Config, checks: &mut Checks) {
     let Some(DiskSpace { free_bytes: free, .. }) = DiskSpace::at(there) else { return };
     let shown = format!("{} has {} free", directory.display(), text::bytes(free));
     if let Some(needed) = estimate_import_bytes(directory).filter(|needed| *needed > free) {
-        let (needed, directory) = (text::bytes(needed), directory.display());
+        let needed = text::bytes(needed);
+        let directory = directory.display();
         return checks.warn(
             "state directory",
             format!("{shown}, but importing its store of 0.1.0 may need {needed}: add space, or run `sorcha-peer store import {directory} --via FOLDER`"),

@@ -96,7 +96,8 @@ fn store_files(state: &Path) -> impl Iterator<Item = PathBuf> {
 
 impl Checker {
     fn check_application_port(&mut self, directory: &Path, own_uri: &str) {
-        let (setting, list) = (Some("listen.applicationsDirectory"), directory.join(APPLICATIONS_FILE));
+        let setting = Some("listen.applicationsDirectory");
+        let list = directory.join(APPLICATIONS_FILE);
         self.check(&list, setting, |_| check_applications(directory, own_uri));
         self.warn_about_applications(&list);
         let pair = [CERTIFICATE_FILE, KEY_FILE].map(|name| directory.join(name));

@@ -169,7 +169,8 @@ fn repair_table(report: &RepairReport, console: &mut Console<'_>) -> Result<(), 
     }
     let RepairReport { transactions, bytes_before, bytes, .. } = *report;
     let file = report.file.display();
-    let (before, now) = (text::bytes(bytes_before), text::bytes(bytes));
+    let before = text::bytes(bytes_before);
+    let now = text::bytes(bytes);
     writeln!(
         console.out,
         "{file} holds {transactions} valid transactions; its size was {before} and is {now}"
@@ -209,7 +210,8 @@ fn table(report: &CheckReport, console: &mut Console<'_>) -> Result<(), Failure>
         writeln!(console.out, "and {} more", report.faults_unlisted)?;
     }
     if report.faults.is_empty() {
-        let (file, transactions) = (report.file.display(), report.transactions);
+        let file = report.file.display();
+        let transactions = report.transactions;
         let bodies = text::bytes(report.body_bytes);
         writeln!(
             console.out,

@@ -33,7 +33,8 @@ async fn run(args: &[&str]) -> CommandResult {
     let args: Vec<String> =
         std::iter::once("sorcha-peer").chain(args.iter().copied()).map(str::to_owned).collect();
     let running = tokio::task::spawn_blocking(move || {
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let code = super::run(args, &mut Console::plain("sorcha-peer", &mut out, &mut err));
         CommandResult { code, out, err: String::from_utf8_lossy(&err).into_owned() }
     });
@@ -254,8 +255,10 @@ fn spoil_peers(peers: &mut [PeerWithTraffic]) {
     peers.sort_by_key(|known| known.peer.uri.clone());
     peers[0].peer.site += "\x1b[2J";
     let link = peers[0].peer.link.as_mut().expect("linked");
-    (link.dialled, link.rtt) = (true, Some(Duration::from_micros(1_234)));
-    (peers[1].peer.link, peers[1].peer.last_error) = (None, Some("connection refused".to_owned()));
+    link.dialled = true;
+    link.rtt = Some(Duration::from_micros(1_234));
+    peers[1].peer.link = None;
+    peers[1].peer.last_error = Some("connection refused".to_owned());
 }
 
 #[tokio::test]
@@ -295,7 +298,8 @@ async fn tables_are_readable_and_escape_control_characters() {
 async fn peers_behind_nats_add_the_path_as_the_last_column() {
     fn put_behind_nat(peers: &mut [PeerWithTraffic]) {
         let detour = Detour { via: Some("office".to_owned()), obstacle: Obstacle::BothChangePorts };
-        (peers[0].peer.link, peers[0].peer.detour) = (None, Some(detour));
+        peers[0].peer.link = None;
+        peers[0].peer.detour = Some(detour);
     }
     let peer = TestPeer::start().await;
     let _linked = peer.add_linked_peer("test-peers-1").await;
@@ -394,7 +398,9 @@ async fn certificates_of_a_network_are_made_once_and_kept() {
 async fn certificates_are_made_shown_and_checked_against_the_configuration() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let (ca, tls, file) = (path("ca"), path("tls"), path("peer.yaml"));
+    let ca = path("ca");
+    let tls = path("tls");
+    let file = path("peer.yaml");
     let create = ["cert", "create-ca", "--trust-domain", "test.local", "--out", &ca];
     offline(&create, 0, "created a CA for spiffe://test.local/").await;
     offline(&create, 1, "holds a CA already").await;
@@ -558,7 +564,8 @@ async fn nat_is_detected_without_a_running_peer() {
     let result = run(&["nat", "--stun", &silent]).await;
     let text = result.text();
     assert_eq!(result.code, 3, "{text}");
-    let (took, unloaded) = (began.elapsed(), began.elapsed_without_load());
+    let took = began.elapsed();
+    let unloaded = began.elapsed_without_load();
     assert!(took.as_secs() >= 2 && unloaded.as_secs() < 5, "{took:?}");
     // The message gives the rounded time since the request, which a busy machine sends late.
     let waited = text.split_once("no answer within ").and_then(|(_, rest)| rest.split_once(" s"));

@@ -42,7 +42,8 @@ mod tests {
     #[test]
     fn certificates_at_the_former_place_are_used_until_there_are_some_at_the_new_one() {
         let base = tempfile::tempdir().expect("a temporary directory");
-        let (default, former) = (base.path().join("new"), base.path().join("old"));
+        let default = base.path().join("new");
+        let former = base.path().join("old");
         assert_eq!(choose_directory(&default, &former), default, "neither is there");
         std::fs::create_dir(&former).expect("made");
         assert_eq!(choose_directory(&default, &former), default, "an empty one holds nothing");

@@ -50,7 +50,8 @@ pub(crate) async fn serve(
 /// Delays the request to stop until the cursors of applications are handed over, which needs the links, at most for `wait`.
 fn hand_over_first(signals: StopSignals, node: &NodeHandle, wait: Option<Duration>) -> StopSignals {
     let Some(wait) = wait else { return signals };
-    let (serving, (delayed, stop)) = (node.serving().clone(), oneshot::channel());
+    let serving = node.serving().clone();
+    let (delayed, stop) = oneshot::channel();
     tokio::spawn(async move {
         if let Ok(stop) = signals.stop.await {
             serving.hand_over(wait).await;

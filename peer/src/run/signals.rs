@@ -54,7 +54,8 @@ fn handle_signals(
     deadline: Duration,
 ) -> std::io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
-    let (mut term, mut int) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut term = signal(SignalKind::terminate())?;
+    let mut int = signal(SignalKind::interrupt())?;
     let with_stdin = read_variable("SORCHA_EXIT_WITH_STDIN").is_some_and(|value| value == "1");
     let (end_sender, end) = oneshot::channel::<()>();
     if with_stdin {

@@ -135,12 +135,14 @@ fn spawn_declarations(parts: &Parts) -> JoinHandle<()> {
 /// A network with a roster has no partners, and its membership sets the bootstrap addresses.
 fn spawn_partners(config: &Config, file: &ConfigFile, parts: &Parts) -> Option<JoinHandle<()>> {
     let path = file.partners.clone().filter(|_| parts.roster_exchange.is_none())?;
-    let (bootstrap, transport) = (config.bootstrap.clone(), parts.transport.clone());
+    let bootstrap = config.bootstrap.clone();
+    let transport = parts.transport.clone();
     Some(spawn_essential("partners", parts.partners.clone().follow_file(path, bootstrap, transport)))
 }
 
 fn spawn_file_warnings(config: &Config, file: &ConfigFile, parts: &Parts) -> JoinHandle<()> {
-    let (store, readiness) = (parts.node.store().clone(), parts.readiness.clone());
+    let store = parts.node.store().clone();
+    let readiness = parts.readiness.clone();
     let files = WatchedFiles::new(config, file, Arc::clone(&parts.tls));
     spawn_essential("file warnings", files.report(file.warnings.clone(), store, readiness))
 }
@@ -152,7 +154,8 @@ fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &Cancellati
         state_directory: config.state_directory.clone(),
         refresh: config.refresh_interval,
     };
-    let (node, completions) = (parts.node.clone(), parts.completions.clone());
+    let node = parts.node.clone();
+    let completions = parts.completions.clone();
     let peers: reach::ListPeers = Box::new(move || {
         let node = node.clone();
         Box::pin(async move { node.peers().await.into_iter().flatten().map(|known| known.peer).collect() })
@@ -178,7 +181,8 @@ fn spawn_addresses_file(config: &Config, file: &ConfigFile, parts: &Parts) -> Op
 fn spawn_removed_while_away(config: &Config, parts: &Parts) -> [JoinHandle<()>; 2] {
     let by_size = config.retention_bytes.map(|_| RETAINED_AGE_MIN);
     let open_age = by_size.into_iter().chain(config.retention_age).min();
-    let (node, start) = (&parts.node, *parts.node.store().head().borrow());
+    let node = &parts.node;
+    let start = *parts.node.store().head().borrow();
     [
         // A partial peer sees only a part of each origin's open sequence numbers.
         spawn_essential(

@@ -108,7 +108,8 @@ fn open_and_compact(
     inherit_owner_of_tree(&directory.join(DATABASE_FILE));
     let stats = shared.stats();
     shared.close();
-    let (lost, [set_aside, journal_set_aside]) = (findings.list_lost(), std::mem::take(&mut findings.kept));
+    let lost = findings.list_lost();
+    let [set_aside, journal_set_aside] = std::mem::take(&mut findings.kept);
     Ok(RepairReport {
         file: shared.folder.path().to_owned(),
         bytes_before,

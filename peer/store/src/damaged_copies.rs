@@ -35,9 +35,10 @@ pub(crate) fn keep(folder: &Folder, mut segments: Vec<(Loss, FileName)>) -> Vec<
     if segments.is_empty() {
         return Vec::new();
     }
-    let (directory, list) =
-        (folder.path().with_file_name(DAMAGED_DIRECTORY), folder.path().join(REPLACEABLE_FILE));
-    let (mut files, listed) = (read_lengths(&directory), std::fs::read_to_string(&list).unwrap_or_default());
+    let directory = folder.path().with_file_name(DAMAGED_DIRECTORY);
+    let list = folder.path().join(REPLACEABLE_FILE);
+    let mut files = read_lengths(&directory);
+    let listed = std::fs::read_to_string(&list).unwrap_or_default();
     let mut replaceable: BTreeSet<String> =
         listed.lines().filter(|file| files.contains_key(*file)).map(str::to_owned).collect();
     for (_, name) in segments.iter().filter(|(loss, _)| *loss != Loss::HeldElsewhere) {

@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn a_filter_matches_one_of_the_registers_and_one_of_the_origins() {
-        let (a, b) = (PeerId::of_uri("a"), PeerId::of_uri("b"));
+        let a = PeerId::of_uri("a");
+        let b = PeerId::of_uri("b");
         let check = |filter: CursorFilter, expected: [bool; 3]| {
             let found =
                 [(&a, "x"), (&a, "y"), (&b, "x")].map(|(origin, register)| filter.matches(origin, register));

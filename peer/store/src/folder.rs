@@ -83,7 +83,9 @@ impl Folder {
     pub(crate) fn new(path: PathBuf, cache_bytes: u64, interceptor: Option<Arc<dyn Interceptor>>) -> Self {
         // The cache allocates its table in advance, and grows beyond it.
         let blocks_expected = (cache_bytes / BLOCK_BYTES_USUAL).min(4096) as usize;
-        let (measured, injector, cache) = (path.clone(), interceptor.clone(), SpaceCache::default());
+        let measured = path.clone();
+        let injector = interceptor.clone();
+        let cache = SpaceCache::default();
         let gauge = move || {
             let injected = injector.as_ref().and_then(|it| it.space());
             injected.or_else(|| cache.get_or_measure(Instant::now(), || DiskSpace::at(&measured)))
@@ -132,7 +134,8 @@ impl Folder {
 
     /// The names in the folder, each with the length of its file.
     pub(crate) fn list(&self) -> Result<BTreeMap<String, u64>, StoreError> {
-        let (mut names, failed) = (BTreeMap::new(), |error| StoreError::io(&self.path, error));
+        let mut names = BTreeMap::new();
+        let failed = |error| StoreError::io(&self.path, error);
         for entry in std::fs::read_dir(&self.path).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let path = entry.path();
@@ -239,11 +242,13 @@ impl Folder {
 
     /// Copies a displaced file to its name, durably.
     pub(crate) fn write_back(self: &Arc<Self>, name: &str) -> Result<(), StoreError> {
-        let (length, unfinished) = (self.length(name)?, format!("{name}{UNFINISHED_SUFFIX}"));
+        let length = self.length(name)?;
+        let unfinished = format!("{name}{UNFINISHED_SUFFIX}");
         // Like a compaction, it gives back as much as it takes.
         self.room.check(Purpose::Compaction, length)?;
         let _loan = self.room.lend_to_compaction(length);
-        let (source, copy) = (self.reader(name.to_owned()), self.create(&unfinished)?);
+        let source = self.reader(name.to_owned());
+        let copy = self.create(&unfinished)?;
         let copy_part =
             |offset| copy.write(offset, &source.read(offset, COPY_BYTES.min((length - offset) as usize))?);
         let copied = (0..length).step_by(COPY_BYTES).try_for_each(copy_part).and_then(|()| copy.sync());

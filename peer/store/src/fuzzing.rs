@@ -62,7 +62,8 @@ pub fn segment(frames: &[(u8, &[u8])], more: &[u8]) {
     let name = FileName::new(Listing::read(&folder, directory.path()).expect("an empty store").store, 1);
     let mut bytes = Vec::new();
     for (kind, content) in frames {
-        let (offset, kind) = (bytes.len() as u64, Kind::from_byte(*kind).unwrap_or(Kind::Transaction));
+        let offset = bytes.len() as u64;
+        let kind = Kind::from_byte(*kind).unwrap_or(Kind::Transaction);
         Framing { seed: name.seed() }
             .append(&mut bytes, offset, (kind, true), |frame| frame.extend_from_slice(content));
     }

@@ -269,7 +269,8 @@ impl Store {
         position: u64,
         filter: CursorFilter,
     ) -> Result<(), StoreFault> {
-        let (name, state) = (name.to_owned(), CursorState { position, ahead: Vec::new() });
+        let name = name.to_owned();
+        let state = CursorState { position, ahead: Vec::new() };
         self.shared
             .push_and_wait(WriteOperation::Acknowledge { name, state, filter: Some(filter) })
             .await
@@ -563,7 +564,8 @@ impl Store {
     /// A cursor with its replica, if both exist. Does not block.
     pub fn replicated_cursor(&self, name: &str) -> Option<ReplicatedCursor> {
         let cursors = &self.shared.contents.lock().state.cursors;
-        let (replica, state) = (Arc::clone(cursors.replica(name)?), cursors.get(name)?.state.clone());
+        let replica = Arc::clone(cursors.replica(name)?);
+        let state = cursors.get(name)?.state.clone();
         Some(ReplicatedCursor { replica, state, exported_to: cursors.exported_to(name) })
     }
 

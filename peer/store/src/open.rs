@@ -94,7 +94,8 @@ pub(crate) fn open_folder(
     if !listing.segments.contains_key(&open_segment) && (open_segment.number > 1 || findings.needs_snapshot) {
         // Before the new segment, which would make an incomplete end of the last one look like damage.
         Snapshot::new(open_segment, &contents.state).write(&folder).map_err(failed)?;
-        (snapshot_segment, findings.needs_snapshot) = (open_segment.number, false);
+        snapshot_segment = open_segment.number;
+        findings.needs_snapshot = false;
     }
     let appender = Appender::resume(&folder, &contents, open_bytes).map_err(failed)?;
     let mut orphans = listing.tables.iter().filter(|name| !listing.segments.contains_key(name));
@@ -121,8 +122,8 @@ fn open_lookup(
     loaded: &Loaded,
     (settings, limits): (&Settings, &Limits),
 ) -> Result<Lookup, StoreError> {
-    let (Contents { state, view, open_segment, .. }, number) =
-        (&loaded.contents, listing.lookups.last().copied().unwrap_or(1));
+    let Contents { state, view, open_segment, .. } = &loaded.contents;
+    let number = listing.lookups.last().copied().unwrap_or(1);
     let remove = |number| {
         let path = path_of(folder, number);
         ignore_missing(std::fs::remove_dir_all(&path)).map_err(|error| StoreError::io(&path, error))

@@ -28,7 +28,8 @@ pub(crate) fn erase(
     received: WallTime,
     reply: Reply<bool>,
 ) {
-    let (store, signed) = (Arc::clone(shared), Arc::clone(&erasure));
+    let store = Arc::clone(shared);
+    let signed = Arc::clone(&erasure);
     let reply = Box::new(move |result: Result<bool, StoreFault>| {
         if result.is_err() {
             store.contents.lock().state.erasures.note_unsaved(&signed);
@@ -63,7 +64,8 @@ fn mark_segments_with_reasons(shared: &Shared) -> Result<(), StoreError> {
     if shared.contents.lock().state.reasons.has_any {
         shared.write(WriteOperation::Seal)?;
     }
-    let ((view, open), lengths) = (shared.view_and_open_segment(), shared.folder.list()?);
+    let (view, open) = shared.view_and_open_segment();
+    let lengths = shared.folder.list()?;
     let mut segments: BTreeSet<FileName> = view.parts().iter().map(|part| part.segment.name).collect();
     drop(view);
     // A rewritten segment has no records of cursors.
@@ -109,7 +111,8 @@ pub(crate) fn retract_confirmations(shared: &Shared, own: PeerId, erasures: &mut
     let registers = &shared.contents.lock().state.reasons.erased_in;
     for saved in erasures.confirmations.iter_mut().filter(|saved| registers.contains(&saved.register)) {
         for (_, confirmation) in saved.entries.iter_mut().filter(|(peer, _)| *peer == own) {
-            (confirmation.count, confirmation.sum) = (0, 0);
+            confirmation.count = 0;
+            confirmation.sum = 0;
         }
     }
 }
@@ -136,7 +139,8 @@ mod tests {
         store.damage(2);
         store.damage(3);
         mark_segments_with_reasons(&store.shared).expect("searched");
-        let (damaged, contents) = (store.name(2), store.shared.contents.lock());
+        let damaged = store.name(2);
+        let contents = store.shared.contents.lock();
         assert_eq!(contents.state.reasons.to_rewrite, BTreeSet::from([damaged]));
         assert_eq!(Vec::from_iter(&contents.state.reasons.clean), [1, 3]);
     }

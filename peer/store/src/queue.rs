@@ -90,7 +90,8 @@ impl WriteQueue {
     /// Adds an operation, or refuses it at once where the queue is full or closed.
     pub(crate) fn push(&self, operation: WriteOperation, reply: Option<Reply<Outcome>>) {
         let mut state = self.state.lock();
-        let (count, bytes) = (state.requests.len(), state.bytes);
+        let count = state.requests.len();
+        let bytes = state.bytes;
         let fault = if state.is_closed {
             StoreError::Closed.to_fault()
         } else if count >= QUEUE_OPS_MAX || bytes >= QUEUE_BYTES_MAX {
@@ -130,7 +131,8 @@ impl WriteQueue {
                 state.is_asleep = false;
                 return Some(state.take()).filter(|requests| !requests.is_empty());
             }
-            (state.is_asleep, state.wakes_at) = (true, due);
+            state.is_asleep = true;
+            state.wakes_at = due;
             match due {
                 None => self.filled.wait(&mut state),
                 Some(due) => drop(self.filled.wait_until(&mut state, due)),
@@ -158,7 +160,8 @@ impl State {
     }
 
     fn take(&mut self) -> Vec<Request> {
-        let (mut requests, mut taken) = (Vec::with_capacity(self.requests.len().min(GROUP_OPS_MAX)), 0);
+        let mut requests = Vec::with_capacity(self.requests.len().min(GROUP_OPS_MAX));
+        let mut taken = 0;
         while let Some((operation, _)) = self.requests.front() {
             let bytes = operation.bytes();
             let is_full = requests.len() >= GROUP_OPS_MAX || taken + bytes > GROUP_BYTES_MAX;
@@ -208,7 +211,8 @@ mod tests {
             (WriteOperation::Seal, None, UNAWAITED_WAIT_MAX),
             (WriteOperation::Seal, Some(reply), Duration::ZERO),
         ] {
-            let (mut state, began) = (State::default(), Instant::now());
+            let mut state = State::default();
+            let began = Instant::now();
             state.push(operation, reply);
             state.push(WriteOperation::DeleteRecord(PeerId::of_uri("b")), None);
             let due = state.due_at().expect("operations wait");

@@ -23,7 +23,9 @@ impl ReadRetries {
     }
 
     pub(crate) fn run<T>(&self, read: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
-        let (began, patience, mut pause) = (Instant::now(), *self.patience.lock(), FIRST_PAUSE);
+        let began = Instant::now();
+        let patience = *self.patience.lock();
+        let mut pause = FIRST_PAUSE;
         loop {
             let result = read();
             let Err(failed @ StoreError::Io { error, .. }) = &result else { return result };

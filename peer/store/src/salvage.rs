@@ -63,8 +63,10 @@ pub(crate) fn keep_returned_segments(folder: &Folder, contents: &Contents) {
 }
 
 pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
-    let (contents, mut salvaged) = (shared.contents.lock(), Salvaged::default());
-    let (store, mut wanted) = (contents.open_segment.name.store, contents.state.losses.missing.clone());
+    let contents = shared.contents.lock();
+    let mut salvaged = Salvaged::default();
+    let store = contents.open_segment.name.store;
+    let mut wanted = contents.state.losses.missing.clone();
     if salvager == Salvager::Repair {
         wanted |= &contents.state.positions.lost;
     }
@@ -77,7 +79,8 @@ pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
     // The last record of a position counts.
     for (file, length) in reader.folder.list().unwrap_or_default().into_iter().rev() {
         let Some(name) = FileName::parse(&file, SEGMENT).filter(|name| name.store == store) else { continue };
-        let (path, mut taken) = (reader.folder.path().join(&file), RoaringTreemap::new());
+        let path = reader.folder.path().join(&file);
+        let mut taken = RoaringTreemap::new();
         if let Err(error) = reader.take_back(name, length, &mut taken) {
             salvaged
                 .notes

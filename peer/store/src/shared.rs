@@ -177,15 +177,18 @@ impl Shared {
         let Some(position) = self.lookup().position_of(id, in_tree)? else { return Ok(None) };
         let view = self.view();
         let Some(part) = view.part_at(position) else { return Ok(None) };
-        let (entry, is_set_aside) = (part.entry(position)?, !part.held.contains(position));
+        let entry = part.entry(position)?;
+        let is_set_aside = !part.held.contains(position);
         Ok((entry.row.key.id == *id).then_some((view, entry, is_set_aside)))
     }
 
     /// Runs a read. Repeats it after damage that it has met is repaired, and after a damaged transaction has been fetched again.
     pub(crate) fn read<T>(&self, mut work: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreFault> {
-        let (deadline, mut repairs) = (Instant::now() + REPAIR_WAIT_MAX, 0);
+        let deadline = Instant::now() + REPAIR_WAIT_MAX;
+        let mut repairs = 0;
         while !self.tasks.is_closed() {
-            let (generation, returned) = (self.tasks.generation(), self.damage.returned());
+            let generation = self.tasks.generation();
+            let returned = self.damage.returned();
             match work() {
                 Ok(_) | Err(StoreError::Missing(_)) if self.damage.returned() != returned => {}
                 Ok(found) => return Ok(found),
@@ -227,7 +230,8 @@ impl Shared {
     }
 
     pub(crate) fn stats(&self) -> StoreStats {
-        let (contents, count) = (self.contents.lock(), |counter: &AtomicU64| counter.load(Ordering::Relaxed));
+        let contents = self.contents.lock();
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let totals = contents.view.totals();
         StoreStats {
             transactions: contents.state.positions.held.len(),

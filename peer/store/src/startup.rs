@@ -87,8 +87,9 @@ fn log_progress(progress: ImportProgress, logged_at: &mut Option<Instant>) {
 /// Makes the incarnation of this run durable, and moves the head above all positions that any store has assigned before.
 fn begin_run(shared: &Shared, options: &StoreOptions, begin: Option<WallTime>) -> Result<(), StoreError> {
     let contents = shared.contents.lock();
-    let (last_position, last_incarnation, is_outbox_lost) =
-        (contents.state.positions.head, contents.state.incarnation, contents.state.is_outbox_lost);
+    let last_position = contents.state.positions.head;
+    let last_incarnation = contents.state.incarnation;
+    let is_outbox_lost = contents.state.is_outbox_lost;
     drop(contents);
     let outbox = if is_outbox_lost {
         shared.read(|| find_recent_own(shared, options.own)).map_err(StoreError::Refused)?
@@ -114,7 +115,8 @@ fn begin_run(shared: &Shared, options: &StoreOptions, begin: Option<WallTime>) -
 
 /// What a lost outbox may have had: the recent transactions of this peer, and all of its own that are set aside.
 fn find_recent_own(shared: &Shared, own: PeerId) -> Result<RoaringTreemap, StoreError> {
-    let (view, mut found) = (shared.view(), RoaringTreemap::new());
+    let view = shared.view();
+    let mut found = RoaringTreemap::new();
     let newest = view.parts().iter().map(|part| part.times.newest.as_unix_ms()).max().unwrap_or(0);
     for part in view.parts() {
         let labels = part.table().label_rows(0..part.table().label_count())?;
@@ -134,7 +136,8 @@ fn find_recent_own(shared: &Shared, own: PeerId) -> Result<RoaringTreemap, Store
 
 fn read_recovered(shared: &Shared) -> RecoveredState {
     let contents = shared.contents.lock();
-    let (state, mut registers) = (&contents.state, Vec::new());
+    let state = &contents.state;
+    let mut registers = Vec::new();
     let saved = state.registers.records().filter_map(RegisterRecord::to_update);
     let saved = saved.map(|update| (update.id, update)).collect();
     // If the index cannot be read, the first request for those transactions reports it.
@@ -173,8 +176,8 @@ mod tests {
 
     #[test]
     fn progress_is_logged_at_intervals_and_the_verification_at_once() {
-        let (overdue, recent) =
-            (Instant::now().checked_sub(PROGRESS_INTERVAL), Some(Instant::now() + Duration::from_secs(3600)));
+        let overdue = Instant::now().checked_sub(PROGRESS_INTERVAL);
+        let recent = Some(Instant::now() + Duration::from_secs(3600));
         for (progress, before, is_logged) in [
             (ImportProgress::Copied(1, None), None, true),
             (ImportProgress::Copied(1, None), overdue, true),
@@ -189,7 +192,8 @@ mod tests {
 
     #[test]
     fn only_an_import_with_a_loss_needs_a_write() {
-        let ((_directory, closed), mut findings) = (store_without_threads(0), Findings::default());
+        let (_directory, closed) = store_without_threads(0);
+        let mut findings = Findings::default();
         record_import_losses(&closed, &findings).expect("nothing to write");
         findings.add_unreadable(1, None);
         record_import_losses(&closed, &findings).expect_err("the store is closed");

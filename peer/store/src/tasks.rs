@@ -56,7 +56,8 @@ impl Tasks {
 
     /// Asks for a pass, and waits until the maintenance thread has nothing left that is due.
     pub(crate) fn run(&self, add: impl FnOnce(&mut Requests)) -> Result<(), StoreFault> {
-        let (number, mut state) = (self.request(add), self.state.lock());
+        let number = self.request(add);
+        let mut state = self.state.lock();
         self.changed.wait_while(&mut state, |state| state.answered < number && !self.is_closed());
         let fault =
             if state.answered < number { Some(StoreError::Closed.to_fault()) } else { state.fault.clone() };
@@ -105,7 +106,8 @@ impl Tasks {
     /// Ends the wait of all requests up to a number.
     pub(crate) fn answer(&self, number: u64, fault: Option<StoreFault>) {
         let mut state = self.state.lock();
-        (state.answered, state.fault) = (number, fault);
+        state.answered = number;
+        state.fault = fault;
         self.changed.notify_all();
     }
 

@@ -50,8 +50,8 @@ pub(crate) fn verify_folder(path: &Path, directory: &Path) -> Result<CheckReport
     let (folder, listing) = open_read_only(path, directory)?;
     let verify = || {
         let mut loaded = load(&folder, &listing, &Rescan { all: true, ..Rescan::default() })?;
-        let (view, mut report) =
-            (&loaded.contents.view, CheckReport::from(&count(&folder, &loaded.contents)?));
+        let view = &loaded.contents.view;
+        let mut report = CheckReport::from(&count(&folder, &loaded.contents)?);
         for part in view.parts() {
             for positions in
                 (&part.held | &part.set_aside).iter().collect::<Vec<_>>().chunks(BATCH_TRANSACTIONS)
@@ -76,7 +76,8 @@ pub(crate) fn verify_folder(path: &Path, directory: &Path) -> Result<CheckReport
 }
 
 fn matches_root(transaction: &Transaction) -> Result<bool, StoreError> {
-    let (header, mut leaves) = (transaction.envelope.header(), Vec::new());
+    let header = transaction.envelope.header();
+    let mut leaves = Vec::new();
     if matches!(transaction.body, StoredBody::Erased) {
         return Ok(true);
     }
@@ -96,7 +97,9 @@ fn matches_root(transaction: &Transaction) -> Result<bool, StoreError> {
 }
 
 fn count(folder: &Folder, Contents { state, view, .. }: &Contents) -> Result<StatsReport, StoreError> {
-    let (mut certificates, mut keys, mut newest) = (BTreeSet::new(), 0, WallTime::default());
+    let mut certificates = BTreeSet::new();
+    let mut keys = 0;
+    let mut newest = WallTime::default();
     for part in view.parts() {
         keys += part.table().key_count();
         if !part.held.is_empty() || !part.set_aside.is_empty() {
@@ -112,7 +115,8 @@ fn count(folder: &Folder, Contents { state, view, .. }: &Contents) -> Result<Sta
             }
         }
     }
-    let (totals, transactions) = (view.totals(), state.positions.held.len());
+    let totals = view.totals();
+    let transactions = state.positions.held.len();
     Ok(StatsReport {
         file: folder.path().to_owned(),
         format: FORMAT,
@@ -181,7 +185,8 @@ impl IdsDigest {
 }
 
 fn digest_ids(view: &View, count: u64) -> Result<String, StoreError> {
-    let (passes, mut digest) = (count.div_ceil(SORTED_IDS_MAX).clamp(1, 256), IdsDigest::default());
+    let passes = count.div_ceil(SORTED_IDS_MAX).clamp(1, 256);
+    let mut digest = IdsDigest::default();
     for pass in 0..passes {
         let mut ids = Vec::new();
         for part in view.parts() {

@@ -78,7 +78,8 @@ impl GroupPacer {
         let since = self.last_start.map_or(RATE_WINDOW, |last| now.saturating_duration_since(last));
         let decay = (-since.as_secs_f64() / RATE_WINDOW.as_secs_f64()).exp();
         self.rate = self.rate * decay + size as f64 / RATE_WINDOW.as_secs_f64();
-        (self.last_start, self.arrivals) = (Some(now), None);
+        self.last_start = Some(now);
+        self.arrivals = None;
     }
 }
 
@@ -116,7 +117,8 @@ mod tests {
             let mut sizes = Vec::new();
             for _ in 0..10_000 {
                 self.tick += 1;
-                let (tick, now) = (self.tick, self.start + TICK * self.tick);
+                let tick = self.tick;
+                let now = self.start + TICK * self.tick;
                 if let Some((size, _)) = self.running.take_if(|(_, end)| *end <= tick) {
                     self.arrivals.extend((1..=size.min(callers) as u32).map(|caller| tick + caller));
                 }

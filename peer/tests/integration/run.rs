@@ -70,7 +70,8 @@ fn log_until_a_dial_fails(level: &str, format: &str) -> Vec<String> {
     let log = BufReader::new(peer.stderr.take().expect("piped"));
     let (sender, receiver) = sync_channel(0);
     std::thread::spawn(move || log.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-    let (mut lines, mut is_complete) = (Vec::new(), false);
+    let mut lines = Vec::new();
+    let mut is_complete = false;
     while !is_complete && let Ok(line) = receiver.recv_timeout(Duration::from_secs(60)) {
         is_complete = line.contains(LAST_MESSAGE);
         lines.push(line);

@@ -49,8 +49,8 @@ pub fn batch_envelopes(batch: &v1::TransactionBatch) -> Result<Vec<Arc<Envelope>
     let certificates = batch.certificates.iter().map(certificate).collect::<Result<Vec<_>, FrameError>>()?;
     let envelope = |one: &v1::BatchedTransaction| {
         at_most("transaction.signature", one.signature.len(), SIGNATURE_BYTES_MAX)?;
-        let (signed, signature) =
-            (Bytes::copy_from_slice(&one.header), Bytes::copy_from_slice(&one.signature));
+        let signed = Bytes::copy_from_slice(&one.header);
+        let signature = Bytes::copy_from_slice(&one.signature);
         let header = decode_header(signed.clone())?;
         let again = again("transaction.again_unix_ms", &header, one.again_unix_ms)?;
         let (certificate, digest) = certificates

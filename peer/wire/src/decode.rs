@@ -151,7 +151,8 @@ fn envelope_and_body(envelope: v1::Envelope) -> Result<WithBody, FrameError> {
         }
         (body, _) => Ok(body.map(Payload::from)),
     };
-    let (certificate, reference) = (envelope.certificate, envelope.certificate_sha256);
+    let certificate = envelope.certificate;
+    let reference = envelope.certificate_sha256;
     let is_whole = match (certificate.len(), reference.len()) {
         (0, 0) => return Err(FrameError::missing("envelope.certificate")),
         (bytes @ 1.., 1..) => {
@@ -264,7 +265,9 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
                 Ok(body) => body,
                 Err(error) => return Ok(garbled(envelope.id(), None, &error)),
             };
-            let (head, hops, chunks_follow) = (push.head, push.hops, push.chunks_follow);
+            let head = push.head;
+            let hops = push.hops;
+            let chunks_follow = push.chunks_follow;
             at_most("push.onward_sites", push.onward_sites.len(), SITES_MAX)?;
             let onward = push.onward_sites.into_iter().map(SiteId).collect();
             Message::Push(Push { envelope, body, rows, head, hops, chunks_follow, onward })
@@ -326,7 +329,8 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
         }
         Body::Records(records) => {
             at_most("records.records", records.records.len(), RECORDS_PER_FRAME_MAX)?;
-            let (news, routed) = (records.news, records.routed);
+            let news = records.news;
+            let routed = records.routed;
             let records = records.records.into_iter().filter_map(relayed_record).collect::<Result<_, _>>();
             Message::Records { records: records?, news, routed }
         }
@@ -531,7 +535,8 @@ fn short_ids(field: &'static str, bytes: &[u8]) -> Result<Vec<[u8; 8]>, FrameErr
 
 fn marks(known: v1::Marks) -> Result<Marks, FrameError> {
     let v1::Marks { part_bits, part, marks } = known;
-    let (field, rule) = ("records_request.known.part", "at most 16 bits, of which the number has no more");
+    let field = "records_request.known.part";
+    let rule = "at most 16 bits, of which the number has no more";
     if part_bits > PART_BITS_MAX || part >> part_bits != 0 {
         return Err(FrameError::invalid(field, format!("{part} in {part_bits} bits"), rule));
     }

@@ -54,7 +54,8 @@ pub(crate) fn to_proto(message: &ErasureMessage) -> v1::ErasureExchange {
             Step::Summaries(v1::ErasureSummaries { registers: all.iter().map(summary).collect() })
         }
         ErasureMessage::List { register, range, marks } => {
-            let (first, last) = (*range.start(), *range.end());
+            let first = *range.start();
+            let last = *range.end();
             Step::List(v1::ErasureMarks { register: id_bytes(register), marks: marks.clone(), first, last })
         }
         ErasureMessage::Request { register, marks } => Step::Request(v1::ErasureMarks {

@@ -75,12 +75,14 @@ impl OpenGroup {
                 let mut pushes = Vec::with_capacity(USUAL_PUSHES);
                 pushes.extend([first, entry]);
                 let pushes = v1::PushGroup { pushes };
-                let (group_bytes, before) = (pushes.encoded_len(), group.encoded_len());
+                let group_bytes = pushes.encoded_len();
+                let before = group.encoded_len();
                 if group_bytes > GROUP_BYTES_MAX {
                     return None;
                 }
                 self.group_bytes = Some(group_bytes);
-                (group.sequence, group.body) = (0, Some(Body::PushGroup(pushes)));
+                group.sequence = 0;
+                group.body = Some(Body::PushGroup(pushes));
                 group.encoded_len() - before
             }
             _ => return None,
@@ -108,7 +110,8 @@ fn shorten(sequence: u64, mut push: v1::Push, own: &Carried, previous: &Carried)
         envelope.header.advance(header_shared);
         envelope.signature.truncate(envelope.signature.len() - signature_shared);
         if has_same_certificate {
-            (envelope.certificate, envelope.certificate_sha256) = (Bytes::new(), Bytes::new());
+            envelope.certificate = Bytes::new();
+            envelope.certificate_sha256 = Bytes::new();
         }
     }
     v1::GroupedPush {
@@ -120,13 +123,15 @@ fn shorten(sequence: u64, mut push: v1::Push, own: &Carried, previous: &Carried)
 }
 
 fn common_prefix_len(one: &[u8], other: &[u8]) -> usize {
-    let (words, other_words) = (one.as_chunks::<WORD_BYTES>().0, other.as_chunks::<WORD_BYTES>().0);
+    let words = one.as_chunks::<WORD_BYTES>().0;
+    let other_words = other.as_chunks::<WORD_BYTES>().0;
     let equal = WORD_BYTES * count_equal(words.iter(), other_words.iter());
     equal + count_equal(one[equal..].iter(), other[equal..].iter())
 }
 
 fn common_suffix_len(one: &[u8], other: &[u8]) -> usize {
-    let (words, other_words) = (one.as_rchunks::<WORD_BYTES>().1, other.as_rchunks::<WORD_BYTES>().1);
+    let words = one.as_rchunks::<WORD_BYTES>().1;
+    let other_words = other.as_rchunks::<WORD_BYTES>().1;
     let equal = WORD_BYTES * count_equal(words.iter().rev(), other_words.iter().rev());
     equal + count_equal(one.iter().rev().skip(equal), other.iter().rev().skip(equal))
 }
@@ -162,7 +167,8 @@ fn restore(
     previous: &v1::Envelope,
     buffer: &mut BytesMut,
 ) -> Result<v1::Push, FrameError> {
-    let (header_shared, signature_shared) = (entry.header_shared as usize, entry.signature_shared as usize);
+    let header_shared = entry.header_shared as usize;
+    let signature_shared = entry.signature_shared as usize;
     let mut push = entry.push.ok_or_else(|| FrameError::missing("push_group.pushes.push"))?;
     let envelope = push.envelope.as_mut().ok_or_else(|| FrameError::missing("push.envelope"))?;
     at_most("push_group.pushes.header_shared", header_shared, previous.header.len())?;

@@ -68,7 +68,8 @@ pub(crate) fn read_list(proto: &v1::RegisterList) -> Result<Message, FrameError>
     let first = RegisterId(exactly("register_list.first", &proto.first)?);
     let last = RegisterId(exactly("register_list.last", &proto.last)?);
     let entry = |bytes: [u8; 24]| {
-        let (id, digest) = (bytes.first_chunk().expect("24 bytes"), bytes.last_chunk().expect("24 bytes"));
+        let id = bytes.first_chunk().expect("24 bytes");
+        let digest = bytes.last_chunk().expect("24 bytes");
         (RegisterId(*id), u64::from_be_bytes(*digest))
     };
     let entries = list("register_list.entries", &proto.entries, REGISTERS_PER_FRAME_MAX)?;

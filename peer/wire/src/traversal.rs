@@ -88,7 +88,8 @@ pub(crate) fn from_proto(proto: v1::Traversal) -> Result<Message, FrameError> {
             read_step(&introduction).map(|step| TraversalMessage::Introduce { to, step })
         }
         Some(Step::Introduced(introduction)) => {
-            let (from, text) = (read_peer(&introduction)?, &introduction.address);
+            let from = read_peer(&introduction)?;
+            let text = &introduction.address;
             let address = if text.is_empty() { None } else { Some(read_address(text)?) };
             read_step(&introduction).map(|step| TraversalMessage::Introduced { from, address, step })
         }

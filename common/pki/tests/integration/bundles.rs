@@ -47,7 +47,8 @@ fn both_roots_are_trusted_in_every_form_of_bundle() {
 
 #[test]
 fn an_unreadable_certificate_format_is_named_with_a_fix() {
-    let (roots, pkcs7) = (der(ROOTS), der(PKCS7));
+    let roots = der(ROOTS);
+    let pkcs7 = der(PKCS7);
     for (bundle, expected) in [
         ([&roots, ROOTS.as_bytes()].concat(), "mixes DER with other data"),
         // The version of a PKCS #12 file, and the beginning of its content.

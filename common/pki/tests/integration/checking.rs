@@ -223,7 +223,8 @@ fn a_root_names_peers_of_its_own_domain_only() {
 
 #[test]
 fn a_ca_of_the_same_name_but_another_key_is_unknown() {
-    let (ours, theirs) = (root(), root());
+    let ours = root();
+    let theirs = root();
     refused(
         bundle(&[&ours]).check_leaf(&leaf(&theirs, |_| {}), NONE, now()),
         "signed by an unknown CA: 'CN=root'",
@@ -411,7 +412,8 @@ fn a_root_renewed_with_its_key_counts_beside_its_expired_self() {
         let der = params.self_signed(&key).unwrap().der().to_vec();
         Ca { der, issuer: Issuer::new(params, key) }
     };
-    let (old, new) = (of(-1000, -1), of(-2, 1000));
+    let old = of(-1000, -1);
+    let new = of(-2, 1000);
     let leaf = leaf(&old, |_| {});
     for roots in [[&old, &new], [&new, &old]] {
         bundle(&roots).check_leaf(&leaf, NONE, now()).unwrap();

@@ -46,7 +46,8 @@ pub(crate) fn written(permitted: &[(u8, &str)], excluded: &[(u8, &str)], behind:
 fn of_authority() -> CertificateParams {
     let mut params = CertificateParams::default();
     let day = |year| rcgen::date_time_ymd(year, 1, 1);
-    (params.not_before, params.not_after) = (day(2020), day(2040));
+    params.not_before = day(2020);
+    params.not_after = day(2040);
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "Example");
     params.distinguished_name.push(DnType::CommonName, "constrained");
@@ -155,7 +156,8 @@ fn constraints_hold_for_every_certificate_below() {
     let day = |year| rcgen::date_time_ymd(year, 1, 1);
     let params = |name: &str, uris: &[&str]| {
         let mut params = CertificateParams::default();
-        (params.not_before, params.not_after) = (day(2020), day(2040));
+        params.not_before = day(2020);
+        params.not_after = day(2040);
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -170,7 +172,8 @@ fn constraints_hold_for_every_certificate_below() {
         let root_key = key();
         let root_der = root.self_signed(&root_key).unwrap().der().to_vec();
         let root = Issuer::new(root, root_key);
-        let (between, between_key) = (params("between", between_uris), key());
+        let between = params("between", between_uris);
+        let between_key = key();
         let between_der = between.signed_by(&between_key, &root).unwrap().der().to_vec();
         let mut leaf = params("alice", &["spiffe://example.org/net/alice"]);
         leaf.is_ca = IsCa::ExplicitNoCa;
@@ -220,9 +223,10 @@ fn an_optional_dns_name_is_left_out_where_the_authority_may_not_vouch_for_it() {
 
 #[test]
 fn a_cross_signed_root_keeps_its_whole_name() {
-    let (old, next) =
-        (Authority::generate("example.org", now(), SignedDuration::from_hours(2)), authority(|_| ()));
-    let (old, next) = (old.unwrap(), next.unwrap());
+    let old = Authority::generate("example.org", now(), SignedDuration::from_hours(2));
+    let next = authority(|_| ());
+    let old = old.unwrap();
+    let next = next.unwrap();
     let cross = certificates_from_pem(old.cross_sign(&next).unwrap().as_bytes()).unwrap();
     let leaf = certificates_from_pem(next.issue(&request()).unwrap().cert_pem.as_bytes()).unwrap().remove(0);
     let bundle = TrustBundle::from_der(&[old.certificate().to_vec()]).unwrap();

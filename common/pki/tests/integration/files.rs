@@ -82,9 +82,11 @@ fn new_directories_get_their_mode_and_keep_an_inherited_group() {
 #[test]
 fn a_written_file_belongs_to_its_former_owner_or_that_of_its_private_directory() {
     let directory = tempfile::tempdir().unwrap();
-    let (directory, path) = (directory.path(), directory.path().join("tls.key"));
+    let directory = directory.path();
+    let path = directory.join("tls.key");
     set_mode(directory, 0o700);
-    let (writer, peer) = (owner(directory), give_away(directory, 4001));
+    let writer = owner(directory);
+    let peer = give_away(directory, 4001);
     let write = |path: &Path| {
         files::write(path, b"key", 0o600).unwrap();
         owner(path)
@@ -101,7 +103,8 @@ fn a_written_file_belongs_to_its_former_owner_or_that_of_its_private_directory()
 fn the_target_of_a_link_and_the_file_of_another_user_keep_their_owners() {
     let directory = tempfile::tempdir().unwrap();
     set_mode(directory.path(), 0o700);
-    let (writer, peer) = (owner(directory.path()), give_away(directory.path(), 4001));
+    let writer = owner(directory.path());
+    let peer = give_away(directory.path(), 4001);
     let [target, soft, hard, inner] =
         ["target", "soft", "hard", "inner"].map(|name| directory.path().join(name));
     let inherit = |path: &Path| {

@@ -284,7 +284,8 @@ fn an_invalid_issue_request_is_refused_with_its_reason() {
 
 #[test]
 fn an_authority_is_made_of_matching_parts() {
-    let (one, two) = (authority(), authority());
+    let one = authority();
+    let two = authority();
     let error = Authority::from_pem(one.certificate_pem().as_bytes(), two.key_pem().as_bytes()).unwrap_err();
     assert_eq!(error, AuthorityError::KeyMismatch);
     let both = format!("{}{}", one.certificate_pem(), two.certificate_pem());

@@ -28,7 +28,8 @@ fn der(pem: &str) -> Vec<u8> {
 
 #[test]
 fn a_dns_name_has_at_most_253_bytes() {
-    let (authority, root) = (authority(), ApplicationRoot::generate("ledger", now()).unwrap());
+    let authority = authority();
+    let root = ApplicationRoot::generate("ledger", now()).unwrap();
     for (last, is_valid) in [("a", true), ("ab", false), ("abc", false)] {
         let dns_names = vec![format!("{}{last}", "a.".repeat(126))];
         assert_eq!(root.issue(&dns_names, now()).is_ok(), is_valid);
@@ -41,10 +42,12 @@ fn a_dns_name_has_at_most_253_bytes() {
 
 #[test]
 fn certificates_last_as_long_as_the_manual_says_and_have_positive_serial_numbers() {
-    let (authority, root) = (authority(), ApplicationRoot::generate("ledger", now()).unwrap());
+    let authority = authority();
+    let root = ApplicationRoot::generate("ledger", now()).unwrap();
     let later = now() + SignedDuration::from_hours(1);
     let request = IssueRequest { dns_names: vec!["a".to_owned(); 64], ..IssueRequest::new(alice(), later) };
-    let (peer, server) = (authority.issue(&request).unwrap(), root.issue(&request.dns_names, later).unwrap());
+    let peer = authority.issue(&request).unwrap();
+    let server = root.issue(&request.dns_names, later).unwrap();
     for (pem, issued, days) in [
         (authority.certificate_pem(), now(), 3650),
         (root.certificate_pem(), now(), 3650),
@@ -60,8 +63,8 @@ fn certificates_last_as_long_as_the_manual_says_and_have_positive_serial_numbers
 
 #[test]
 fn a_certificate_may_end_when_its_root_begins() {
-    let (not_before, not_after) =
-        (now() - SignedDuration::from_hours(1), now() - SignedDuration::from_mins(5));
+    let not_before = now() - SignedDuration::from_hours(1);
+    let not_after = now() - SignedDuration::from_mins(5);
     let issued =
         authority().issue(&IssueRequest { not_before, not_after, ..IssueRequest::new(alice(), now()) });
     assert_eq!(describe(&der(&issued.unwrap().cert_pem)).unwrap().not_before, not_before);
@@ -104,10 +107,12 @@ fn a_public_key_is_an_uncompressed_point() {
 
 #[test]
 fn a_chain_names_its_root_and_a_root_of_the_same_name_has_not_issued_it() {
-    let (root, namesake) = (root_with(|_| {}), root_with(|_| {}));
+    let root = root_with(|_| {});
+    let namesake = root_with(|_| {});
     let between = intermediate("between", &root, |_| {});
     assert_eq!([&root, &namesake].map(|ca| is_issued_by(&between.der, &ca.der)), [true, false]);
-    let (bundle, leaf) = (bundle(&[&root]), leaf(&between, |_| {}));
+    let bundle = bundle(&[&root]);
+    let leaf = leaf(&between, |_| {});
     let digest: [u8; 32] = Sha256::digest(&root.der).into();
     assert_eq!(bundle.roots().next().unwrap().sha256(), &digest);
     assert_eq!(bundle.check_chain(&leaf, &[between.der], now()).unwrap().root_sha256, digest);
@@ -171,7 +176,8 @@ fn the_id_of_a_join_token_has_1_to_32_letters_and_digits() {
 
 #[test]
 fn debug_output_names_the_type_and_omits_its_secret() {
-    let (authority, root) = (authority(), ApplicationRoot::generate("ledger", now()).unwrap());
+    let authority = authority();
+    let root = ApplicationRoot::generate("ledger", now()).unwrap();
     let issued = authority.issue(&IssueRequest::new(alice(), now())).unwrap();
     for (output, name) in [
         (format!("{authority:?}"), "Authority"),

@@ -86,7 +86,8 @@ impl Chain {
             [&self.authorities[0].der, &self.leaf].map(|der| CertificateDer::from(der.as_slice()));
         let anchors = [webpki::anchor_from_trusted_cert(&root).unwrap()];
         let at = UnixTime::since_unix_epoch(Duration::from_secs(NOW as u64));
-        let (algorithms, usage) = ([webpki::ring::ECDSA_P256_SHA256], webpki::KeyUsage::client_auth());
+        let algorithms = [webpki::ring::ECDSA_P256_SHA256];
+        let usage = webpki::KeyUsage::client_auth();
         webpki::EndEntityCert::try_from(&leaf)
             .and_then(|leaf| {
                 leaf.verify_for_usage(&algorithms, &anchors, &self.intermediates(), at, usage, None, None)

@@ -98,7 +98,8 @@ fn root_and_proof(leaves: &[[u8; 32]], index: usize) -> ([u8; 32], Vec<[u8; 32]>
         return (leaves[0], Vec::new());
     }
     let half = leaves.len().next_power_of_two() / 2;
-    let (left, right) = (&leaves[..half], &leaves[half..]);
+    let left = &leaves[..half];
+    let right = &leaves[half..];
     let inside = if index < half { root_and_proof(left, index) } else { root_and_proof(right, index - half) };
     let beside = if index < half { root_and_proof(right, 0).0 } else { root_and_proof(left, 0).0 };
     let (one, other) = if index < half { (inside.0, beside) } else { (beside, inside.0) };
@@ -158,7 +159,8 @@ fn made() -> Value {
     let mut changed = transaction.clone();
     *changed.last_mut().expect("it has bytes") ^= 1;
     let wrong_domain = message(RECORD_DOMAIN, "transaction", "/header");
-    let (now, later) = (published(), published() + 60 * DAY_MS);
+    let now = published();
+    let later = published() + 60 * DAY_MS;
     let cases = [
         ("as it should be", "valid", &origin, &transaction, &transaction, now),
         ("a byte of the header is another", "forged", &origin, &transaction, &changed, now),
@@ -226,7 +228,8 @@ fn certificates_and_signatures_of_the_vectors_hold() {
 fn each_check_of_the_vectors_gives_its_listed_verdict() {
     let root = bytes(&of("signatures", "/authority/certificate"));
     let trusted = TrustBundle::from_der(&[root]).expect("a root");
-    let (origin, network) = (of("transaction", "/origin"), of("transaction", "/network"));
+    let origin = of("transaction", "/origin");
+    let network = of("transaction", "/network");
     let checks = of("signatures", "/checks");
     for check in checks.as_array().expect("a list") {
         let certificate = bytes(&check["certificate"]);

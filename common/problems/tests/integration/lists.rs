@@ -56,7 +56,8 @@ fn other_peers_learn_only_that_there_is_a_private_problem() {
 
 #[test]
 fn only_an_error_that_is_not_muted_means_failing() {
-    let (warning, error) = (seen(Code::PeerAway, "a", "b"), seen(Code::StoreRefuses, "b", "b"));
+    let warning = seen(Code::PeerAway, "a", "b");
+    let error = seen(Code::StoreRefuses, "b", "b");
     assert_eq!(summary(&[]), "working");
     assert_eq!(summary(&[warning.clone(), error.clone()]), "failing, 2 problems");
     assert_eq!(summary(&[warning, muted(error)]), "working, 1 problem, 1 muted");

@@ -10,8 +10,8 @@ fn accept(step: &str, command: &str) -> String {
 #[test]
 fn harmless_steps_stay() {
     assert_eq!(accept("Enlarge the disk.", ""), "Enlarge the disk.");
-    let (step, command) =
-        ("Run `sorcha-peer cursors retry billing`. See why:", "sorcha-peer cursors parked billing");
+    let step = "Run `sorcha-peer cursors retry billing`. See why:";
+    let command = "sorcha-peer cursors parked billing";
     assert_eq!(accept(step, command), format!("{step} {command}"));
 }
 

@@ -215,7 +215,8 @@ fn history(steps: &[Step]) -> Vec<Declaration> {
         for declaration in merges_from.map(|other| owners[other].current()).unwrap_or_default() {
             owners[owner].admit(declaration.signed, Provenance::Peer);
         }
-        let (view, peer) = (owners[owner].merged(), format!("peer-{peer}"));
+        let view = owners[owner].merged();
+        let peer = format!("peer-{peer}");
         let mut edit = edit(view, &[(&peer, roles)]);
         edit.last_numbers.insert(uri(&peer), TransactionNumber { incarnation: 1, sequence: number });
         edit.retention_age_ms = (number > 1).then_some(number * 60_000);
@@ -236,7 +237,9 @@ proptest! {
 
     #[test]
     fn merging_is_commutative_associative_and_idempotent(all in shuffled_history()) {
-        let (one, two, three) = (&all[0], &all[1], &all[2]);
+        let one = &all[0];
+        let two = &all[1];
+        let three = &all[2];
         prop_assert_eq!(one.merged(two), two.merged(one));
         prop_assert_eq!(one.merged(two).merged(three), one.merged(&two.merged(three)));
         prop_assert_eq!(&one.merged(one), one);

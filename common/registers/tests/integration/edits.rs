@@ -27,7 +27,8 @@ fn the_history_gives_the_readers_at_any_time() {
 
 #[test]
 fn a_removed_writer_keeps_its_last_valid_number_until_it_writes_again() {
-    let (reader, will) = (demoted(&founded(), "alice", 5), uri("will"));
+    let reader = demoted(&founded(), "alice", 5);
+    let will = uri("will");
     assert_eq!(reader.last_valid(&will), Some(number(5)));
     let removal =
         Edit { last_numbers: [(will.clone(), number(9))].into(), ..edit(&reader, &[("will", None)]) };
@@ -143,7 +144,8 @@ fn an_owner_that_does_not_know_pending_removals_cannot_end_the_wait() {
 
 #[test]
 fn neither_a_demoted_writer_nor_a_stranger_can_report_for_the_members() {
-    let (will, alice) = (uri("will"), uri("alice"));
+    let will = uri("will");
+    let alice = uri("alice");
     let demoted = changed(&founded(), "alice", &[("will", Some(READER))]);
     let mut claimed = PendingRemovals::default().carried_over(&demoted);
     claimed.report(&uri("bob"), |_| Some(number(9)));

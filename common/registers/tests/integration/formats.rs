@@ -37,7 +37,9 @@ fn the_ids_and_digests_that_peers_exchange_do_not_change() {
     let both = member(&[&founded(), &by_alice, &changed(&founded(), "bob", &[("will", None)])]);
     assert_eq!(both.merged().concurrent_removals, Some(vec![0x0000_0284_d677_bddf, 0x0000_02f4_9ff0_bddf]));
 
-    let (signed, signature, certificate) = (Bytes::from_static(b"signed"), Bytes::new(), Bytes::new());
+    let signed = Bytes::from_static(b"signed");
+    let signature = Bytes::new();
+    let certificate = Bytes::new();
     assert_eq!(
         SignedErasure { erasure: erasure("alice"), signed, signature, certificate }.mark(),
         0x1e5e_2af9_1e67_8919
@@ -124,7 +126,8 @@ fn a_full_register_refuses_grants_and_has_room_for_every_removal() {
 
 #[test]
 fn an_erasure_tells_present_owners_from_former_ones() {
-    let (of_peers, of_operator) = (changed(&founded(), "alice", &[("bob", None)]), of_operator());
+    let of_peers = changed(&founded(), "alice", &[("bob", None)]);
+    let of_operator = of_operator();
     for (register, signer, expected) in [
         (&of_peers, "alice", (true, true)),
         (&of_peers, "bob", (false, true)),

@@ -169,7 +169,8 @@ fn a_member_that_never_was_an_owner_removes_no_peer_even_with_a_witness() {
 
 #[test]
 fn a_replaced_key_counts_only_from_a_member_and_a_revoked_one_changes_no_known_register() {
-    let (known, by_alice) = (founded(), changed(&founded(), "alice", &[]));
+    let known = founded();
+    let by_alice = changed(&founded(), "alice", &[]);
     let check =
         |sender: &str, known| Sender { uri: &uri(sender), is_witness: true }.signer_check(&by_alice, known);
     assert_eq!([check("stranger", Some(&known)), check("stranger", None)], [SignerCheck::Current; 2]);

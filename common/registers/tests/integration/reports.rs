@@ -27,7 +27,8 @@ fn cutoffs(peer: &str, sequence: u64, is_final: bool) -> BTreeMap<String, Cutoff
 
 #[test]
 fn a_removal_becomes_final_with_the_highest_report_once_all_members_have_reported() {
-    let (register, [alice, bob, will]) = (without_will(), ["alice", "bob", "will"].map(uri));
+    let register = without_will();
+    let [alice, bob, will] = ["alice", "bob", "will"].map(uri);
     let mut removals = pending(&register);
     assert_eq!(removals.writers().collect::<Vec<_>>(), [will.as_str()]);
     removals.report(&will, |_| Some(number(99)));
@@ -46,7 +47,8 @@ fn a_removal_becomes_final_with_the_highest_report_once_all_members_have_reporte
 
 #[test]
 fn a_backup_keeps_transactions_valid_but_gives_no_right_to_publish() {
-    let (register, will) = (without_will(), uri("will"));
+    let register = without_will();
+    let will = uri("will");
     let mut removals = pending(&register);
     removals.keep_restored(&will, number(9));
     removals.keep_restored(&will, number(3));
@@ -94,11 +96,13 @@ fn reports_are_stored_when_every_peer_is_a_removed_writer() {
 
 #[test]
 fn reports_count_only_for_the_same_declaration_and_the_same_removal() {
-    let (register, [alice, bob]) = (without_will(), ["alice", "bob"].map(uri));
+    let register = without_will();
+    let [alice, bob] = ["alice", "bob"].map(uri);
     let later = changed(&register, "alice", &[("rita", Some(READER))]);
     let mut at_bob = pending(&register);
     at_bob.report(&bob, |_| Some(number(4)));
-    let (sent, mut at_alice) = (at_bob.encode(&register), pending(&register));
+    let sent = at_bob.encode(&register);
+    let mut at_alice = pending(&register);
     assert_eq!(pending(&later).merge(&later, &sent, &bob, &alice), ReportsOutcome::Ignored);
     assert_eq!(
         PendingRemovals::default().merge(&register, &sent, &bob, &alice),
@@ -113,7 +117,8 @@ fn reports_count_only_for_the_same_declaration_and_the_same_removal() {
 
 #[test]
 fn the_second_step_of_a_removal_keeps_the_number_unless_it_changes_more() {
-    let (register, [alice, will]) = (without_will(), ["alice", "will"].map(uri));
+    let register = without_will();
+    let [alice, will] = ["alice", "will"].map(uri);
     for is_final in [false, true] {
         let step = Edit { cutoffs: cutoffs("will", 7, is_final), ..Edit::of(&register) };
         let next = register.edited(&step, &alice, 1).unwrap();
@@ -155,7 +160,8 @@ fn a_grant_states_neither_a_last_transaction_nor_a_finality() {
 
 #[test]
 fn a_removal_that_was_final_stays_final_when_the_peer_loses_its_other_roles() {
-    let (alice, will) = (uri("alice"), uri("will"));
+    let alice = uri("alice");
+    let will = uri("will");
     let reader = changed(&founded(), "alice", &[("rita", Some(READER))]);
     let forced = Edit { cutoffs: cutoffs("rita", 7, true), ..edit(&reader, &[("rita", None)]) };
     let promoted = changed(&reader, "bob", &[("rita", Some(WRITER))]);

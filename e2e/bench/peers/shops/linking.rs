@@ -28,7 +28,8 @@ pub(super) fn measure_pairs(setup: &Setup, pairs: u32) -> Result<Value> {
             seconds.extend(link_pair(&setup.with_delay_ms(delay_ms), nats)?);
         }
         let share = seconds.len() as f64 / f64::from(pairs);
-        let (median, max) = (quantile(&mut seconds, 0.5), quantile(&mut seconds, 1.0));
+        let median = quantile(&mut seconds, 0.5);
+        let max = quantile(&mut seconds, 1.0);
         Ok(json!({ "delayMs": delay_ms, "nats": nats, "share": share, "medianS": median, "maxS": max }))
     })?;
     let least = cases.iter().filter_map(|case| case["share"].as_f64()).reduce(f64::min);
@@ -67,11 +68,14 @@ pub(super) fn measure_fallback(setup: &Setup, length: Duration) -> Result<Value>
         ShopNetwork::run(&setup.with_delay_ms(delay_ms), |network| {
             network.add_shop(first, &["paris"])?;
             network.add_shop(second, &["rome"])?;
-            let (paris, rome, began) = (&network.tills[0], &network.tills[1], Instant::now());
+            let paris = &network.tills[0];
+            let rome = &network.tills[1];
+            let began = Instant::now();
             create_private_register(paris, rome)?;
             let took = began.elapsed();
             let (attempts, syns) = watch_attempts(&network.tills, length.min(RETRY_INTERVAL))?;
-            let (retries, peer) = (attempts.len().saturating_sub(1), find_peer(paris, rome)?);
+            let retries = attempts.len().saturating_sub(1);
+            let peer = find_peer(paris, rome)?;
             let report = json!({
                 "nats": format!("{first:?} and {second:?}"), "delayMs": delay_ms, "firstOrderS": took.as_secs_f64(),
                 "path": peer["path"], "attemptsAtS": attempts, "retries": retries, "syns": syns,
@@ -82,13 +86,16 @@ pub(super) fn measure_fallback(setup: &Setup, length: Duration) -> Result<Value>
             Ok(report)
         })
     })?;
-    let (slowest, retries) = (find_largest(&cases, "firstOrderS"), find_largest(&cases, "retries"));
+    let slowest = find_largest(&cases, "firstOrderS");
+    let retries = find_largest(&cases, "retries");
     Ok(json!({ "slowestS": slowest, "mostRetries": retries, "cases": cases }))
 }
 
 /// Returns the second at which each attempt to get through the NATs was noticed, and the number of SYNs in all attempts.
 fn watch_attempts(tills: &[Office], length: Duration) -> Result<(Vec<u64>, u64)> {
-    let (began, mut attempts, mut syns) = (Instant::now(), Vec::<u64>::new(), 0);
+    let began = Instant::now();
+    let mut attempts = Vec::<u64>::new();
+    let mut syns = 0;
     while began.elapsed() < length {
         let before = syns;
         syns = tills

@@ -36,7 +36,8 @@ pub(super) fn measure_tills(setup: &Setup, length: Duration) -> Result<Value> {
             send_orders(network, register, length.min(SETTLING_TIME), LOCAL_DELIVERY_MAX)
         })?;
 
-        let (lan, tills) = (&network.routers[0].lan, &mut network.tills);
+        let lan = &network.routers[0].lan;
+        let tills = &mut network.tills;
         for till in &mut *tills {
             till.stop()?;
             lan.readdress(&till.host)?;
@@ -98,7 +99,8 @@ pub(super) fn measure_timeouts(setup: &Setup, length: Duration) -> Result<Value>
 /// The tills take turns to submit one order a second, whether or not earlier orders have arrived. An order that has not reached all tills
 /// within `limit` counts as infinitely slow, which JSON shows as `null`.
 fn send_orders(network: &ShopNetwork, register: &str, length: Duration, limit: Duration) -> Result<Value> {
-    let (began, first_miss) = (Instant::now(), Once::new());
+    let began = Instant::now();
+    let first_miss = Once::new();
     let schedule = (0..length.as_secs())
         .inspect(|second| sleep(Duration::from_secs(*second).saturating_sub(began.elapsed())));
     let mut times_ms = run_side_by_side(schedule.zip(network.tills.iter().cycle()), |(second, till)| {

@@ -56,7 +56,8 @@ fn count_idle_traffic(setup: &Setup, links_shops: bool, length: Duration) -> Res
         }
         sleep(SETTLING_TIME);
         run_side_by_side(network.machines(), |machine| {
-            let (before, began) = (machine.host.read_counters()?.bytes, Instant::now());
+            let before = machine.host.read_counters()?.bytes;
+            let began = Instant::now();
             sleep(length);
             let bytes = machine.host.read_counters()?.bytes - before;
             let bytes_per_second = bytes as f64 / began.elapsed().as_secs_f64();
@@ -76,7 +77,8 @@ pub(super) fn measure_mixed(setup: &Setup, baseline: &Path) -> Result<Value> {
             network.setup = setup.clone();
             let beside = network.routers[0].lan.host()?;
             network.add_till("new-till", beside)?;
-            let (old_shop, new_till) = (&network.tills[1], &network.tills[2]);
+            let old_shop = &network.tills[1];
+            let new_till = &network.tills[2];
             create_private_register(new_till, old_shop)?;
             sleep(SETTLING_TIME);
 

@@ -27,7 +27,8 @@ impl LineProcess {
             .stdout(Stdio::piped())
             .spawn()
             .with_context(|| format!("{name} does not start"))?;
-        let (stdin, stdout) = (child.stdin.take().context("piped")?, child.stdout.take().context("piped")?);
+        let stdin = child.stdin.take().context("piped")?;
+        let stdout = child.stdout.take().context("piped")?;
         let (lines_in, lines) = sync_channel(LINES_MAX);
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {

@@ -72,7 +72,8 @@ impl<const FLOOD: bool> Rival for Gossipsub<FLOOD> {
             .map(|other| Ok((key(plan, *other)?.public().to_peer_id(), multiaddr(plan, *other)?)))
             .collect::<Result<_>>()?;
         let (messages, queue) = mpsc::channel(64);
-        let (mesh, connected) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let mesh = Arc::new(AtomicUsize::new(0));
+        let connected = Arc::new(AtomicUsize::new(0));
         let connected_min = targets.len();
         let one = One { swarm, topic, targets, node, log };
         tokio::spawn(one.run(queue, Arc::clone(&mesh), Arc::clone(&connected)));
@@ -82,7 +83,8 @@ impl<const FLOOD: bool> Rival for Gossipsub<FLOOD> {
     }
 
     async fn lacks(&self) -> Option<String> {
-        let (mesh, connected) = (self.mesh.load(Ordering::Relaxed), self.links().await);
+        let mesh = self.mesh.load(Ordering::Relaxed);
+        let connected = self.links().await;
         let ready = mesh >= self.mesh_min && connected >= self.connected_min;
         (!ready).then(|| format!("{connected} are connected, {mesh} of them in its mesh"))
     }

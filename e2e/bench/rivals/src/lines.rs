@@ -79,7 +79,8 @@ pub struct Lines {
 impl Lines {
     /// Idle lines.
     pub fn new(conditions: Conditions) -> Self {
-        let (uplinks, downlinks) = (Direction::default(), Direction::default());
+        let uplinks = Direction::default();
+        let downlinks = Direction::default();
         Self { conditions, uplinks, downlinks, queue: BTreeMap::new(), queued: 0, bytes: 0, dropped: 0 }
     }
 
@@ -128,11 +129,12 @@ mod tests {
 
     /// Sends packets of 1,250 bytes at once, each from one node to another. Returns the times of arrival in ms, and the drops.
     fn arrivals(mbps: Option<u32>, packets: &[(u8, u8)]) -> (Vec<u128>, u64) {
-        let (mut lines, start) =
-            (Lines::new(Conditions { delay: Duration::from_millis(20), mbps }), Instant::now());
+        let mut lines = Lines::new(Conditions { delay: Duration::from_millis(20), mbps });
+        let start = Instant::now();
         for (from, to) in packets {
             let mut bytes = vec![0; 1250];
-            (bytes[15], bytes[19]) = (*from, *to);
+            bytes[15] = *from;
+            bytes[19] = *to;
             lines.send(Packet(bytes.into()), start);
         }
         assert!(lines.receive(start + Duration::from_millis(19)).is_none());

@@ -97,7 +97,8 @@ impl Namespace {
         );
         // The source address of a dialled connection follows from the user that runs the node.
         for node in (0..nodes).filter(|_| self.is_limited) {
-            let (user, address) = (FIRST_USER + node, address(node));
+            let user = FIRST_USER + node;
+            let address = address(node);
             script += &format!(
                 "ip route add {NETWORK} dev {DEVICE} src {address} table {user}\n\
                  ip rule add pref 5 iif lo uidrange {user}-{user} lookup {user}\n"

@@ -129,7 +129,8 @@ async fn send<R: Rival>(plan: Plan, first: usize, nodes: Arc<[R]>, log: Log, sta
         let due = start + send.at.as_micros() as u64;
         let body = payload(send.number, bytes);
         tokio::time::sleep(Duration::from_micros(due.saturating_sub(now_us()))).await;
-        let (nodes, log) = (Arc::clone(&nodes), log.clone());
+        let nodes = Arc::clone(&nodes);
+        let log = log.clone();
         // One task per send, so that a blocked send does not delay the next.
         tokio::spawn(async move {
             let at = now_us();

@@ -95,7 +95,8 @@ impl Plan {
             dials.push(others.choose_multiple(&mut random, wishes.dials).copied().collect());
         }
         let mut phases = Vec::new();
-        let (mut now, mut number) = (Duration::ZERO, 0);
+        let mut now = Duration::ZERO;
+        let mut number = 0;
         let measured = wishes.payloads.iter().map(|(bytes, rate)| (*bytes, wishes.messages, *rate));
         for (bytes, messages, rate) in std::iter::once(WARM_UP).chain(measured) {
             let begins = now;

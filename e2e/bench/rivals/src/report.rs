@@ -127,7 +127,8 @@ impl Figures {
         happened: &Happened,
     ) -> Self {
         let sent: BTreeMap<u64, u64> = happened.sent.iter().copied().collect();
-        let (mut arrivals, mut seen) = (HashMap::<u64, Vec<(usize, u64)>>::new(), HashSet::new());
+        let mut arrivals = HashMap::<u64, Vec<(usize, u64)>>::new();
+        let mut seen = HashSet::new();
         for (number, node, at) in &happened.got {
             if seen.insert((*number, *node)) {
                 arrivals.entry(*number).or_default().push((*node, *at));
@@ -177,8 +178,11 @@ impl Figures {
 impl Row {
     /// `times` holds, for each message, the time from sending to each delivery, in ms.
     fn new(phase: &Phase, cost: &PhaseCost, idle: &Idle, times: Vec<Vec<f64>>, plan: &Plan) -> Self {
-        let (nodes, others) = (plan.nodes, plan.nodes - 1);
-        let (mut last, mut most, mut deliveries) = (Vec::new(), Vec::new(), 0);
+        let nodes = plan.nodes;
+        let others = plan.nodes - 1;
+        let mut last = Vec::new();
+        let mut most = Vec::new();
+        let mut deliveries = 0;
         for mut times in times {
             times.sort_by(f64::total_cmp);
             deliveries += times.len();

@@ -98,7 +98,8 @@ async fn follow(peer: NodeHandle, node: usize, log: Log) {
         match events.recv().await {
             Ok(event) => {
                 if let Event::Received { id, .. } = &event.event {
-                    let (id, store) = (*id, peer.store().clone());
+                    let id = *id;
+                    let store = peer.store().clone();
                     match tokio::task::spawn_blocking(move || store.body(&id)).await {
                         Ok(Ok(Some(body))) => log.got(&body, node),
                         other => eprintln!("transaction {id} is not read at node {node}: {other:?}"),

@@ -57,7 +57,8 @@ pub fn run(conditions: Conditions) -> Result<()> {
     let device = Arc::new(device.build_sync().context("no TUN device: /dev/net/tun and root are needed")?);
     let lines = Mutex::new(Lines::new(conditions));
     let switch = Arc::new(Switch { lines, is_due_earlier: Condvar::new(), counters: Counters::default() });
-    let (reading, reader) = (Arc::clone(&device), Arc::clone(&switch));
+    let reading = Arc::clone(&device);
+    let reader = Arc::clone(&switch);
     std::thread::spawn(move || reader.read(&reading));
     let deliverer = Arc::clone(&switch);
     std::thread::spawn(move || deliverer.deliver(&device));
@@ -91,7 +92,8 @@ impl Switch {
     fn read(&self, device: &SyncDevice) {
         let mut buffer = vec![0; usize::from(MTU) + 64];
         while let Ok(length) = device.recv(&mut buffer) {
-            let (packet, now) = (Packet(Box::from(&buffer[..length])), Instant::now());
+            let packet = Packet(Box::from(&buffer[..length]));
+            let now = Instant::now();
             self.counters.bytes.fetch_add(length as u64, Ordering::Relaxed);
             self.counters.count.fetch_add(1, Ordering::Relaxed);
             if packet.source() == address(SINGLE_SENDER) {

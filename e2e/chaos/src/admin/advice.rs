@@ -72,7 +72,9 @@ pub(super) fn read_listed_commands(output: &str) -> Vec<Remedy> {
 fn find_commands(peer: Peer, text: &str) -> Vec<Remedy> {
     let parts: Vec<&str> = text.split('`').collect();
     let read_quote = |window: &[&str]| {
-        let (before, command, after) = (window[0], window[1], window[2]);
+        let before = window[0];
+        let command = window[1];
+        let after = window[2];
         let place = match after.split([' ', '.']).nth(1) {
             Some("at" | "on") => find_peer(after),
             Some("there") => find_peer(before),

@@ -128,7 +128,8 @@ pub(super) fn record_acknowledgement(terminal: Terminal<'_>) -> Result<()> {
     let now_ms = terminal.journal.now_ms();
     let now_unix_ms = (UNIX_EPOCH.elapsed()? + terminal.world.skipped_time()).as_millis() as u64;
     if let Some(as_of_ms) = (now_ms + completed_unix_ms).checked_sub(now_unix_ms) {
-        let (location, peer) = (terminal.world.backup().location(), Peer::BACKED_UP.to_string());
+        let location = terminal.world.backup().location();
+        let peer = Peer::BACKED_UP.to_string();
         terminal.journal.record(Event::BackupWritten { location, peer, as_of_ms });
     }
     Ok(())
@@ -161,7 +162,8 @@ pub(super) fn search_markers(terminal: Terminal<'_>) -> Result<()> {
     if written.code == Some(0) && written.json()?["pendingErasures"] == 0 {
         for folder in terminal.world.backup().folders() {
             let orders = marker::search(&folder)?;
-            let (location, peer) = (folder.display().to_string(), Peer::BACKED_UP.to_string());
+            let location = folder.display().to_string();
+            let peer = Peer::BACKED_UP.to_string();
             terminal.journal.record(Event::BackupMarkers { location, peer, began_ms, orders });
         }
     }
@@ -196,7 +198,8 @@ fn was_impaired(terminal: Terminal<'_>, peer: Peer, since_ms: u64) -> bool {
 
 /// The ids of all transactions of a peer, unless it stops answering.
 fn list_ids(get: impl Fn(&str) -> Value) -> Option<BTreeSet<String>> {
-    let (mut ids, mut after) = (BTreeSet::new(), 0);
+    let mut ids = BTreeSet::new();
+    let mut after = 0;
     loop {
         let page = get(&format!("/v1/transactions?after={after}&limit=1000"));
         ids.extend(items(&page["transactions"]).iter().map(|header| text(&header["id"]).to_owned()));

@@ -171,7 +171,8 @@ impl<'a> Admin<'a> {
 
     /// Why an action does not apply now.
     fn find_obstacle(&self, action: Action) -> Option<String> {
-        let (terminal, present) = (self.terminal, self.members.list_present());
+        let terminal = self.terminal;
+        let present = self.members.list_present();
         let absent = |peer: Peer| (!present.contains(&peer)).then(|| format!("{peer} is not in its network"));
         let unusable = |at: Peer| {
             absent(at).or_else(|| (!terminal.is_running(at)).then(|| format!("{at} does not run")))

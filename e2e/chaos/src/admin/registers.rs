@@ -37,7 +37,8 @@ pub(super) fn set_up(terminal: Terminal<'_>) -> Result<()> {
 
 fn create(terminal: Terminal<'_>, register: Register) -> Result<()> {
     let join = |peers: &[Peer]| peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let (members, owners) = (join(register.initial_members()), join(register.initial_owners()));
+    let members = join(register.initial_members());
+    let owners = join(register.initial_owners());
     let age = register.retention().map_or_else(|| "none".to_owned(), |age| format!("{}s", age.as_secs()));
     let line = format!(
         "sorcha-peer register create {register} --members {members} --owners {owners} --retention-age {age}"

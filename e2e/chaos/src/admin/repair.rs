@@ -44,7 +44,8 @@ impl<'a, 'w> Repair<'a, 'w> {
 
     /// Follows the advice of all peers until none is left, or the time is up. All mishaps must have ended.
     pub(super) fn follow_all_advice(&mut self) -> Result<()> {
-        let (mut quiet_rounds, mut next_attempt) = (0, 0);
+        let mut quiet_rounds = 0;
+        let mut next_attempt = 0;
         for round in 0..ROUNDS_MAX {
             self.restore_roles()?;
             let mut unsettled = self.members.list_present();
@@ -169,7 +170,8 @@ impl<'a, 'w> Repair<'a, 'w> {
 
     /// Returns the output of the last command that failed.
     fn apply_all(&mut self, remedies: Vec<Remedy>) -> Result<Option<String>> {
-        let (terminal, mut failure) = (self.terminal, None);
+        let terminal = self.terminal;
+        let mut failure = None;
         for remedy in remedies {
             match remedy {
                 Remedy::Command { at, line } if terminal.is_running(at) => {

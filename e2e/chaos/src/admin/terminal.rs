@@ -57,7 +57,8 @@ impl Terminal<'_> {
     }
 
     pub(super) fn record_command(self, machine: &str, line: &str, output: &ProgramOutput) {
-        let (machine, command) = (machine.to_owned(), line.to_owned());
+        let machine = machine.to_owned();
+        let command = line.to_owned();
         self.journal.record(Event::Command {
             machine,
             command,

@@ -94,8 +94,8 @@ impl Driver {
         let mut process = self.start_process()?;
         let mut next_order_at = Instant::now();
         while !control.should_stop.load(SeqCst) {
-            let (should_pause, running) =
-                (control.should_pause.load(SeqCst), self.recorder.running_submissions());
+            let should_pause = control.should_pause.load(SeqCst);
+            let running = self.recorder.running_submissions();
             control.is_paused.store(should_pause && running == 0, SeqCst);
             if !should_pause && running < RUNNING_SUBMISSIONS_MAX && Instant::now() >= next_order_at {
                 // A kill during a submission would leave that submission without an outcome.

@@ -38,10 +38,12 @@ pub(crate) struct Applications {
 impl Applications {
     /// Starts publishing and consuming. The registers must exist, and all peers must answer.
     pub(crate) fn start(world: &World, journal: &Journal, programs: &Programs, seed: u64) -> Result<Self> {
-        let (mut applications, mut seeds) = (Self::default(), Random(seed));
+        let mut applications = Self::default();
+        let mut seeds = Random(seed);
         for profile in Profile::ALL {
             let driver = Driver::new(world, journal, programs, profile, seeds.below(u64::MAX))?;
-            let (control, failure) = (Arc::new(Control::default()), Arc::clone(&applications.failure));
+            let control = Arc::new(Control::default());
+            let failure = Arc::clone(&applications.failure);
             applications.controls.push(Arc::clone(&control));
             applications.threads.push(std::thread::spawn(move || {
                 if let Err(error) = driver.run(&control) {

@@ -157,7 +157,8 @@ impl Chooser {
     }
 
     fn add_one_that_applies(&mut self, kinds: &[Kind]) {
-        let (history, joined) = (self.history.clone(), self.joined.clone());
+        let history = self.history.clone();
+        let joined = self.joined.clone();
         for _ in 0..DRAWS_MAX {
             let kind = *self.pick(kinds);
             self.add(kind);
@@ -169,12 +170,14 @@ impl Chooser {
             {
                 return;
             }
-            (self.history, self.joined) = (history.clone(), joined.clone());
+            self.history = history.clone();
+            self.joined = joined.clone();
         }
     }
 
     fn add(&mut self, kind: Kind) {
-        let (firm, register) = (self.peer.firm(), self.register);
+        let firm = self.peer.firm();
+        let register = self.register;
         let peer = self.pick_peer(&self.peers_of(firm));
         let owner = self.pick_peer(register.initial_owners());
         let role = self.pick([Role::Member, Role::Member, Role::Writer, Role::Writer, Role::Owner]);
@@ -403,7 +406,8 @@ mod tests {
 
     #[test]
     fn most_actions_happen_during_a_mishap() {
-        let (mut during, mut outside) = (0, 0);
+        let mut during = 0;
+        let mut outside = 0;
         for seed in 0..50 {
             let mut mishaps_end = 0;
             for TimedStep { second, step } in episodes(seed, 90, &[]).steps {

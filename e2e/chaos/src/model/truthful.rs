@@ -179,12 +179,14 @@ fn check_remaining(facts: &Facts, peer: &PeerFacts, at_ms: u64, problems: &[Prob
 
 /// Whether the advice was followed between `shown_ms` and the next step, and the problem then stayed away.
 fn has_ended_by_later_advice(facts: &Facts, name: &str, code: &str, shown_ms: u64) -> bool {
-    let (mut followed_ms, mut has_ended) = (None, false);
+    let mut followed_ms = None;
+    let mut has_ended = false;
     for Entry { at_ms, event } in facts.entries.iter().skip_while(|entry| entry.at_ms <= shown_ms) {
         match event {
             Event::Step { .. } => break,
             Event::AdviceFollowed { peer, problem, .. } if peer == name && problem.code == code => {
-                (followed_ms, has_ended) = (Some(*at_ms), false);
+                followed_ms = Some(*at_ms);
+                has_ended = false;
             }
             Event::Problems { peer, began_ms, problems } if peer == name => {
                 has_ended = followed_ms
@@ -199,7 +201,8 @@ fn has_ended_by_later_advice(facts: &Facts, name: &str, code: &str, shown_ms: u6
 
 /// Names the cause of a problem, if the run leaves that cause in place.
 fn excuse_remaining(facts: &Facts, peer: &PeerFacts, at_ms: u64, problem: &Problem) -> Option<Excuse> {
-    let (now, so_far) = (Period::at(at_ms), Period::new(0, at_ms));
+    let now = Period::at(at_ms);
+    let so_far = Period::new(0, at_ms);
     let network = || facts.network(peer.firm);
     if !peer.was_in_network(now) {
         return Some("the peer is removed");

@@ -30,7 +30,8 @@ impl AcmeNetwork {
     /// Creates the network at the office, lets the other initial peers join, and makes the depot an issuer.
     pub(super) fn start(layout: &Layout, machines: &Machines) -> Result<Self> {
         let network = Self { layout: layout.clone(), services: Mutex::default() };
-        let (office, depot) = (machines.get(Peer::Office), machines.get(Peer::Depot));
+        let office = machines.get(Peer::Office);
+        let depot = machines.get(Peer::Depot);
         let init = ["init", Firm::Acme.name(), "--name", Peer::Office.name()];
         let output = network.create_peer(Peer::Office, office, &init)?.ok()?.text();
         let code = output.lines().find_map(|line| line.strip_prefix("Recovery code: "));

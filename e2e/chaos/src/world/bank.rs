@@ -31,7 +31,8 @@ impl BankNetwork {
     pub(super) fn start(layout: &Layout, host: &Host, clock: &Clock) -> Result<Self> {
         let name = Firm::Bank.name();
         let replicas = Firm::Bank.peers().filter(|peer| Peer::INITIAL.contains(peer)).count();
-        let (members, age) = (Register::Quotes.initial_members(), format!("{}s", RETENTION.as_secs()));
+        let members = Register::Quotes.initial_members();
+        let age = format!("{}s", RETENTION.as_secs());
         let manifest = json!({
             "apiVersion": "sorcha.org/v1alpha1",
             "kind": "SorchaPeerNetwork",

@@ -25,8 +25,10 @@ impl Line {
     /// Starts to mark the peer's connections, except those of its applications and administrators.
     pub(super) fn connect(peer: Peer, host: Host) -> Result<Self> {
         let line = Self { peer, host };
-        let (group, mark) = (line.group_id(), line.mark());
-        let (first, last) = (line.api_port(), line.applications_port());
+        let group = line.group_id();
+        let mark = line.mark();
+        let first = line.api_port();
+        let last = line.applications_port();
         line.host.script(&format!(
             "nft 'add table inet marks; add chain inet marks out {{ type filter hook output priority -10; }}
                   add rule inet marks out meta skgid {group} th sport != {first}-{last} ct mark set ct mark | {mark}'"

@@ -65,7 +65,8 @@ impl Machine {
 
     /// Writes the variables of the launcher and the peer.
     fn write_environment(&self) -> Result<()> {
-        let (peer, firm) = (self.peer, self.peer.firm());
+        let peer = self.peer;
+        let firm = self.peer.firm();
         let mut variables = Vec::from(self.clock.variables());
         variables.extend([
             ("READ_ERRORS_FILE", self.file(READ_ERRORS_FILE).display().to_string()),

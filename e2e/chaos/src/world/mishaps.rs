@@ -135,7 +135,8 @@ impl Targets<'_> {
 
     /// Freezes the peer meanwhile, so that the copy is as consistent as the snapshot of a volume.
     fn copy_disk(&self, peer: Peer) -> Result<Ending> {
-        let (machine, copied_ms) = (self.machines.get(peer), self.journal.now_ms());
+        let machine = self.machines.get(peer);
+        let copied_ms = self.journal.now_ms();
         machine.process.freeze()?;
         let copy = machine.disk.copy()?;
         machine.process.thaw();

@@ -74,7 +74,8 @@ pub(crate) struct World {
 impl World {
     /// Starts both networks and the backup writer. The peers in `released` get the program of the latest release.
     pub(crate) fn start(folder: &Path, released: &[Peer], journal: &Journal) -> Result<Self> {
-        let (layout, lab) = (Layout::create(folder)?, Lab::new()?);
+        let layout = Layout::create(folder)?;
+        let lab = Lab::new()?;
         let events = EventWatcher::start(layout.clone(), journal.clone())?;
         let machines = create_machines(&lab, &layout, journal)?;
         for &peer in released {

@@ -14,7 +14,8 @@ use crate::backup::location::Location;
 
 #[test]
 fn the_token_of_an_application_neither_writes_nor_restores_a_backup() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("till")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("till")?;
     let file = |name: &str| peer.path().join(name).display().to_string();
     std::fs::write(file("admin.token"), "token-of-the-administrator")?;
     std::fs::write(file("shop.token"), "token-of-the-application-shop")?;
@@ -51,7 +52,8 @@ fn write_as(location: &Location, peer: &Solo, certificates: &Path) -> Command {
 
 /// Issues the certificate of the operator's backup into a peer's directory.
 fn issue_for_backup(peer: &Solo) -> anyhow::Result<std::path::PathBuf> {
-    let (mut issue, directory) = (programs::command("sorcha-peer"), peer.path().join("backup"));
+    let mut issue = programs::command("sorcha-peer");
+    let directory = peer.path().join("backup");
     issue
         .args(["cert", "issue", "--uri", "spiffe://solo.test/solo/backup.operator", "--ca"])
         .arg(peer.path().join("ca"));
@@ -61,8 +63,10 @@ fn issue_for_backup(peer: &Solo) -> anyhow::Result<std::path::PathBuf> {
 
 #[test]
 fn on_the_peer_port_only_the_operators_backup_writes_and_restores() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
-    let (ordinary, certificates) = (peer.beside("ordinary")?, issue_for_backup(peer)?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
+    let ordinary = peer.beside("ordinary")?;
+    let certificates = issue_for_backup(peer)?;
     let running = peer.start()?;
     create_orders(peer, &[])?;
     for register in ["news", ORDERS] {
@@ -91,7 +95,8 @@ fn on_the_peer_port_only_the_operators_backup_writes_and_restores() -> anyhow::R
 
     // A network with a new CA waits for the old root, and writes nothing meanwhile.
     let successor = &Solo::prepare("owner")?;
-    let (_running, objects) = (successor.start()?, location.read_all()?);
+    let _running = successor.start()?;
+    let objects = location.read_all()?;
     let _writer =
         Worker::start(write_as(&location, successor, &issue_for_backup(successor)?).args(restore_first))?;
     let status =

@@ -37,15 +37,18 @@ fn ensure_unreadable(location: &Location) -> anyhow::Result<()> {
 
 #[test]
 fn a_key_encrypts_an_existing_backup_and_can_be_replaced() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
     let running = peer.start()?;
     create_orders(peer, &[])?;
     submit(peer, ORDERS, &marked_body(1, 200_000))?;
     let warnings = location.run(peer, "write", &[])?.ok()?.err;
     ensure!(warnings.contains("holds private registers and is not encrypted"), "{warnings}");
 
-    let (old_key, new_key) = (generate_key()?, generate_key()?);
-    let (old, new) = (save_keys(peer, "old.key", &old_key)?, save_keys(peer, "new.key", &new_key)?);
+    let old_key = generate_key()?;
+    let new_key = generate_key()?;
+    let old = save_keys(peer, "old.key", &old_key)?;
+    let new = save_keys(peer, "new.key", &new_key)?;
     submit(peer, FORECASTS, &marked_body(2, 200))?;
     assert_eq!(location.back_up(peer, &[&old])?["encrypted"], true);
     ensure_unreadable(&location)?;
@@ -77,8 +80,10 @@ fn a_key_encrypts_an_existing_backup_and_can_be_replaced() -> anyhow::Result<()>
 
 #[test]
 fn a_loss_in_an_encrypted_backup_is_accepted_only_with_yes() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
-    let (_running, key) = (peer.start()?, save_keys(peer, "backup.key", &generate_key()?)?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
+    let _running = peer.start()?;
+    let key = save_keys(peer, "backup.key", &generate_key()?)?;
     submit(peer, FORECASTS, b"rain")?;
     location.back_up(peer, &[&key])?;
     for pack in location.read_all()?.keys().filter(|path| path.contains("/packs/")) {
@@ -101,7 +106,8 @@ fn a_released_writer_continues_a_directory_only_until_it_is_encrypted() -> anyho
         "a_released_writer_continues_a_directory_only_until_it_is_encrypted",
         Release::Third
     );
-    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
     let run_released = |verb: &str| {
         let mut command = programs::command_of(&released.peer);
         command.args(["--api", &peer.api(), "backup", verb, &location.address()]);

@@ -91,7 +91,8 @@ fn a_locked_object_keeps_an_erased_body_and_the_writer_names_it() -> anyhow::Res
     if let Err(reason) = find_seaweedfs() {
         skip!("a_locked_object_keeps_an_erased_body_and_the_writer_names_it", reason);
     }
-    let (location, peer) = (Location::Bucket(S3Server::start()?), &Solo::prepare("owner")?);
+    let location = Location::Bucket(S3Server::start()?);
+    let peer = &Solo::prepare("owner")?;
     let Location::Bucket(server) = &location else { unreachable!() };
     server.create_locked_bucket(BUCKET)?;
     let running = peer.start()?;

@@ -12,7 +12,8 @@ use crate::backup::location::Location;
 
 #[test]
 fn a_reason_that_quotes_an_erased_body_leaves_the_store_and_the_backups_of_all_disks() -> anyhow::Result<()> {
-    let ([owner], location) = (&network(["owner"])?, Location::directory()?);
+    let [owner] = &network(["owner"])?;
+    let location = Location::directory()?;
     let running = start_linked([owner])?;
     create_orders(owner, &[])?;
     let ids = [submit(owner, ORDERS, b"cannot be parsed")?];

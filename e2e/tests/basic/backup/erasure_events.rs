@@ -56,7 +56,8 @@ fn summarise(events: &[Value]) -> Vec<Value> {
 
 /// Takes and acknowledges batches of a cursor until it has got `count` events and a further batch is empty.
 fn take(peer: &Solo, cursor: &str, query: &str, count: usize) -> anyhow::Result<Vec<Value>> {
-    let (mut events, mut done) = (Vec::new(), String::new());
+    let mut events = Vec::new();
+    let mut done = String::new();
     let taken = wait::until(&format!("{count} events of cursor {cursor}"), SOON, || {
         let batch = request(peer, "POST", &format!("/v1/cursors/{cursor}/take?wait=200ms&{query}{done}"))
             .ok()?

@@ -34,10 +34,13 @@ fn sum_metric(peer: &Solo, name: &str) -> anyhow::Result<u64> {
 fn ensure_not_asking(peer: &Solo) -> anyhow::Result<()> {
     let count_rounds = || sum_metric(peer, "sorcha_peer_sync_rounds_total");
     let count_bytes = || sum_metric(peer, "sorcha_peer_frames_sent_bytes_total");
-    let (began, rounds, bytes) = (Instant::now(), count_rounds()?, count_bytes()?);
+    let began = Instant::now();
+    let rounds = count_rounds()?;
+    let bytes = count_bytes()?;
     let now =
         wait::until("it compares again", SOON, || count_rounds().ok().filter(|now| *now >= rounds + ROUNDS))?;
-    let (took, sent) = (began.elapsed(), (count_bytes()? - bytes) / (now - rounds));
+    let took = began.elapsed();
+    let sent = (count_bytes()? - bytes) / (now - rounds);
     figure(
         "released member after an erasure",
         &format!("{} comparisons in {took:?}, {sent} bytes each", now - rounds),
@@ -55,7 +58,9 @@ fn released_members_catch_up_after_an_erasure_and_neither_ban_nor_keep_asking() 
         Release::Second
     );
     let [owner, keeper, joiner] = network(["owner", "keeper", "joiner"])?;
-    let (owner, keeper, joiner) = (&owner, &keeper.by(&released.peer), &joiner.by(&released.peer));
+    let owner = &owner;
+    let keeper = &keeper.by(&released.peer);
+    let joiner = &joiner.by(&released.peer);
     let [_owner_runs, keeper_runs, _joiner_runs] = start_linked([owner, keeper, joiner])?;
     create_orders(owner, &[keeper])?;
     let before = submit(owner, ORDERS, b"before")?;

@@ -40,7 +40,8 @@ fn headers_outlast_a_restore_and_an_erasure() -> anyhow::Result<()> {
     assert_eq!(tail(member, &["--count", "1"])?[0]["headers"], json!({ "at": "12:00", "kind": "new" }));
     let line = member.cli(&["tail", "--count", "1"])?.ok()?.text();
     assert!(line.ends_with("  [at: 12:00, kind: new]  order\n"), "{line}");
-    let (got, lines) = (member.cli(&["get", &id])?.ok()?, "at: 12:00\nkind: new\n");
+    let got = member.cli(&["get", &id])?.ok()?;
+    let lines = "at: 12:00\nkind: new\n";
     assert!(got.text() == "order" && got.err.contains(lines), "{}", got.err);
 
     erase_and_wait(owner, std::slice::from_ref(&id))?;

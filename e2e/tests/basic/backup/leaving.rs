@@ -16,7 +16,8 @@ fn a_member_that_has_left_holds_nothing_is_not_waited_for_and_is_not_added_again
     let [owner, member] = &network(["owner", "member"])?;
     let [_owner_runs, member_runs] = start_linked([owner, member])?;
     create_orders(owner, &[member])?;
-    let (orders, news) = (submit_marked(member)?, submit(member, "news", b"stays")?);
+    let orders = submit_marked(member)?;
+    let news = submit(member, "news", b"stays")?;
     await_count(owner, 4)?;
     ensure_one_message(&owner.cli(&["register", "leave", "orders"])?, &["only owner", "--force"])?;
     ensure!(run_register_command(member, &["leave", "orders"])?.contains("discarded 3 transactions"));
@@ -82,10 +83,12 @@ fn a_member_is_told_of_its_only_copies_and_gets_the_others_back_without_a_restar
 
 #[test]
 fn a_restore_brings_back_a_register_that_was_left_only_on_request() -> anyhow::Result<()> {
-    let ([peer], location) = (&network(["peer"])?, Location::directory()?);
+    let [peer] = &network(["peer"])?;
+    let location = Location::directory()?;
     let running = start_linked([peer])?;
     create_orders(peer, &[])?;
-    let (order, news) = (submit(peer, ORDERS, b"order")?, submit(peer, "news", b"stays")?);
+    let order = submit(peer, ORDERS, b"order")?;
+    let news = submit(peer, "news", b"stays")?;
     location.back_up(peer, &[])?;
     run_register_command(peer, &["leave", "orders", "--force"])?;
     location.back_up(peer, &[])?;

@@ -37,7 +37,8 @@ fn wrong_credentials_and_a_missing_bucket_each_give_one_message() -> anyhow::Res
     if let Err(reason) = find_seaweedfs() {
         skip!("wrong_credentials_and_a_missing_bucket_each_give_one_message", reason);
     }
-    let (location, peer) = (Location::bucket()?, &Solo::prepare("first")?);
+    let location = Location::bucket()?;
+    let peer = &Solo::prepare("first")?;
     let _running = peer.start()?;
     for variable in ["AWS_SECRET_ACCESS_KEY", "AWS_ACCESS_KEY_ID"] {
         let program = || {
@@ -60,7 +61,8 @@ fn wrong_credentials_and_a_missing_bucket_each_give_one_message() -> anyhow::Res
 
 #[test]
 fn a_missing_directory_gives_one_message_and_is_not_created() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("first")?;
     let _running = peer.start()?;
     let address = format!("{}/not-mounted", location.address());
     ensure_unusable(peer, || location.program(), &address, &[&address, "does not exist"])?;
@@ -70,7 +72,8 @@ fn a_missing_directory_gives_one_message_and_is_not_created() -> anyhow::Result<
 
 #[test]
 fn a_mistyped_location_does_not_replace_a_good_backup_in_the_status() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("first")?;
     let _running = peer.start()?;
     location.back_up(peer, &[])?;
     let address = format!("{}/not/mounted", location.address());
@@ -84,7 +87,8 @@ fn a_mistyped_location_does_not_replace_a_good_backup_in_the_status() -> anyhow:
 
 #[test]
 fn a_writer_that_finds_no_backup_to_restore_does_not_report_success() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("first")?;
     let _running = peer.start()?;
     let _writer = location.follow(peer, &["--restore"])?;
     let status = await_answer(peer, "/v1/status", |status| status["backup"]["restorePhase"] == "done")?;
@@ -97,8 +101,10 @@ fn a_bundle_of_many_roots_is_accepted() -> anyhow::Result<()> {
     if let Err(reason) = find_seaweedfs() {
         skip!("a_bundle_of_many_roots_is_accepted", reason);
     }
-    let (location, peer) = (Location::bucket()?, &Solo::prepare("first")?);
-    let (_running, bundle) = (peer.start()?, peer.path().join("bundle.crt"));
+    let location = Location::bucket()?;
+    let peer = &Solo::prepare("first")?;
+    let _running = peer.start()?;
+    let bundle = peer.path().join("bundle.crt");
     std::fs::write(&bundle, std::fs::read(peer.path().join("tls/ca.crt"))?.repeat(150))?;
     let mut write = location.program();
     write.env("AWS_CA_BUNDLE", bundle).args(["--api", &peer.api(), "backup", "write", &location.address()]);
@@ -107,7 +113,8 @@ fn a_bundle_of_many_roots_is_accepted() -> anyhow::Result<()> {
 
 #[test]
 fn a_full_volume_gives_one_message_and_the_writer_goes_on_when_there_is_room() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("first")?;
     let Location::Directory(directory) = &location else { unreachable!() };
     let Some(disk) = SmallDisk::mount(directory.path(), 4) else {
         skip!(

@@ -35,10 +35,12 @@ fn manage(machine: &Solo, args: &[&str]) -> anyhow::Result<ProgramOutput> {
 
 /// Runs `init`, `join` or `recover`, and moves the new peer to the machine's ports.
 fn set_up(machine: &Solo, args: &[&str]) -> anyhow::Result<ProgramOutput> {
-    let (state, peer) = (path_of(machine, "state"), machine.peer_address());
+    let state = path_of(machine, "state");
+    let peer = machine.peer_address();
     let output = manage(machine, &[args, &["--no-start", "--state", &state, "--advertise", &peer]].concat())?;
     if let Ok(config) = fs::read_to_string(machine.config_file()) {
-        let (api, admin) = (machine.api(), machine.admin());
+        let api = machine.api();
+        let admin = machine.admin();
         fs::write(
             machine.config_file(),
             format!("{config}\nlisten: {{peer: '{peer}', api: '{api}', admin: '{admin}'}}\n"),
@@ -58,7 +60,8 @@ fn init_office() -> anyhow::Result<(Solo, String)> {
 }
 
 fn join(issuer: &Solo, name: &str) -> anyhow::Result<(Solo, Running)> {
-    let (machine, invitation) = (prepare_machine(name)?, manage(issuer, &["invite", name])?.ok()?.text());
+    let machine = prepare_machine(name)?;
+    let invitation = manage(issuer, &["invite", name])?.ok()?.text();
     set_up(&machine, &["join", invitation.trim()])?.ok()?;
     let running = machine.start()?;
     Ok((machine, running))
@@ -133,7 +136,8 @@ fn a_restore_gives_an_old_archive_the_later_roots_and_removals() -> anyhow::Resu
 #[test]
 fn a_network_comes_back_from_the_backup_its_key_and_the_recovery_code() -> anyhow::Result<()> {
     let Offices { office, running, kiosk, code_file } = Offices::start()?;
-    let (backup, key) = (path_of(&office, "backup"), path_of(&office, "backup.key"));
+    let backup = path_of(&office, "backup");
+    let key = path_of(&office, "backup.key");
     fs::write(&key, programs::peer(&["backup", "key"])?.ok()?.out)?;
     office.cli(&["backup", "write", &backup, "--key-file", &key])?.ok()?;
     drop(running);
@@ -176,7 +180,8 @@ fn a_network_comes_back_from_the_backup_its_key_and_the_recovery_code() -> anyho
 #[test]
 fn a_drill_refuses_what_the_recovery_refuses() -> anyhow::Result<()> {
     let (office, code_file) = init_office()?;
-    let (running, backup) = (office.start()?, path_of(&office, "backup"));
+    let running = office.start()?;
+    let backup = path_of(&office, "backup");
     let (laptop, laptop_process) = join(&office, "laptop")?;
     submit(&laptop, "news&ack=1", b"as a member")?;
     running.stop()?;
@@ -205,7 +210,8 @@ fn a_drill_refuses_what_the_recovery_refuses() -> anyhow::Result<()> {
 #[test]
 fn recover_reports_a_lost_journal_before_the_confirmation() -> anyhow::Result<()> {
     let (office, code_file) = init_office()?;
-    let (running, backup) = (office.start()?, path_of(&office, "backup"));
+    let running = office.start()?;
+    let backup = path_of(&office, "backup");
     submit(&office, "news", b"open")?;
     office.cli(&["backup", "write", &backup])?.ok()?;
     drop(running);
@@ -230,7 +236,8 @@ fn a_recovery_beside_a_living_issuer_is_warned_of_and_previews_change_nothing() 
     let backup = path_of(&office, "backup");
     office.cli(&["backup", "write", &backup])?.ok()?;
 
-    let (config, state) = (path_of(&office, "spare.yaml"), path_of(&office, "spare"));
+    let config = path_of(&office, "spare.yaml");
+    let state = path_of(&office, "spare");
     let address = office.peer_address();
     let recover = ["recover", &backup, "--code-file", &code_file, "--advertise", &address];
     let recover = [&recover[..], &["--no-start", "--config", &config, "--state", &state]].concat();
@@ -260,7 +267,8 @@ fn a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed() -> anyhow::Result<(
     let released =
         released_programs!("a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed", Release::Third);
     let (office, code_file) = init_office()?;
-    let (running, backup) = (office.start()?, path_of(&office, "backup"));
+    let running = office.start()?;
+    let backup = path_of(&office, "backup");
     submit(&office, "news", b"open")?;
     programs::run(programs::command_of(&released.peer).args([
         "--api",

@@ -30,7 +30,8 @@ pub(crate) fn count_refused(report: &Value, cause: &str) -> u64 {
 
 #[test]
 fn a_network_with_a_new_ca_restores_once_the_old_root_is_confirmed() -> anyhow::Result<()> {
-    let (location, old) = (Location::directory()?, &Solo::prepare("owner")?);
+    let location = Location::directory()?;
+    let old = &Solo::prepare("owner")?;
     let running = old.start()?;
     run_old_network(old)?;
     location.back_up(old, &[])?;
@@ -106,7 +107,8 @@ fn what_a_backup_held_before_a_revocation_comes_back_and_the_key_stays_revoked()
     ensure!(report["present"] == 2 && report["warnings"].to_string().contains("--revoked-only"), "{report}");
 
     let stolen_runs = stolen.start()?;
-    let (forged, file) = (submit(stolen, "news", b"3")?, stolen.path().join("forged").display().to_string());
+    let forged = submit(stolen, "news", b"3")?;
+    let file = stolen.path().join("forged").display().to_string();
     stolen.cli(&["outbox", "export", &forged, &file])?.ok()?;
     ensure_one_message(&first.cli(&["outbox", "import", &file])?, &["revoked"])?;
     ensure_delivers(first, &[&own, &earlier])?;

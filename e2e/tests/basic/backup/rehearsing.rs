@@ -12,11 +12,13 @@ use crate::backup::location::Location;
 
 #[test]
 fn a_drill_restores_the_private_registers_of_all_peers_and_leaves_nothing_behind() -> anyhow::Result<()> {
-    let (location, temporary) = (Location::directory()?, tempfile::tempdir()?);
+    let location = Location::directory()?;
+    let temporary = tempfile::tempdir()?;
     for (peer, name) in network(["first", "second"])?.iter().zip(["first", "second"]) {
         // Without links, so that each series has only its own peer's transactions.
         peer.configure("")?;
-        let (_running, register) = (peer.start()?, format!("solo.test/of-{name}"));
+        let _running = peer.start()?;
+        let register = format!("solo.test/of-{name}");
         run_register_command(peer, &["create", &register, "--members", name])?;
         submit(peer, &register, b"private")?;
         submit(peer, "news", b"open")?;

@@ -95,7 +95,8 @@ fn an_older_backup_undoes_no_removal_in_a_running_network() -> anyhow::Result<()
 
 #[test]
 fn register_and_until_select_transactions_and_a_later_removal_applies_all_the_same() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
     let running = peer.start()?;
     run_register_command(peer, &["create", ORDERS, "--members", "owner,removed"])?;
     let [news, weather, order] =
@@ -128,7 +129,8 @@ fn register_and_until_select_transactions_and_a_later_removal_applies_all_the_sa
 
 #[test]
 fn what_until_has_undone_stays_out_of_later_restores_unless_they_ask_for_it() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
     let running = peer.start()?;
     let mark_time = || {
         let time = Timestamp::now().as_millisecond() + 1;
@@ -167,7 +169,8 @@ fn what_until_has_undone_stays_out_of_later_restores_unless_they_ask_for_it() ->
 
 #[test]
 fn a_new_network_writes_to_the_same_place_and_the_next_restore_has_the_union() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
     let running = peer.start()?;
     create_orders(peer, &[])?;
     let [only_first, shared] = [submit(peer, "news", b"1")?, submit(peer, ORDERS, b"2")?];
@@ -206,7 +209,8 @@ fn an_exported_transaction_keeps_its_id_and_origin_at_the_peer_that_imports_it()
         await_count(other, count)?;
     }
 
-    let (id, file) = (submit(isolated, "news", b"pay 10")?, isolated.path().join("changed"));
+    let id = submit(isolated, "news", b"pay 10")?;
+    let file = isolated.path().join("changed");
     std::fs::write(
         &file,
         isolated.cli(&["outbox", "export", &id, "-"])?.ok()?.text().replace("\npay 10", "\npay 99"),
@@ -236,7 +240,8 @@ fn the_whole_outbox_is_carried_to_another_peer_in_one_directory() -> anyhow::Res
 
 #[test]
 fn a_backup_whose_first_run_has_not_ended_is_not_whole() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("owner")?;
     let _running = peer.start()?;
     submit(peer, "news", b"1")?;
     location.back_up(peer, &[])?;

@@ -26,7 +26,8 @@ fn prepare_in_the_past(clock: &Clock) -> anyhow::Result<[Solo; 2]> {
 #[test]
 fn after_a_wrong_retention_is_corrected_include_expired_brings_the_transactions_back_at_all_peers()
 -> anyhow::Result<()> {
-    let (location, folder) = (Location::directory()?, tempfile::tempdir()?);
+    let location = Location::directory()?;
+    let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let [first, second] = &prepare_in_the_past(&clock)?;
     let peers = [first, second];
@@ -88,7 +89,8 @@ fn after_a_wrong_retention_is_corrected_include_expired_brings_the_transactions_
 #[test]
 fn a_backup_deletes_a_transaction_only_when_its_retention_has_passed_since_the_peer_removed_it()
 -> anyhow::Result<()> {
-    let (location, folder) = (Location::directory()?, tempfile::tempdir()?);
+    let location = Location::directory()?;
+    let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let [first, second] = &prepare_in_the_past(&clock)?;
     let peers = [first, second];

@@ -58,7 +58,8 @@ fn the_guide_restores_everything_after_each_object_was_overwritten_and_deleted()
     if let Err(reason) = find_seaweedfs() {
         skip!("the_guide_restores_everything_after_each_object_was_overwritten_and_deleted", reason);
     }
-    let (location, peer) = (Location::Bucket(start_server()?), &Solo::prepare("owner")?);
+    let location = Location::Bucket(start_server()?);
+    let peer = &Solo::prepare("owner")?;
     let Location::Bucket(server) = &location else { unreachable!() };
     server.create_locked_bucket(BUCKET)?;
     let running = peer.start()?;
@@ -97,9 +98,12 @@ fn the_policy_lets_a_writer_erase_and_changed_credentials_apply_in_the_next_run(
     if let Err(reason) = find_seaweedfs() {
         skip!("the_policy_lets_a_writer_erase_and_changed_credentials_apply_in_the_next_run", reason);
     }
-    let (server, peer, secret) = (start_server()?, &Solo::prepare("owner")?, tempfile::tempdir()?);
+    let server = start_server()?;
+    let peer = &Solo::prepare("owner")?;
+    let secret = tempfile::tempdir()?;
     server.create_bucket(BUCKET)?;
-    let (location, _running) = (Location::Bucket(server), peer.start()?);
+    let location = Location::Bucket(server);
+    let _running = peer.start()?;
     let switch_user = |user: &str| std::fs::write(secret.path().join("AWS_ACCESS_KEY_ID"), user);
     let credentials = format!("--credentials={}", secret.path().display());
     switch_user("writer")?;

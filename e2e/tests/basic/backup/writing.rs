@@ -73,10 +73,12 @@ fn survive_faults(mut location: Location) -> anyhow::Result<()> {
 
 /// Submits to an open and a private register at both peers. Returns the number of transactions.
 fn submit_until(stop: &AtomicBool, peers: [&Solo; 2]) -> anyhow::Result<usize> {
-    let (mut random, mut count) = (Random(SEED), 0);
+    let mut random = Random(SEED);
+    let mut count = 0;
     while !stop.load(Ordering::Relaxed) {
         let bytes = if random.below(40) == 0 { 300_000 } else { random.below(700) as usize };
-        let (peer, register) = (peers[random.below(2) as usize], ["news", ORDERS][random.below(2) as usize]);
+        let peer = peers[random.below(2) as usize];
+        let register = ["news", ORDERS][random.below(2) as usize];
         submit(peer, register, &noise(count, bytes))?;
         count += 1;
         std::thread::sleep(Duration::from_millis(20));
@@ -95,7 +97,8 @@ fn kill_writers(location: &Location, peer: &Solo) -> anyhow::Result<()> {
                 .with_context(|| writer.errors())?;
         }
         std::thread::sleep(Duration::from_millis(random.below(400)));
-        let (output, errors) = (writer.output(), writer.errors());
+        let output = writer.output();
+        let errors = writer.errors();
         drop(writer);
         ensure!(!errors.contains("sorcha-peer:"), "kill {round}: {errors}");
         if is_checked {
@@ -177,7 +180,8 @@ fn damage_and_repair(location: &Location, peer: &Solo, path: &str, content: &[u8
 
 #[test]
 fn a_following_writer_waits_for_an_unmounted_volume_and_reads_a_changed_key_file() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("first")?;
     let _running = peer.start()?;
     let key_file = peer.path().join("backup.key");
     std::fs::write(&key_file, "01".repeat(32))?;
@@ -191,7 +195,8 @@ fn a_following_writer_waits_for_an_unmounted_volume_and_reads_a_changed_key_file
     };
     await_backup(1, false)?;
 
-    let (mounted, unmounted) = (location.address(), format!("{}.unmounted", location.address()));
+    let mounted = location.address();
+    let unmounted = format!("{}.unmounted", location.address());
     std::fs::rename(&mounted, &unmounted)?;
     submit(peer, "news", b"2")?;
     await_backup(1, true)?;
@@ -205,7 +210,8 @@ fn a_following_writer_waits_for_an_unmounted_volume_and_reads_a_changed_key_file
 
 #[test]
 fn a_writer_begins_a_backup_on_another_disk_but_not_beneath_the_mount_point() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("first")?;
     let mount_point = std::path::PathBuf::from(location.address());
     std::fs::create_dir(&mount_point)?;
     let Some(disk) = SmallDisk::mount(&mount_point, 4) else {
@@ -234,7 +240,8 @@ fn a_writer_begins_a_backup_on_another_disk_but_not_beneath_the_mount_point() ->
 
 #[test]
 fn a_pack_that_arrives_after_the_kill_of_its_writer_changes_no_count() -> anyhow::Result<()> {
-    let (location, peer) = (Location::directory()?, &Solo::prepare("first")?);
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("first")?;
     let _running = peer.start()?;
     submit(peer, "news", b"1")?;
     location.back_up(peer, &[])?;

@@ -138,7 +138,8 @@ fn a_deletion_at_another_peer_ends_the_consumers_instead_of_restarting_them() ->
             acknowledged.and_then(|()| group.peers[(serving + 1) % 3].cli(&["cursors", "delete", "app/c"]));
         (waiting.join().expect("no panic"), deleted)
     });
-    let (answer, deleted) = (answer?, deleted?.ok()?);
+    let answer = answer?;
+    let deleted = deleted?.ok()?;
     ensure!(deleted.err.contains("may be using cursor app/c"), "{deleted:?}");
     ensure!(answer.code == 409 && answer.body.to_string().contains("it was deleted"), "{answer:?}");
     Ok(())

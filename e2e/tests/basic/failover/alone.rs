@@ -22,7 +22,8 @@ fn a_peer_that_is_alone_says_so_and_keeps_serving_while_the_other_peers_serve_it
     let first = caller.publish(&["orders"])?;
     caller.expect("", &first)?;
     caller.group.await_cursor("behind", 0)?;
-    let (group, lone) = (&caller.group, caller.peer);
+    let group = &caller.group;
+    let lone = caller.peer;
     let others = [(lone + 1) % 3, (lone + 2) % 3];
     await_alone(group, lone, "/v1/status", false)?;
 

@@ -24,7 +24,8 @@ fn after_a_stop_or_a_drain_only_what_was_not_acknowledged_comes_at_the_next_peer
     let mut consumer = Consumer { group: &group, peer: 0 };
     let take = |consumer: &mut Consumer<'_>| consumer.take("register=orders&max=40&wait=30s");
     // The earlier batch stays unfinished: progress that is a maximum would skip it.
-    let (unfinished, finished) = (take(&mut consumer)?, take(&mut consumer)?);
+    let unfinished = take(&mut consumer)?;
+    let finished = take(&mut consumer)?;
     let first = consumer.peer;
     for other in [1, 2].map(|step| (first + step) % 3) {
         let mut other = Consumer { group: &group, peer: other };
@@ -57,8 +58,8 @@ fn a_cursor_and_its_parked_transaction_survive_the_loss_of_every_disk_one_after_
     let group = Group::prepare()?;
     let mut running = group.start()?;
     publish(&group, 5, 30)?;
-    let (mut consumer, query) =
-        (Consumer { group: &group, peer: 0 }, "register=orders&parkAfter=1&from=latest");
+    let mut consumer = Consumer { group: &group, peer: 0 };
+    let query = "register=orders&parkAfter=1&from=latest";
     consumer.process(0, query)?;
     publish(&group, 10, 90)?;
     let failing = consumer.take(&format!("{query}&max=1&wait=30s"))?;
@@ -146,7 +147,8 @@ fn progress_in_a_private_register_fails_over_among_its_members_and_reaches_no_ot
     submit_many(&group.peers[0].api(), NAME, 20, 10)?;
     let holds_all = || group.peers[1].status().ok().filter(|status| status["transactions"] == 20);
     wait::until("the other member has all", STEP_MAX, holds_all)?;
-    let (mut consumer, query) = (Consumer { group: &group, peer: 0 }, format!("register={NAME}"));
+    let mut consumer = Consumer { group: &group, peer: 0 };
+    let query = format!("register={NAME}");
     let batch = consumer.take(&format!("{query}&max=8&wait=30s"))?;
     consumer.finish(&batch, "")?;
     let first = consumer.peer;

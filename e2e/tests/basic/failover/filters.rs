@@ -25,7 +25,8 @@ fn slip_and_return(
     caller: &mut Caller,
     select: impl Fn(&Caller, &str) -> anyhow::Result<String>,
 ) -> anyhow::Result<()> {
-    let (first, query) = (caller.publish(&["orders"; 3])?, select(caller, "orders")?);
+    let first = caller.publish(&["orders"; 3])?;
+    let query = select(caller, "orders")?;
     caller.expect(&query, &first)?;
     for outage in [Outage::None, Outage::Failover, Outage::Restart] {
         if outage == Outage::Failover && caller.api == Api::Local {
@@ -72,7 +73,8 @@ fn orders_wait_while_the_right_to_read_them_is_missing() -> anyhow::Result<()> {
 /// Lets the application read one register, and waits until all running peers know that.
 fn allow_only(caller: &Caller, register: &str) -> anyhow::Result<()> {
     let file = caller.group.peers[0].path().join("applications/applications.yaml");
-    let (list, right) = (std::fs::read_to_string(&file)?, format!("  read: [{register}]"));
+    let list = std::fs::read_to_string(&file)?;
+    let right = format!("  read: [{register}]");
     let line = list.lines().find(|line| line.starts_with("  read:")).context("a right to read")?;
     std::fs::write(file.with_extension("new"), list.replace(line, &right))?;
     std::fs::rename(file.with_extension("new"), &file)?;

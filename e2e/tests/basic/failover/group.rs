@@ -27,7 +27,8 @@ impl Group {
 
     /// Only the first `count` peers are serving peers.
     pub(crate) fn prepare_serving(count: usize) -> anyhow::Result<Self> {
-        let (peers, ports) = (peers::network(["p-0", "p-1", "p-2"])?, ports::free_ports()?);
+        let peers = peers::network(["p-0", "p-1", "p-2"])?;
+        let ports = ports::free_ports()?;
         let mut init = programs::command("sorcha-peer");
         init.args(["application", "init"]).arg(peers[0].path().join("applications"));
         for (index, port) in ports.iter().enumerate().take(count) {

@@ -49,7 +49,8 @@ fn a_retry_that_overtakes_its_transaction_is_counted_and_marked() -> anyhow::Res
         })?;
         assert_eq!(counted, 1);
     }
-    let (mut consumer, mut events) = (Consumer { group: &group, peer: 0 }, Vec::new());
+    let mut consumer = Consumer { group: &group, peer: 0 };
+    let mut events = Vec::new();
     wait::until("all three are delivered", STEP_MAX, || {
         events.extend(consumer.take("wait=1s").ok()?["events"].as_array()?.clone());
         (events.len() == 3).then_some(())
@@ -63,7 +64,8 @@ fn a_retry_that_overtakes_its_transaction_is_counted_and_marked() -> anyhow::Res
 #[test]
 fn status_names_a_peer_with_another_key_and_a_list_that_is_not_valid() -> anyhow::Result<()> {
     let group = Group::prepare()?;
-    let (shared, own) = (group.peers[0].path().join("applications"), group.peers[2].path().join("own"));
+    let shared = group.peers[0].path().join("applications");
+    let own = group.peers[2].path().join("own");
     std::fs::create_dir(&own)?;
     for file in ["tls.crt", "tls.key", "applications.yaml"] {
         std::fs::copy(shared.join(file), own.join(file))?;

@@ -14,7 +14,8 @@ use crate::machines::SOON;
 /// Passes the queries that arrive at 127.0.0.2 to the host's own DNS server, late. Ends when none has come for a long time.
 fn forward_slowly(host: &Host) -> anyhow::Result<()> {
     let (front, back) = host.enter(|| (UdpSocket::bind("127.0.0.2:53"), UdpSocket::bind("127.0.0.1:0")))?;
-    let (front, back) = (front?, back?);
+    let front = front?;
+    let back = back?;
     front.set_read_timeout(Some(SOON))?;
     back.set_read_timeout(Some(SOON))?;
     std::thread::spawn(move || -> std::io::Result<()> {
@@ -36,7 +37,9 @@ fn a_service_name_is_found_at_a_slow_company_server_beside_a_fast_public_one() -
         skip!("machines::dns", reason);
     }
     let lab = Lab::new()?;
-    let (public, office_host, shop_host) = (lab.public.host()?, lab.public.host()?, lab.public.host()?);
+    let public = lab.public.host()?;
+    let office_host = lab.public.host()?;
+    let shop_host = lab.public.host()?;
     let shared =
         ["--local=/corp.test/".to_owned(), format!("--host-record=office.corp.test,{}", office_host.ipv4)];
     let record =
@@ -51,7 +54,8 @@ fn a_service_name_is_found_at_a_slow_company_server_beside_a_fast_public_one() -
     let office = Solo::prepare("office")?.on(office_host)?;
     let shop = office.beside("shop")?.on(shop_host)?;
     let _office = office.start()?;
-    let (company, public) = ("nameserver 127.0.0.2\n", format!("nameserver {}\n", public.ipv4));
+    let company = "nameserver 127.0.0.2\n";
+    let public = format!("nameserver {}\n", public.ipv4);
     for (service, servers) in [
         ("inside", format!("{company}{public}")),
         ("split", format!("{company}{public}")),

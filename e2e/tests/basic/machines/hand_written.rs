@@ -62,7 +62,8 @@ fn a_mistake_in_the_applications_file_is_named_with_its_own_line() -> anyhow::Re
 fn doubts_about_applications_and_partners_are_in_the_check_and_in_the_status_until_corrected()
 -> anyhow::Result<()> {
     let peer = peer_with_applications()?;
-    let (applications, partners) = (peer.path().join("applications.yaml"), peer.path().join("partners"));
+    let applications = peer.path().join("applications.yaml");
+    let partners = peer.path().join("partners");
     std::fs::write(&applications, "applications: [{name: shop, token: secret, write: [orders news]}]")?;
     std::fs::write(&partners, "127.0.0.1:1\n")?;
     let has_both = |text: &str| text.contains("not a list") && text.contains("is not a trust domain");

@@ -162,7 +162,8 @@ fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()
         skip!("machines::replace", reason);
     }
     let lab = Lab::new()?;
-    let (office_host, shop_host) = (lab.public.host()?, lab.public.host()?);
+    let office_host = lab.public.host()?;
+    let shop_host = lab.public.host()?;
     let public = office_host.ipv4.to_string();
     let office = Member::start(&office_host, &["init", "acme", "--name", "office", "--advertise", &public])?;
     let office_config = office.directory.path().join("peer.yaml");
@@ -218,7 +219,8 @@ fn the_status_shows_failing_addresses_of_the_invitation_only_without_a_link() ->
         skip!("machines::status", reason);
     }
     let lab = Lab::new()?;
-    let (office_host, shop_host) = (lab.public.host()?, lab.public.host()?);
+    let office_host = lab.public.host()?;
+    let shop_host = lab.public.host()?;
     let public = office_host.ipv4.to_string();
     let office = Member::start(&office_host, &["init", "acme", "--name", "office", "--advertise", &public])?;
     let mut invite =

@@ -93,8 +93,8 @@ fn the_peers_user_gets_neither_the_key_of_a_ca_nor_the_target_of_a_link() -> any
     let peer = peer_of_service()?;
     peer.create_ca("state/ca")?;
     ensure!(peer.state().join("ca/ca.key").metadata()?.uid() == 0);
-    let (segment, target) =
-        (store_files::last_segment(&peer.state())?, peer.path().join("segment on another disk"));
+    let segment = store_files::last_segment(&peer.state())?;
+    let target = peer.path().join("segment on another disk");
     std::fs::rename(&segment, &target)?;
     chown(&target, Some(0), Some(0))?;
     symlink(&target, &segment)?;

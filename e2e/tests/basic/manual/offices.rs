@@ -46,8 +46,10 @@ impl Machine {
 #[test]
 fn the_offices_tutorial_ends_with_a_working_application() -> anyhow::Result<()> {
     let page = Page::read("docs/start/offices.md")?;
-    let (mut office, mut berlin) = (Machine::new(&page)?, Machine::new(&page)?);
-    let (mut recovery_code, mut output) = (String::new(), String::new());
+    let mut office = Machine::new(&page)?;
+    let mut berlin = Machine::new(&page)?;
+    let mut recovery_code = String::new();
+    let mut output = String::new();
     for step in page.steps.iter().filter(|step| !is_covered_elsewhere(step)) {
         let machine = match step.comment.as_str() {
             "on office" => &mut office,

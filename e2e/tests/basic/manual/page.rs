@@ -34,7 +34,8 @@ impl Page {
     }
 
     fn parse(text: &str) -> anyhow::Result<Self> {
-        let (mut page, mut heading) = (Self::default(), "");
+        let mut page = Self::default();
+        let mut heading = "";
         for line in text.split("```").step_by(2).flat_map(str::lines) {
             if let Some(title) = line.strip_prefix("## ") {
                 heading = title;

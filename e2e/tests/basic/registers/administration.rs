@@ -138,7 +138,8 @@ fn a_member_whose_version_forgets_removals_is_pointed_out() -> anyhow::Result<()
         Release::Second
     );
     let [owner, old] = network(["owner", "old"])?;
-    let (owner, old) = (&owner, &old.by(&released.peer));
+    let owner = &owner;
+    let old = &old.by(&released.peer);
     let _running = start_linked([owner, old])?;
     create(owner, ORDERS, &[old])?;
     await_register(owner, ORDERS, |known| warns(known, "forgets a removal"))?;
@@ -152,7 +153,9 @@ fn a_member_whose_version_has_no_private_registers_is_pointed_out() -> anyhow::R
     let released =
         sorcha_e2e::released_programs!("a_member_whose_version_has_no_private_registers_is_pointed_out");
     let [owner, member, old] = network(["owner", "member", "old"])?;
-    let (owner, member, old) = (&owner, &member, &old.by(&released.peer));
+    let owner = &owner;
+    let member = &member;
+    let old = &old.by(&released.peer);
     let _running = start_linked([owner, member, old])?;
     create(owner, ORDERS, &[member])?;
     let added = run_register_command(owner, &["add", "orders", "old"])?;

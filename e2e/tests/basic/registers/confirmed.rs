@@ -141,7 +141,10 @@ fn a_member_of_0_2_0_keeps_what_the_others_keep_and_is_named_as_too_old() -> any
         Release::Third
     );
     let [office, shop, laptop, old] = network(["office", "shop", "laptop", "old"])?;
-    let (office, shop, laptop, old) = (&office, &shop, &laptop, &old.by(&released.peer));
+    let office = &office;
+    let shop = &shop;
+    let laptop = &laptop;
+    let old = &old.by(&released.peer);
     let confirmed = confirm_at_shop([office, shop, laptop])?;
     let _running = start_linked([office, old])?;
     run_register_command(office, &["add", "orders", "old"])?;

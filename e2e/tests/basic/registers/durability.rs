@@ -48,7 +48,8 @@ fn a_ban_and_its_end_survive_a_kill() -> anyhow::Result<()> {
 fn a_ban_that_cannot_be_saved_is_not_confirmed() -> anyhow::Result<()> {
     let [peer] = &network(["peer"])?;
     let _running = peer.start()?;
-    let (file, ban) = (peer.state().join("bans.json"), || request(peer, "POST", "/v1/bans?who=stranger"));
+    let file = peer.state().join("bans.json");
+    let ban = || request(peer, "POST", "/v1/bans?who=stranger");
     std::fs::create_dir(&file)?;
     for _ in 0..2 {
         ensure_refused(&ban()?, 503, "bans.json")?;

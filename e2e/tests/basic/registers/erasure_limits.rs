@@ -44,11 +44,9 @@ fn a_partner_that_uses_up_its_erasures_suspends_only_its_own_register_and_nothin
     create(ours, ORDERS, &[partner])?;
     create(partner, DEALS, &[ours])?;
     let query = format!("{DEALS}&ack=1");
-    let (order, erased, kept) = (
-        submit(ours, ORDERS, b"order")?,
-        submit(ours, &query, b"erased")?,
-        submit(partner, &query, b"kept")?,
-    );
+    let order = submit(ours, ORDERS, b"order")?;
+    let erased = submit(ours, &query, b"erased")?;
+    let kept = submit(partner, &query, b"kept")?;
     for name in ["b.test/r1", "b.test/r2", "b.test/r3"] {
         fill_register(partner, name, ours)?;
     }

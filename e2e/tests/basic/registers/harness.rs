@@ -60,7 +60,8 @@ fn tail(peer: &Solo, name: &str, args: &[&str]) -> anyhow::Result<Vec<Value>> {
 /// Waits until a subscriber of a register has got exactly these transactions, and returns them in the order of delivery.
 pub(crate) fn await_delivered(peer: &Solo, name: &str, ids: &[String]) -> anyhow::Result<Vec<Value>> {
     let delivered = tail(peer, name, &["--count", &ids.len().to_string()])?;
-    let (stored, wanted) = (stored_ids(peer, name)?, ids.iter().cloned().collect::<BTreeSet<_>>());
+    let stored = stored_ids(peer, name)?;
+    let wanted = ids.iter().cloned().collect::<BTreeSet<_>>();
     ensure!(stored == wanted, "{name} at {} has {stored:?} instead of {wanted:?}", peer.uri());
     Ok(delivered)
 }

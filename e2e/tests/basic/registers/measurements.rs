@@ -31,7 +31,8 @@ fn post_all(
     count: usize,
     request: impl Fn(usize) -> (String, Vec<u8>) + Sync,
 ) -> anyhow::Result<()> {
-    let (api, request) = (&peer.api(), &request);
+    let api = &peer.api();
+    let request = &request;
     let post_share = move |first: usize| {
         let mut connection = Connection::open(api, SOON)?;
         for (path, body) in (first..count).step_by(CONNECTIONS).map(request) {
@@ -138,7 +139,8 @@ fn a_peer_that_catches_up_on_the_largest_bodies_stays_within_its_documented_memo
 
 #[test]
 fn many_registers_in_many_holder_sets_take_little_memory() -> anyhow::Result<()> {
-    let (sets, per_set) = (holder_sets(quick_or_full(5, 100)), quick_or_full(8_usize, 100));
+    let sets = holder_sets(quick_or_full(5, 100));
+    let per_set = quick_or_full(8_usize, 100);
     let names: [String; 13] = std::array::from_fn(|number| format!("peer-{number}"));
     let peers = network(names.each_ref().map(String::as_str))?;
     let running = start_linked(peers.each_ref())?;

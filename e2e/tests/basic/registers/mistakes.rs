@@ -12,8 +12,8 @@ const UNRELATED: &str = "weather.example/today";
 
 /// A founder, and two peers of a partner that are members of its register. All are stopped, and the last has lost its disk.
 fn after_a_lost_disk() -> anyhow::Result<[Solo; 3]> {
-    let (founder, member) =
-        (Solo::prepare_in("founder.test", "founder")?, Solo::prepare_in("partner.test", "member")?);
+    let founder = Solo::prepare_in("founder.test", "founder")?;
+    let member = Solo::prepare_in("partner.test", "member")?;
     let restored = member.beside("restored")?;
     founder.trust(&member)?;
     member.trust(&founder)?;
@@ -73,7 +73,8 @@ fn a_restored_member_without_the_founders_root_refuses_the_name() -> anyhow::Res
 
 #[test]
 fn the_domain_of_a_retired_root_stays_private() -> anyhow::Result<()> {
-    let (founder, peer) = (Solo::prepare_in("founder.test", "founder")?, &Solo::prepare("alone")?);
+    let founder = Solo::prepare_in("founder.test", "founder")?;
+    let peer = &Solo::prepare("alone")?;
     std::fs::copy(founder.path().join("ca/ca.crt"), peer.path().join("tls/retired.crt"))?;
     let _running = peer.start()?;
     ensure_refused(&try_submit(peer, FOUNDED, b"secret")?, 409, "does not have the member list")

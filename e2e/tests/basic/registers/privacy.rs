@@ -88,8 +88,11 @@ fn members_get_everything_and_a_third_organisation_nothing() -> anyhow::Result<(
     }
     await_in_order(anna, AB, &secret)?;
     await_in_order(bert, AB, &secret)?;
-    let ([_, at_bert], [frames, at_cleo]) = (received(bert)?, received(cleo)?);
-    let (at_bert, frames, at_cleo) = (at_bert - before[0][1], frames - before[1][0], at_cleo - before[1][1]);
+    let [_, at_bert] = received(bert)?;
+    let [frames, at_cleo] = received(cleo)?;
+    let at_bert = at_bert - before[0][1];
+    let frames = frames - before[1][0];
+    let at_cleo = at_cleo - before[1][1];
     ensure!(at_bert > SIZES[1] as u64, "B has received only {at_bert} bytes");
     ensure!(frames < secret.len() as u64 && at_cleo < at_bert / 10, "C: {frames} frames, {at_cleo} bytes");
     // Before further traffic overwrites the buffers.

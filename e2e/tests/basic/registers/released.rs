@@ -15,12 +15,15 @@ const PRIVATE: &str = "solo.test/terms-of-the-deal";
 fn a_released_peer_exchanges_open_registers_and_is_sent_nothing_private() -> anyhow::Result<()> {
     let released = released_programs!("a_released_peer_exchanges_open_registers_and_is_sent_nothing_private");
     let [owner, member, old] = network(["owner", "member", "old"])?;
-    let (owner, member, old) = (&owner, &member, &old.by(&released.peer));
+    let owner = &owner;
+    let member = &member;
+    let old = &old.by(&released.peer);
     let [_owner_runs, member_runs, old_runs] = start_linked([owner, member, old])?;
     let register_id = create(owner, PRIVATE, &[member])?;
     run_register_command(owner, &["add", PRIVATE, "old", "--writer"])?;
 
-    let (mut secret, mut open) = (Vec::new(), Vec::new());
+    let mut secret = Vec::new();
+    let mut open = Vec::new();
     for bytes in [200, 200_000] {
         for writer in [owner, member] {
             secret.push(submit(writer, PRIVATE, &secret_body(secret.len(), bytes))?);
@@ -61,10 +64,13 @@ fn a_released_peer_exchanges_open_registers_and_is_sent_nothing_private() -> any
 fn a_partial_peer_works_beside_a_released_one() -> anyhow::Result<()> {
     let released = released_programs!("a_partial_peer_works_beside_a_released_one");
     let [full, partial, old] = network(["full", "partial", "old"])?;
-    let (full, partial, old) = (&full, &partial, &old.by(&released.peer));
+    let full = &full;
+    let partial = &partial;
+    let old = &old.by(&released.peer);
     partial.configure(&format!("{}registers: {{hold: [news]}}\n", bootstrap([full, old])))?;
     let [_full_runs, partial_runs, _old_runs] = start_linked([full, partial, old])?;
-    let (mut news, mut weather) = (Vec::new(), Vec::new());
+    let mut news = Vec::new();
+    let mut weather = Vec::new();
     let mut publish = || {
         for writer in [full, old] {
             for bytes in [200, 100_000] {

@@ -116,13 +116,15 @@ pub(crate) fn disk_of(peer: &Solo) -> anyhow::Result<Vec<u8>> {
 pub(crate) fn memory_of(peer: &Running) -> anyhow::Result<Vec<u8>> {
     let process = format!("/proc/{}", peer.pid());
     let memory = File::open(format!("{process}/mem")).context("a test may read the memory of its child")?;
-    let (mut all, mut part) = (Vec::new(), vec![0; 64 * PAGE_BYTES]);
+    let mut all = Vec::new();
+    let mut part = vec![0; 64 * PAGE_BYTES];
     for line in std::fs::read_to_string(format!("{process}/maps"))?.lines() {
         let Some((range, _)) = line.split_once(' ').filter(|(_, rest)| rest.starts_with("rw")) else {
             continue;
         };
         let (from, to) = range.split_once('-').context("a mapping has a range")?;
-        let (from, to) = (u64::from_str_radix(from, 16)?, u64::from_str_radix(to, 16)?);
+        let from = u64::from_str_radix(from, 16)?;
+        let to = u64::from_str_radix(to, 16)?;
         for at in (from..to).step_by(part.len()) {
             let wanted = part.len().min((to - at) as usize);
             // The peer may have unmapped it.

@@ -22,7 +22,8 @@ const IN_A_ROW: usize = 6;
 
 /// Waits until the answer to `submit ARGS` has this text. Returns how long it took to come first.
 fn await_answer(shop: &Shop<'_>, args: &[&str], text: &str) -> anyhow::Result<Duration> {
-    let (began, mut last) = (Instant::now(), String::new());
+    let began = Instant::now();
+    let mut last = String::new();
     let answered = wait::until(&format!("the answer '{text}'"), CHANGE_MAX, || {
         let since = began.elapsed();
         let mut fits = |_| {
@@ -40,7 +41,8 @@ fn with_end(cluster: &Cluster, token: &str, end_unix_seconds: i64) -> anyhow::Re
     let mut claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims)?)?;
     claims["exp"] = end_unix_seconds.into();
     let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode(claims.to_string()));
-    let (key, random) = (rcgen::KeyPair::from_pem(&cluster.token_signing_key()?)?, SystemRandom::new());
+    let key = rcgen::KeyPair::from_pem(&cluster.token_signing_key()?)?;
+    let random = SystemRandom::new();
     let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.serialized_der(), &random);
     let signature =
         key.ok().and_then(|key| key.sign(&random, signed.as_bytes()).ok()).context("a P-256 key")?;
@@ -70,7 +72,8 @@ fn a_refusal_says_why_also_while_the_operator_is_down() -> anyhow::Result<()> {
             shop.space.kubectl(&["create", "token", account, "--audience", audience])?.trim().to_owned(),
         )
     };
-    let (good, now) = (token("web", &audience)?, Timestamp::now().as_second());
+    let good = token("web", &audience)?;
+    let now = Timestamp::now().as_second();
     let cases = [
         ("orders", with_end(cluster, &good, now + 3600)?, "accepted".to_owned()),
         ("orders", with_end(cluster, &good, now - 1)?, "the token has expired".to_owned()),
@@ -129,7 +132,8 @@ fn a_token_and_the_root_are_replaced_without_a_restart_of_peers() -> anyhow::Res
     await_answer(&shop, &["orders"], "accepted").context("the other application's Secret is missing")?;
     let pods = network.pods()?;
 
-    let (first, second) = ("the-first-token-of-the-till", "the-second-token-of-the-till");
+    let first = "the-first-token-of-the-till";
+    let second = "the-second-token-of-the-till";
     for token in [first, second] {
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "till"}, "stringData": {"token": token}});
         cluster.kubectl_with(&["apply", "-n", &network.namespace], &secret)?.ok()?;

@@ -80,8 +80,10 @@ fn check_orders(
 
     let mut too_long: Vec<&str> = Vec::new();
     for Phase { name, unix_ms, pause_max_ms } in &phases {
-        let (publishing, consuming) = (log.publishing_pause_ms(unix_ms), log.consuming_pause_ms(unix_ms));
-        let (seconds, orders) = ((unix_ms.end - unix_ms.start) / 1000, log.published(unix_ms));
+        let publishing = log.publishing_pause_ms(unix_ms);
+        let consuming = log.consuming_pause_ms(unix_ms);
+        let seconds = (unix_ms.end - unix_ms.start) / 1000;
+        let orders = log.published(unix_ms);
         let slowest = log.slowest_order_ms(unix_ms);
         figure(
             test,
@@ -119,7 +121,8 @@ fn await_first_orders(shop: &Shop<'_>) -> anyhow::Result<()> {
 /// Begins with the peer that serves the cursor. The Service may have given the publishers any peer, so the other peers follow.
 fn cut_off_each_peer(network: &ClusterNetwork, shop: &Shop<'_>) -> anyhow::Result<Vec<Phase>> {
     await_first_orders(shop)?;
-    let (mut peers, serving) = (network.peers(3), serving_peer(network)?);
+    let mut peers = network.peers(3);
+    let serving = serving_peer(network)?;
     peers.sort_by_key(|peer| *peer != serving);
     let mut phases = Vec::new();
     for (peer, name) in

@@ -28,7 +28,8 @@ fn follow(test: &str, cluster: &Cluster, commands: &[String]) -> anyhow::Result<
     // The last command shows the Deployment's log, and is repeated until the order is there.
     let (show_log, commands) = commands.split_last().context("the page has no commands")?;
     let run = || {
-        let (began, mut last) = (Instant::now(), String::new());
+        let began = Instant::now();
+        let mut last = String::new();
         for command in commands {
             last = cluster.shell(directory.path(), command)?.ok().context(command.clone())?.text();
         }

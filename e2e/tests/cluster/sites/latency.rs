@@ -35,8 +35,8 @@ fn read_arrivals(site: &Site, pod: &str) -> anyhow::Result<BTreeMap<String, Arri
     let read = |line: &str| {
         let line: Value = serde_json::from_str(line).ok()?;
         let origin = NAMES.iter().position(|name| line["register"] == *name)?;
-        let (published_unix_ms, received_unix_ms) =
-            (line["publishedUnixMs"].as_u64()?, line["receivedUnixMs"].as_u64()?);
+        let published_unix_ms = line["publishedUnixMs"].as_u64()?;
+        let received_unix_ms = line["receivedUnixMs"].as_u64()?;
         Some((line["id"].as_str()?.to_owned(), Arrival { origin, published_unix_ms, received_unix_ms }))
     };
     lines.lines().map(|line| read(line).with_context(|| line.to_owned())).collect()
@@ -88,7 +88,8 @@ impl Period {
         arrivals: &Arrivals,
         delay: fn(usize, usize) -> Duration,
     ) -> (String, Vec<String>) {
-        let (mut figures, mut faults) = (format!("{}, median and p90 in ms:", self.name), Vec::new());
+        let mut figures = format!("{}, median and p90 in ms:", self.name);
+        let mut faults = Vec::new();
         for (&from, (&to, pods)) in
             self.pods.keys().flat_map(|from| self.pods.iter().map(move |to| (from, to)))
         {
@@ -102,8 +103,8 @@ impl Period {
             times.sort_unstable();
             let [median, p90] =
                 [5, 9].map(|tenths| times.get(times.len() * tenths / 10).copied().unwrap_or_default());
-            let (way, line_ms) =
-                (format!("{} to {}", NAMES[from], NAMES[to]), delay(from, to).as_millis() as u64);
+            let way = format!("{} to {}", NAMES[from], NAMES[to]);
+            let line_ms = delay(from, to).as_millis() as u64;
             if from != to {
                 let _ = write!(figures, " {way} {median} {p90};");
             }

@@ -49,7 +49,8 @@ fn three_sites_lose_nothing_and_stay_fast_through_cuts_restarts_a_new_authority_
         (None, Ok(assets), Ok(controller)) => (assets, controller),
         (Some(reason), ..) | (_, Err(reason), _) | (.., Err(reason)) => skip!(TEST, reason),
     };
-    let (lab, lines) = (Lab::new()?, Lines::start(delay)?);
+    let lab = Lab::new()?;
+    let lines = Lines::start(delay)?;
     let sites = [
         Site::simulated(US, &assets[0], lab.public.host()?, &lines)?,
         Site::real(cluster, &controller, &lines)?,
@@ -78,10 +79,12 @@ fn introduce(sites: &[Site; 3], from: usize) -> anyhow::Result<()> {
 }
 
 fn run_under_load(sites: &[Site; 3], lines: &Lines) -> anyhow::Result<()> {
-    let (is_over, acknowledged) = (AtomicBool::new(false), Mutex::new(Vec::new()));
+    let is_over = AtomicBool::new(false);
+    let acknowledged = Mutex::new(Vec::new());
     let periods = std::thread::scope(|scope| {
         for site in sites {
-            let (is_over, acknowledged) = (&is_over, &acknowledged);
+            let is_over = &is_over;
+            let acknowledged = &acknowledged;
             scope.spawn(move || {
                 while !is_over.load(Ordering::Relaxed) {
                     let id = site.submit(&["--timeout", "3s"]);

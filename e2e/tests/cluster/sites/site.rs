@@ -102,7 +102,8 @@ impl Site {
         controller: &Controller,
         lines: &Lines,
     ) -> anyhow::Result<Self> {
-        let (name, node) = (NAMES[UK], cluster.node_namespace_file()?);
+        let name = NAMES[UK];
+        let node = cluster.node_namespace_file()?;
         cluster.install()?;
         cluster
             .kubectl(&[

@@ -37,7 +37,8 @@ impl Administrator {
     /// Runs a command for the register `id`. A refusal is no error, because the advice may be out of date by now.
     pub(crate) fn run(&mut self, site: &Site, id: &str, command: &str) -> anyhow::Result<()> {
         let args: Vec<&str> = command.split(' ').take_while(|word| *word != ">>").collect();
-        let (validator, is_recovery) = (&site.installation.validator, args[0] == "recover");
+        let validator = &site.installation.validator;
+        let is_recovery = args[0] == "recover";
         if is_recovery {
             validator.server.stop();
         }

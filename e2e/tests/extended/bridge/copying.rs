@@ -26,7 +26,8 @@ fn dockets_are_copied_in_order_and_quickly_in_little_memory() -> anyhow::Result<
     site::launch(&mut sites)?;
     let [home, copy, ..] = &sites;
     let is_measured = std::env::var_os("SORCHA_MEASURE").is_some();
-    let (started, dockets) = (Instant::now(), if is_measured { 10_000 } else { 1_000 });
+    let started = Instant::now();
+    let dockets = if is_measured { 10_000 } else { 1_000 };
     for sealed in (0..dockets).step_by(1_000) {
         home.installation.validator.seal(REGISTER, 1_000, 10);
         // In steps, so that a stall times out and a busy machine does not.
@@ -147,7 +148,8 @@ fn a_docket_that_is_published_again_beside_a_new_one_does_not_lower_the_height_o
 -> anyhow::Result<()> {
     skip_without_redis!();
     let [home, copy] = &site::start_sharing(Sharing::Public, ["home", "copy"])?;
-    let (peer, label) = (&home.peer.solo, format!("sorcha/{REGISTER}/dockets"));
+    let peer = &home.peer.solo;
+    let label = format!("sorcha/{REGISTER}/dockets");
     let held =
         peer.cli(&["tail", "--from=earliest", "--no-follow", "--register", &label, "-o", "json"])?.ok()?;
     let first: Value = serde_json::from_str(held.text().lines().next().unwrap_or_default())?;

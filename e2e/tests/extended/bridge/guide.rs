@@ -310,7 +310,8 @@ fn either_container_of_the_compose_file_restarts_alone() -> anyhow::Result<()> {
         let machine = if restarted < 2 { &mut home } else { &mut berlin };
         if restarted % 2 == 0 { machine.bridge.start() } else { machine.start_peer() }?;
         // As .NET's clients repeat a request after 503.
-        let (body, registers) = (valid(REGISTER), &berlin.installation.registers);
+        let body = valid(REGISTER);
+        let registers = &berlin.installation.registers;
         let id = wait::until("the submission is accepted", SOON, || {
             berlin.installation.blueprints.submit(&body).ok()
         })?;

@@ -46,7 +46,8 @@ fn a_later_sorcha_gets_whole_copies_and_their_state_and_status_warns_once() -> a
     copy.bridge.await_register(REGISTER, "it has the new name", |register| register["name"] == "Renamed")?;
 
     // When a user subscribes, Sorcha creates the record first.
-    let (second, token) = (unique(), copy.tokens().service());
+    let second = unique();
+    let token = copy.tokens().service();
     home.create(&second, "Invoices", 2);
     home.bridge.cli(&["share", &second, "--with", "copy"])?;
     copy.await_offer(&second)?;
@@ -103,7 +104,8 @@ fn an_action_of_a_later_sorcha_gets_its_sequence_number_and_is_sealed_once() -> 
     skip_without_redis!();
     let [home, copy] = &start_later_sites()?;
     for site in [home, copy] {
-        let (token, body) = (site.tokens().service(), valid(REGISTER));
+        let token = site.tokens().service();
+        let body = valid(REGISTER);
         let sequence = format!("/api/validators/{REGISTER}/sequence/ws1abc");
         ensure!(site.bridge.send("GET", &sequence, None, &Value::Null)?.code == 401);
         let answer = site.bridge.send("GET", &sequence, Some(&token), &Value::Null)?;
@@ -127,7 +129,8 @@ fn an_action_of_a_later_sorcha_gets_its_sequence_number_and_is_sealed_once() -> 
 #[test]
 fn installations_of_both_versions_copy_from_each_other() -> anyhow::Result<()> {
     skip_without_redis!();
-    let (mut sites, of_tested) = (site::prepare(["later", "tested"])?, unique());
+    let mut sites = site::prepare(["later", "tested"])?;
+    let of_tested = unique();
     sites[0].installation.upgrade();
     site::launch(&mut sites)?;
     let [later, tested] = &sites;
@@ -141,7 +144,8 @@ fn installations_of_both_versions_copy_from_each_other() -> anyhow::Result<()> {
     tested.bridge.cli(&["subscribe", REGISTER, "--organisation", ORGANISATION])?;
     for (_, copy, id) in directions {
         copy.await_height(id, 3)?;
-        let (new, old) = (first_docket(later, id), first_docket(tested, id));
+        let new = first_docket(later, id);
+        let old = first_docket(tested, id);
         ensure!(new["hash"] == old["hash"] && new["proposerValidatorId"] == old["votes"], "{new}\n{old}");
     }
     ensure!(!tested.bridge.cli(&["status"])?.contains(NEWER));

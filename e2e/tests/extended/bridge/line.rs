@@ -69,7 +69,8 @@ async fn forward(
             || lines.iter().any(is_cut)
                 && caller.get_or_init(|| find_caller(&lines, ports)).is_some_and(is_cut)
     };
-    let ((from_near, to_near), (from_far, to_far)) = (near.split(), far.split());
+    let (from_near, to_near) = near.split();
+    let (from_far, to_far) = far.split();
     tokio::select! {
         ended = copy(from_near, to_far, &is_cut) => ended,
         ended = copy(from_far, to_near, &is_cut) => ended,
@@ -96,7 +97,8 @@ async fn copy(
 
 /// The line of the process that owns the connection between two loopback ports.
 fn find_caller(lines: &[Arc<Line>], (from, to): (u16, u16)) -> Option<&Arc<Line>> {
-    let (from, to) = (format!(":{from:04X}"), format!(":{to:04X}"));
+    let from = format!(":{from:04X}");
+    let to = format!(":{to:04X}");
     // The columns are the number, the local and the remote address, six more, and the inode (proc_net(5)).
     let socket = std::fs::read_to_string("/proc/net/tcp").ok()?.lines().find_map(|row| {
         let columns: Vec<&str> = row.split_whitespace().collect();

@@ -33,11 +33,13 @@ struct Delays {
 }
 
 fn measure_delays([home, copy]: &[Site; 2]) -> anyhow::Result<Delays> {
-    let (mut real, mut without_load) = (Vec::new(), Vec::new());
+    let mut real = Vec::new();
+    let mut without_load = Vec::new();
     for index in 0..DOCKETS as u64 {
         // Spread over the second in which a bridge polls.
         std::thread::sleep(Duration::from_millis(index * 37 % 100));
-        let (number, stopwatch) = (home.height(REGISTER), Stopwatch::start());
+        let number = home.height(REGISTER);
+        let stopwatch = Stopwatch::start();
         home.seal(REGISTER, 1);
         copy.await_height(REGISTER, number + 1)?;
         let speed = stopwatch.elapsed_without_load().div_duration_f64(stopwatch.elapsed()).min(1.0);
@@ -99,10 +101,12 @@ fn measure_rest(sites: &[Site; 2]) -> anyhow::Result<Rates> {
     // The last notes are published, and blueprints searched for.
     std::thread::sleep(2 * A_WHILE);
     let requests = || sites.each_ref().map(|site| site.installation.registers.server.requests());
-    let (began, requests_before, transactions_before) =
-        (Instant::now(), requests(), count_transactions(&sites[0])?);
+    let began = Instant::now();
+    let requests_before = requests();
+    let transactions_before = count_transactions(&sites[0])?;
     std::thread::sleep(REST);
-    let (requests, transactions) = (requests(), count_transactions(&sites[0])? - transactions_before);
+    let requests = requests();
+    let transactions = count_transactions(&sites[0])? - transactions_before;
     let rate = |count: u64| count as f64 / began.elapsed().as_secs_f64();
     Ok(Rates {
         requests: [0, 1].map(|site| rate(requests[site] - requests_before[site])),

@@ -25,7 +25,8 @@ fn a_peer_is_banned_unbanned_and_reset_by_members_of_an_organisation() -> anyhow
             .map(|answer| (answer.code, answer.json()))
     };
     let bans = || anyhow::Ok(home.peer.solo.cli(&["bans", "-o", "json"])?.ok()?.text());
-    let (member, service) = (home.tokens().user(Some(ORGANISATION), &["Member"]), home.tokens().service());
+    let member = home.tokens().user(Some(ORGANISATION), &["Member"]);
+    let service = home.tokens().service();
     for (method, action) in [("POST", "ban"), ("DELETE", "ban"), ("POST", "reset")] {
         let refused = [
             (None, 401),

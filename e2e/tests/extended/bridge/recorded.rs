@@ -27,8 +27,8 @@ fn the_validator_answers_and_seals_as_recorded() -> anyhow::Result<()> {
     let requests: BTreeMap<&str, BTreeMap<&str, &RawValue>> = serde_json::from_str(VALIDATOR)?;
     let cases: Value = serde_json::from_str(VALIDATOR)?;
     let valid = &cases["valid"]["request"];
-    let (register, recorded_at) =
-        (text(&valid["registerId"]), text(&valid["createdAt"]).parse::<Timestamp>()?);
+    let register = text(&valid["registerId"]);
+    let recorded_at = text(&valid["createdAt"]).parse::<Timestamp>()?;
     let Installation { tenant, registers, validator, blueprints, .. } = &Installation::start()?;
     registers.create(register, "Recorded");
     blueprints.publish(&json!({ "id": valid["blueprintId"] }))?;
@@ -113,7 +113,8 @@ fn the_tenant_service_introspects_a_hundred_tokens_a_minute() -> anyhow::Result<
 /// Writes the recorded registers through the Register Service's route, and returns them.
 fn load(installation: &Installation) -> anyhow::Result<Vec<Value>> {
     let recorded: BTreeMap<String, Value> = serde_json::from_str(REGISTERS)?;
-    let (service, token) = (&installation.registers, installation.tenant.tokens().service());
+    let service = &installation.registers;
+    let token = installation.tenant.tokens().service();
     for register in recorded.values() {
         let id = text(&register["record"]["id"]);
         service.with_store(|store| {
@@ -153,7 +154,8 @@ fn registers_are_hashed_stored_and_returned_as_recorded() -> anyhow::Result<()> 
             submission::change(get(String::new())?, &json!({ "updatedAt": register["record"]["updatedAt"] }));
         ensure!(record == register["record"], "{record}");
         for (number, entry) in (0..).zip(items(&register["dockets"])) {
-            let (recorded, transactions) = (&entry["docket"], items(&entry["transactions"]));
+            let recorded = &entry["docket"];
+            let transactions = items(&entry["transactions"]);
             ensure!(get(format!("/dockets/{number}"))? == *recorded, "{recorded}");
             ensure!(get(format!("/dockets/{number}/transactions"))? == entry["transactions"], "{recorded}");
             // A transaction that an earlier docket has is not stored again, so this docket's hash cannot be computed.
@@ -174,7 +176,8 @@ fn registers_are_hashed_stored_and_returned_as_recorded() -> anyhow::Result<()> 
 
 /// What the stand-in validator makes of the submission from which a recorded transaction came.
 fn seal_again(transaction: &Value) -> anyhow::Result<Value> {
-    let (metadata, payload) = (&transaction["metaData"], &transaction["payloads"][0]);
+    let metadata = &transaction["metaData"];
+    let payload = &transaction["payloads"][0];
     let submitted = json!({
         "transactionId": transaction["txId"], "registerId": transaction["registerId"], "blueprintId": metadata["blueprintId"],
         "actionId": metadata["actionId"].to_string(), "payloadHash": payload["hash"], "createdAt": transaction["timeStamp"],

@@ -35,7 +35,8 @@ fn each_usual_connection_string_reaches_the_primary_or_status_gives_the_reason()
     let [trusted, other] = ["trusted.pem", "other.pem"].map(|name| directory.path().join(name));
     write_certificate(&trusted)?;
     write_certificate(&other)?;
-    let ([tls_port, closed_port, _], pem) = (ports::free_ports()?, trusted.display());
+    let [tls_port, closed_port, _] = ports::free_ports()?;
+    let pem = trusted.display();
     let server = Redis::start_with(&format!(
         "tls-port {tls_port}\ntls-cert-file {pem}\ntls-key-file {pem}\ntls-auth-clients no\nuser bridge on >secret ~* +@all"
     ))?;

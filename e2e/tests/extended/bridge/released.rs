@@ -37,7 +37,8 @@ fn ensure_working(home: &Site, copy: &Site) -> anyhow::Result<()> {
     home.seal(REGISTER, 2);
     copy.await_copy_of(home, REGISTER)?;
     let good = valid(REGISTER);
-    let (ids, wrong) = ([copy.submit(&good)?, copy.submit(&good)?], submit_wrong_hash(copy)?);
+    let ids = [copy.submit(&good)?, copy.submit(&good)?];
+    let wrong = submit_wrong_hash(copy)?;
     await_refused(copy, &wrong)?;
     await_sealed_once(home, copy, &ids)
 }
@@ -98,13 +99,15 @@ fn an_upgrade_with_submissions_on_their_way_loses_and_doubles_nothing_and_shares
     let released = released_programs!("an_upgrade_with_submissions_on_their_way", Release::Second);
     for is_home_first in [true, false] {
         let mut sites = site::prepare(["home", "copy"])?;
-        let (settings, advertised) = (sites.each_ref().map(|site| site.bridge.settings.clone()), unique());
+        let settings = sites.each_ref().map(|site| site.bridge.settings.clone());
+        let advertised = unique();
         sites.iter_mut().try_for_each(|site| use_released_bridge(site, released))?;
         sites[0].create(&advertised, "Advertised", 2);
         sites[0].installation.registers.update(&advertised, "advertise", true);
         site::launch_sharing(Sharing::Listed, &mut sites)?;
         let [home, copy] = &sites;
-        let (mut ids, mut wrong) = (vec![copy.submit(&valid(REGISTER))?], vec![submit_wrong_hash(copy)?]);
+        let mut ids = vec![copy.submit(&valid(REGISTER))?];
+        let mut wrong = vec![submit_wrong_hash(copy)?];
         await_refused(copy, &wrong[0])?;
         await_sealed_once(home, copy, &ids)?;
 
@@ -137,8 +140,8 @@ fn an_upgrade_with_submissions_on_their_way_loses_and_doubles_nothing_and_shares
         home.seal(&advertised, 1);
         // Longer than the home waits before it sends a transaction again.
         ensure_throughout(2 * A_WHILE, || {
-            let (shared, offered) =
-                (home.bridge.get("/bridge/registers"), copy.bridge.get("/bridge/available"));
+            let shared = home.bridge.get("/bridge/registers");
+            let offered = copy.bridge.get("/bridge/available");
             for list in [shared, offered] {
                 ensure!(items(&list).len() == 1 && list[0]["id"] == REGISTER, "{list}");
             }

@@ -388,7 +388,8 @@ fn to_keep_the_homes_side_of_a_fork_a_copy_is_saved_before_it_is_made_again() ->
     skip_without_redis!();
     for (sharing, sealed) in [(Sharing::Listed, 1), (Sharing::Private, 3)] {
         let [home, copy] = &mut site::start_sharing(sharing, ["home", "copy"])?;
-        let (backup, given_up) = (home.installation.registers.backup(), submission::valid(REGISTER));
+        let backup = home.installation.registers.backup();
+        let given_up = submission::valid(REGISTER);
         copy.await_sealed(REGISTER, &copy.submit(&given_up)?)?;
         back_up_and_seal(home, copy)?;
         fork(home, &backup, &[(REGISTER, sealed)])?;

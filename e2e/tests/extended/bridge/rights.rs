@@ -55,7 +55,8 @@ fn a_submission_gets_the_validators_answer_to_its_token() -> anyhow::Result<()> 
 fn a_submission_for_a_copy_never_reaches_its_own_validator_however_it_is_spelt() -> anyhow::Result<()> {
     skip_without_redis!();
     let [home, copy] = &site::start_sharing(Sharing::Listed, ["home", "copy"])?;
-    let (token, local) = (copy.tokens().service(), unique());
+    let token = copy.tokens().service();
+    let local = unique();
     copy.create(&local, "Not shared", 1);
     let send = |body: &str| server::send(&copy.bridge.http, "POST", VALIDATE, Some(&token), body);
     for name in ["registerId", "REGISTERID"] {
@@ -79,7 +80,9 @@ fn tokens_are_remembered_and_many_bad_ones_lock_no_service_out() -> anyhow::Resu
     let submit = |token: &str| {
         copy.bridge.send("POST", VALIDATE, Some(token), &valid(REGISTER)).map(|answer| answer.code)
     };
-    let (known, foreign, before) = (copy.tokens().service(), home.tokens().service(), tenant.requests());
+    let known = copy.tokens().service();
+    let foreign = home.tokens().service();
+    let before = tenant.requests();
     for _ in 0..110 {
         ensure!(submit(&known)? == 200 && submit(&foreign)? == 401);
     }
@@ -126,7 +129,8 @@ fn run_with_token(site: &Site, token: &str, args: &[&str]) -> anyhow::Result<Opt
 fn commands_that_change_what_is_shared_need_an_administrator() -> anyhow::Result<()> {
     skip_without_redis!();
     let [home, copy] = &site::start_sharing(Sharing::Private, ["home", "copy"])?;
-    let (unshared, tenant) = (unique(), home.installation.tenant.server.url());
+    let unshared = unique();
+    let tenant = home.installation.tenant.server.url();
     home.create(&unshared, "Payroll", 1);
     let share: &[&str] = &["share", &unshared, "--public"];
     let commands = [

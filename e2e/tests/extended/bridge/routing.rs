@@ -15,7 +15,8 @@ const VALIDATOR_VARIABLE: &str = "ServiceClients__ValidatorService__Address";
 
 #[test]
 fn the_merged_compose_files_send_every_submission_to_the_bridge() -> anyhow::Result<()> {
-    let (sorcha, merged) = (compose::sorcha_file()?, compose::merged_files()?);
+    let sorcha = compose::sorcha_file()?;
+    let merged = compose::merged_files()?;
     ensure!(text(&merged["services"]["peer-service"]["image"]).contains("sorcha-bridge"));
     let mut submitting = 0;
     for (name, service) in merged["services"].as_object().context("there are services")? {
@@ -44,10 +45,8 @@ fn the_guide_and_the_kubernetes_example_set_the_variables_of_the_compose_file() 
     let file = compose::bridge_file()?;
     for service in ["register-service", "api-gateway"] {
         for (name, value) in file["services"][service]["environment"].as_object().context(service)? {
-            let (setting, row) = (
-                format!("{name}={}", text(value)),
-                format!("| `{name}` | `{}` |", text(value).replace("peer-service", "bridge")),
-            );
+            let setting = format!("{name}={}", text(value));
+            let row = format!("| `{name}` | `{}` |", text(value).replace("peer-service", "bridge"));
             ensure!(KUBERNETES.contains(&setting), "the example lacks {setting}");
             ensure!(GUIDE.contains(&row), "the guide lacks {row}");
         }

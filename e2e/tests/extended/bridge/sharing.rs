@@ -26,7 +26,8 @@ fn ensure_submission_refused(site: &Site) -> anyhow::Result<()> {
 
 /// Seals a docket, and checks that `member` gets it and `excluded` does not, in its installation or in its peer.
 fn ensure_excluded(home: &Site, member: Option<&Site>, excluded: &Site) -> anyhow::Result<()> {
-    let (before, number) = (excluded.height(REGISTER), home.height(REGISTER));
+    let before = excluded.height(REGISTER);
+    let number = home.height(REGISTER);
     home.seal(REGISTER, 1);
     member.map_or(Ok(()), |member| member.await_copy_of(home, REGISTER))?;
     let hash = home
@@ -47,7 +48,8 @@ fn ensure_excluded(home: &Site, member: Option<&Site>, excluded: &Site) -> anyho
 
 /// Publishes a submission on the register's open label, past the bridge, and checks that the home's validator does not get it.
 fn ensure_open_label_ignored(home: &Site, sender: &Site, member: &Site) -> anyhow::Result<()> {
-    let (body, label) = (valid(REGISTER), format!("sorcha/{REGISTER}/submissions"));
+    let body = valid(REGISTER);
+    let label = format!("sorcha/{REGISTER}/submissions");
     let held = |site: &Site| store_files::find_in_log(&site.peer.solo.state(), submission::id(&body)).ok();
     sender.peer.solo.cli(&["submit", "--register", &label, "--text", &body.to_string()])?.ok()?;
     wait::until("the home's peer has it", SOON, || held(home))?;
@@ -296,7 +298,8 @@ fn settings_state_the_same_choices_and_no_command_changes_them() -> anyhow::Resu
 fn advertised_registers_are_shared_only_by_the_setting_and_never_the_system_register() -> anyhow::Result<()> {
     skip_without_redis!();
     let mut sites = site::prepare(["home", "copy"])?;
-    let (unadvertised, later) = (unique(), unique());
+    let unadvertised = unique();
+    let later = unique();
     for (id, is_advertised) in
         [(REGISTER, true), (SYSTEM_REGISTER, true), (&unadvertised, false), (&later, false)]
     {
@@ -351,7 +354,8 @@ fn advertised_registers_are_shared_only_by_the_setting_and_never_the_system_regi
 fn what_cannot_be_shared_is_refused_by_name() -> anyhow::Result<()> {
     skip_without_redis!();
     let [home, copy] = &site::start_sharing(Sharing::Private, ["home", "copy"])?;
-    let (unknown, similar) = (unique(), format!("{}{}", &REGISTER[..8], "0".repeat(24)));
+    let unknown = unique();
+    let similar = format!("{}{}", &REGISTER[..8], "0".repeat(24));
     home.create(&similar, "Similar", 1);
     let cases = [
         (home, &["share", &unknown, "--public"][..], unknown.as_str()),

@@ -95,7 +95,8 @@ pub(crate) fn prepare<const N: usize>(names: [&'static str; N]) -> anyhow::Resul
         let installation = Installation::start()?;
         let log = |program: &str| solo.path().join(format!("{name}-{program}.log"));
         let bridge = Bridge::prepare(&log("bridge"), &solo.api(), &installation);
-        let (process, program) = (Process::new(&log("peer")), programs::directory().join("sorcha-peer"));
+        let process = Process::new(&log("peer"));
+        let program = programs::directory().join("sorcha-peer");
         let peer = Peer { process, program, settings, solo, line, _forwarder: forwarder };
         sites.push(Site { name, bridge, peer, installation });
     }

@@ -47,7 +47,8 @@ fn a_submission_at_a_copy_is_sealed_once_at_the_home_or_refused_with_the_reason(
     skip_without_redis!();
     let [home, copy] = &mut start(Sharing::Listed, "60s")?;
     home.installation.validator.seal_every(None);
-    let (good, corrected) = (valid(REGISTER), valid(REGISTER));
+    let good = valid(REGISTER);
+    let corrected = valid(REGISTER);
     // .NET's clients repeat requests.
     let mut ids = vec![copy.submit(&good)?, copy.submit(&good)?];
     let wrong =
@@ -89,7 +90,8 @@ fn a_submission_at_which_the_validator_fails_is_refused_with_its_detail_and_othe
             &json!({ "signatures": [{ "publicKey": key, "signatureValue": signature, "algorithm": "ED25519" }] }),
         )
     };
-    let (inexplicable, mut unsigned) = (valid(REGISTER), valid(REGISTER));
+    let inexplicable = valid(REGISTER);
+    let mut unsigned = valid(REGISTER);
     home.installation.validator.fail_at(submission::id(&inexplicable));
     unsigned.as_object_mut().context("an object")?.remove("signatures");
     let cases = [

@@ -25,7 +25,8 @@ fn call(site: &Site, method: &str, path: &str, token: Option<&str>) -> anyhow::R
 fn sorchas_routes_list_a_register_and_subscribe_to_it() -> anyhow::Result<()> {
     skip_without_redis!();
     let [home, copy] = &site::start(["home", "copy"])?;
-    let (private, user) = (unique(), copy.tokens().user(Some(ORGANISATION), &["Member"]));
+    let private = unique();
+    let user = copy.tokens().user(Some(ORGANISATION), &["Member"]);
     home.create(&private, "Payroll", 3);
     for (id, name, how) in
         [(REGISTER, "Orders", &["--public"][..]), (&private, "Payroll", &["--with", "copy"])]
@@ -91,8 +92,8 @@ fn unsubscribing_lasts_and_shows() -> anyhow::Result<()> {
     skip_without_redis!();
     for sharing in [Sharing::Listed, Sharing::Private] {
         let [home, copy] = &mut start_for_purging(sharing)?;
-        let (path, user) =
-            (format!("{REGISTER}/subscribe"), copy.tokens().user(Some(ORGANISATION), &["Member"]));
+        let path = format!("{REGISTER}/subscribe");
+        let user = copy.tokens().user(Some(ORGANISATION), &["Member"]);
         ensure!(call(copy, "DELETE", &path, None)?.0 == 401);
         let (code, answer) = call(copy, "DELETE", &format!("{path}?purge=False"), Some(&user))?;
         ensure!(
@@ -136,7 +137,8 @@ fn unsubscribing_lasts_and_shows() -> anyhow::Result<()> {
 fn a_copy_is_purged_only_by_its_organisation_and_only_if_its_home_has_all_of_it() -> anyhow::Result<()> {
     skip_without_redis!();
     let [home, copy] = &mut start_for_purging(Sharing::Private)?;
-    let (cache, purge) = (format!("{REGISTER}/cache"), format!("{REGISTER}/subscribe?purge=true"));
+    let cache = format!("{REGISTER}/cache");
+    let purge = format!("{REGISTER}/subscribe?purge=true");
     let [member, stranger] = [ORGANISATION, OTHER_ORGANISATION]
         .map(|organisation| copy.tokens().user(Some(organisation), &["Member"]));
     let listed = copy.bridge.get("/api/registers/cache");

@@ -16,8 +16,8 @@ fn await_problem(site: &Site, code: &str, words: &str) -> anyhow::Result<()> {
     site.bridge.await_register(REGISTER, &format!("{} says '{words}'", site.name), |status| {
         find_problem(status, code).is_some_and(|problem| text(&problem["message"]).contains(words))
     })?;
-    let (printed, metrics) =
-        (site.bridge.cli(&["status"])?, plain::ask(&site.bridge.http, "/metrics").unwrap_or_default().1);
+    let printed = site.bridge.cli(&["status"])?;
+    let metrics = plain::ask(&site.bridge.http, "/metrics").unwrap_or_default().1;
     ensure!(printed.starts_with("REGISTER") && printed.contains(code), "{printed}");
     ensure!(metrics.contains(&format!("code=\"{code}\"")), "{metrics}");
     Ok(())
@@ -25,7 +25,8 @@ fn await_problem(site: &Site, code: &str, words: &str) -> anyhow::Result<()> {
 
 /// Runs the commands that `status` advises, until all sites are healthy and have the same home and the same dockets.
 fn follow_advice(home: &Site, copies: &[&Site]) -> anyhow::Result<Administrator> {
-    let (mut administrator, sites) = (Administrator::default(), [copies, &[home]].concat());
+    let mut administrator = Administrator::default();
+    let sites = [copies, &[home]].concat();
     let mut follow = || -> anyhow::Result<Option<()>> {
         let mut is_repaired = true;
         for site in &sites {

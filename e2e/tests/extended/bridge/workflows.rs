@@ -35,7 +35,8 @@ fn a_workflow_completes_at_a_copy_also_after_redis_was_emptied() -> anyhow::Resu
         }
         site::launch_sharing(sharing, &mut sites)?;
         let [home, copy] = &mut sites;
-        let (service, ping_pong) = (&copy.installation.blueprints, blueprint("Grüße <&> 注文"));
+        let service = &copy.installation.blueprints;
+        let ping_pong = blueprint("Grüße <&> 注文");
         let mut instance = service.start_instance(REGISTER, &ping_pong)?;
         if sharing == Sharing::Listed {
             service.await_docket(&instance)?;

@@ -18,7 +18,8 @@ pub(crate) fn a_body_that_a_killed_peer_cuts_is_an_error_and_comes_again(
     client: &Client,
 ) -> anyhow::Result<()> {
     let peer = Solo::prepare("archive")?;
-    let (running, api) = (peer.start()?, peer.api());
+    let running = peer.start()?;
+    let api = peer.api();
     let film = b"0123456789".repeat(FILM_BYTES / 10);
     for body in [film.as_slice(), b""] {
         let answer = plain::request(&api, "POST", "/v1/transactions", None, body, STEP_MAX)?;
@@ -68,7 +69,8 @@ pub(crate) fn a_short_body_is_an_error_in_every_framing(client: &Client) -> anyh
 }
 
 pub(crate) fn a_slow_body_is_read_as_long_as_it_progresses(client: &Client) -> anyhow::Result<()> {
-    let (root, file) = (Root::new()?, tempfile::NamedTempFile::new()?);
+    let root = Root::new()?;
+    let file = tempfile::NamedTempFile::new()?;
     let mock = TlsMock::start(&root, |request, socket| {
         if request.contains("/extend") {
             return reply(socket, "200 OK", r#"{"extended":true}"#);

@@ -32,7 +32,8 @@ fn shut_down_when(
 }
 
 pub(crate) fn shutting_the_client_down_ends_every_wait(client: &Client) -> anyhow::Result<()> {
-    let (silent, mut connections) = (TcpListener::bind("127.0.0.1:0")?, Vec::new());
+    let silent = TcpListener::bind("127.0.0.1:0")?;
+    let mut connections = Vec::new();
     silent.set_nonblocking(true)?;
     shut_down_when(client, &silent.local_addr()?.to_string(), || {
         connections.extend(silent.incoming().map_while(Result::ok));

@@ -54,7 +54,8 @@ pub(crate) fn consume_commits_each_transaction_once_and_its_records_are_pruned(
     client: &Client,
 ) -> anyhow::Result<()> {
     let peer = Solo::prepare("office")?;
-    let (_running, database) = (peer.start()?, peer.path().join("handled.db"));
+    let _running = peer.start()?;
+    let database = peer.path().join("handled.db");
     consume_and_prune(client, &peer, &database.display().to_string(), |statement| {
         client.query_sqlite(&database, statement)
     })?;

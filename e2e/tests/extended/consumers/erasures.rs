@@ -22,7 +22,8 @@ fn submit(api: &str, text: &str) -> anyhow::Result<String> {
 /// Returns what a worker prints for the erasure.
 fn erase(api: &str, id: &str) -> anyhow::Result<String> {
     let body = json!({"ids": [id], "reason": "request 14"}).to_string();
-    let (path, headers) = (format!("/v1/registers/{REGISTER}/erase"), "content-type: application/json\r\n");
+    let path = format!("/v1/registers/{REGISTER}/erase");
+    let headers = "content-type: application/json\r\n";
     let answer = plain::Connection::open(api, STEP_MAX)?.send("POST", &path, headers, body.as_bytes())?;
     ensure!(answer.code == 200, "{answer:?}");
     let erasure = answer.json();
@@ -32,10 +33,13 @@ fn erase(api: &str, id: &str) -> anyhow::Result<String> {
 
 pub(crate) fn erasures_reach_a_callback_and_disturb_no_other_consumer(client: &Client) -> anyhow::Result<()> {
     let peer = Solo::prepare("member")?;
-    let (running, api) = (peer.start()?, peer.api());
+    let running = peer.start()?;
+    let api = peer.api();
     peer.cli(&["register", "create", "customers", "--members", "member"])?.ok()?;
-    let (with, without) = (["erasures", &api, "crm", "prints"], ["erasures", &api, "stock", "absent"]);
-    let (ada, bob) = (submit(&api, "ada")?, submit(&api, "bob")?);
+    let with = ["erasures", &api, "crm", "prints"];
+    let without = ["erasures", &api, "stock", "absent"];
+    let ada = submit(&api, "ada")?;
+    let bob = submit(&api, "bob")?;
     let mut workers = [client.start(with)?, client.start(without)?];
     await_while(&mut workers, "both have read", |workers| printed(workers, "bob").len() == 2)?;
     let first = erase(&api, &ada)?;
@@ -127,7 +131,8 @@ fn take(api: &str, cursor: &str, options: &str) -> anyhow::Result<Vec<String>> {
 fn consumers_of_one_cursor_get_no_gap_for_an_erased_body_and_erasures_only_if_they_ask() -> anyhow::Result<()>
 {
     let peer = Solo::prepare("member")?;
-    let (_running, api) = (peer.start()?, peer.api());
+    let _running = peer.start()?;
+    let api = peer.api();
     peer.cli(&["register", "create", "customers", "--members", "member"])?.ok()?;
     let cursors = [("upgraded", ""), ("mixed", "&erasures=true")];
     for (cursor, options) in cursors {

@@ -27,7 +27,8 @@ const MISDIRECTED: &str = "421 Misdirected Request";
 const STEADY_LINES: usize = 15;
 
 pub(crate) fn only_the_port_for_applications_moves_a_client(client: &Client) -> anyhow::Result<()> {
-    let (root, state) = (Root::new()?, tempfile::tempdir()?);
+    let root = Root::new()?;
+    let state = tempfile::tempdir()?;
     let stopping =
         TlsMock::start(&root, |_, socket| reply(socket, "503 Stopping\r\nRetry-After: 3600", "{}"))?;
     let is_limited = AtomicBool::new(true);
@@ -62,8 +63,8 @@ pub(crate) fn only_the_port_for_applications_moves_a_client(client: &Client) -> 
 pub(crate) fn a_cursor_is_taken_over_if_its_peer_cannot_be_reached(client: &Client) -> anyhow::Result<()> {
     let root = Root::new()?;
     let impostor = TlsMock::start(&Root::new()?, |_, socket| reply(socket, "200 OK", "{}"))?;
-    let (unreachable, is_first) =
-        ([format!("127.0.0.1:{}", ports::free_ports()?[0]), impostor.address.clone()], AtomicBool::new(true));
+    let unreachable = [format!("127.0.0.1:{}", ports::free_ports()?[0]), impostor.address.clone()];
+    let is_first = AtomicBool::new(true);
     let first_request = Arc::new(OnceLock::new());
     let note_request = Arc::clone(&first_request);
     let mock = TlsMock::start(&root, move |request, socket| {
@@ -110,7 +111,8 @@ pub(crate) fn a_submission_that_overtook_its_first_attempt_is_handled_once(
 ) -> anyhow::Result<()> {
     let pool = Pool::prepare(2)?;
     pool.configure(false)?;
-    let (_first, second) = (pool.peers[0].start()?, pool.peers[1].start()?);
+    let _first = pool.peers[0].start()?;
+    let second = pool.peers[1].start()?;
     let submit_at = |index: usize| {
         let client = pool.connect(client, 0).with("SORCHA_API", &format!("https://{}", pool.address(index)));
         let result = submit(&client, "env", &json!({"register": "events", "key": "order-7"}))?;
@@ -119,7 +121,8 @@ pub(crate) fn a_submission_that_overtook_its_first_attempt_is_handled_once(
     assert_ne!(submit_at(0)?, submit_at(1)?, "the peers are not linked yet");
     second.stop()?;
     pool.configure(true)?;
-    let (_second, database) = (pool.peers[1].start()?, pool.peers[0].path().join("handled.db"));
+    let _second = pool.peers[1].start()?;
+    let database = pool.peers[0].path().join("handled.db");
     await_linked(&pool.peers)?;
     let consumer =
         pool.connect(client, 0).start(["consume", "env", "main", &database.display().to_string()])?;
@@ -159,7 +162,8 @@ fn measure_pause(
             let now = count_lines(worker);
             if now > *lines {
                 *steady += if counts { now - *lines } else { 0 };
-                (*lines, *pause) = (now, Stopwatch::start());
+                *lines = now;
+                *pause = Stopwatch::start();
             }
         }
         progress.iter().all(|(_, _, steady)| *steady >= STEADY_LINES)
@@ -195,15 +199,18 @@ pub(crate) fn each_order_is_handled_once_while_peers_stop_die_and_freeze(
     client: &Client,
 ) -> anyhow::Result<()> {
     let pool = Pool::prepare(3)?;
-    let (mut running, database) = (pool.start()?, pool.peers[0].path().join("handled.db"));
+    let mut running = pool.start()?;
+    let database = pool.peers[0].path().join("handled.db");
     let mut workers =
         vec![pool.connect(client, 0).start(["consume", "env", "main", &database.display().to_string()])?];
-    let (mut published, mut pauses) = (0, Vec::new());
+    let mut published = 0;
+    let mut pauses = Vec::new();
     for (how, seconds_max) in
         [(Disturbance::Stop, 2), (Disturbance::KillAndErase, 10), (Disturbance::Freeze, 10)]
     {
         // A new publisher starts at the consumer's peer, so that both lose it.
-        let (victim, stop) = (pool.find_server()?, pool.peers[0].path().join(format!("{how:?}")));
+        let victim = pool.find_server()?;
+        let stop = pool.peers[0].path().join(format!("{how:?}"));
         workers.push(pool.connect(client, victim).start([
             "stream",
             "env",

@@ -4,7 +4,8 @@ use std::io::{self, Read as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 
 fn forward(from: &TcpStream, to: &TcpStream) -> io::Result<()> {
-    let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
+    let mut from = from.try_clone()?;
+    let mut to = to.try_clone()?;
     to.set_nodelay(true)?;
     std::thread::spawn(move || {
         drop(io::copy(&mut from, &mut to));

@@ -74,7 +74,8 @@ pub(crate) fn stopping_consume_finishes_running_handlers_and_returns_the_rest(
     let _running = peer.start()?;
     submit_events(&peer, 0..4)?;
     for (cursor, concurrency) in [("cancelled", 1_usize), ("concurrent", 2), ("closed", 1)] {
-        let (hold, stop) = (tempfile::NamedTempFile::new()?, peer.path().join(cursor));
+        let hold = tempfile::NamedTempFile::new()?;
+        let stop = peer.path().join(cursor);
         let options = json!({
             "slow": ["event-0", "event-1"], "hold": hold.path(), "stop": stop, "close": cursor == "closed",
             "concurrency": concurrency, "lease": ENDLESS_LEASE,
@@ -99,7 +100,8 @@ pub(crate) fn stopping_consume_finishes_running_handlers_and_returns_the_rest(
 
 pub(crate) fn a_slow_handler_and_a_failing_one_hold_up_no_other(client: &Client) -> anyhow::Result<()> {
     let peer = Solo::prepare("office")?;
-    let (_running, hold) = (peer.start()?, tempfile::NamedTempFile::new()?);
+    let _running = peer.start()?;
+    let hold = tempfile::NamedTempFile::new()?;
     submit_events(&peer, 0..10)?;
     let options = json!({
         "concurrency": 4, "slow": ["event-0"], "hold": hold.path(), "bad": "event-3", "parkAfter": 3, "backoff": 0.02,

@@ -17,7 +17,8 @@ const NOTE: &str = "Müller: a+b&c=100%, d";
 
 pub(crate) fn headers_reach_the_handler(client: &Client) -> anyhow::Result<()> {
     let peer = Solo::prepare("office")?;
-    let (_running, api) = (peer.start()?, peer.api());
+    let _running = peer.start()?;
+    let api = peer.api();
     let headers = json!({"Content-Type": "text/plain", "note": NOTE});
     let single = submit(client, &api, &json!({"register": "events", "headers": headers}))?;
     ensure!(single["error"].is_null(), "{single}");
@@ -39,7 +40,8 @@ pub(crate) fn headers_reach_the_handler(client: &Client) -> anyhow::Result<()> {
 pub(crate) fn headers_and_moves_ask_for_an_upgrade_of_a_released_peer(client: &Client) -> anyhow::Result<()> {
     let released = released_programs!(client.test, Release::Third);
     let peer = Solo::prepare("old")?.by(&released.peer);
-    let (_running, api) = (peer.start()?, peer.api());
+    let _running = peer.start()?;
+    let api = peer.api();
     let refused = submit(client, &api, &json!({"headers": {"note": NOTE}}))?;
     ensure!(refused["error"] == "Refused" && refused["message"].to_string().contains("upgrade"), "{refused}");
     assert_eq!(peer.status()?["transactions"], 0);

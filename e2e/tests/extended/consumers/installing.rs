@@ -16,7 +16,8 @@ const RUN_DOTNET_TESTS: &str = r#"export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_SY
     "$PROGRAM" out/Worker.dll"#;
 
 pub(crate) fn the_go_library_installs_without_a_module_proxy(_: &Client) -> anyhow::Result<()> {
-    let (directory, readme) = (tempfile::tempdir()?, repository().join("clients/go/README.md"));
+    let directory = tempfile::tempdir()?;
+    let readme = repository().join("clients/go/README.md");
     let readme = std::fs::read_to_string(readme)?;
     let commands: Vec<&str> = readme.lines().filter(|line| line.starts_with("    go ")).collect();
     std::os::unix::fs::symlink(repository(), directory.path().join("sorcha"))?;

@@ -55,13 +55,15 @@ impl Workers<'_> {
         if publisher < self.publishers.len() {
             self.publishers.remove(publisher);
         }
-        let (api, state) = (self.network.endpoint("-0")?.api, self.state(publisher).display().to_string());
+        let api = self.network.endpoint("-0")?.api;
+        let state = self.state(publisher).display().to_string();
         self.publishers.insert(publisher, self.client.start(["publish", &api, &state, &count.to_string()])?);
         Ok(())
     }
 
     fn start_consumer(&mut self) -> anyhow::Result<()> {
-        let (api, database) = (self.network.endpoint("-1")?.api, self.database().display().to_string());
+        let api = self.network.endpoint("-1")?.api;
+        let database = self.database().display().to_string();
         self.consumers.push(self.client.start(["consume", &api, "counting", &database])?);
         Ok(())
     }
@@ -92,9 +94,12 @@ pub(crate) fn each_event_is_handled_once_while_everything_is_killed(client: &Cli
     for _ in 0..if client.language == Language::TypeScript { 1 } else { 2 } {
         workers.start_consumer()?;
     }
-    let (rounds, began, mut kills) = (events()?.div_ceil(PUBLISHERS * ROUND_EVENTS), Instant::now(), 0);
+    let rounds = events()?.div_ceil(PUBLISHERS * ROUND_EVENTS);
+    let began = Instant::now();
+    let mut kills = 0;
     for round in 1..=rounds {
-        let (begin, end) = ((round - 1) * ROUND_EVENTS, round * ROUND_EVENTS);
+        let begin = (round - 1) * ROUND_EVENTS;
+        let end = round * ROUND_EVENTS;
         let publishers = 0..PUBLISHERS as usize;
         for publisher in publishers.clone() {
             workers.restart_publisher(publisher, end)?;

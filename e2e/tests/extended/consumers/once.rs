@@ -51,7 +51,8 @@ pub(crate) fn count_handled(client: &Client, database: &Path) -> anyhow::Result<
 /// Lets a new cursor process all events into the database of this test, and deletes it. `cursor` is `NAME` or `APPLICATION:NAME`. Returns
 /// the events in the database, and the worker's standard error.
 pub(crate) fn consume(client: &Client, peer: &Solo, cursor: &str) -> anyhow::Result<(u32, String)> {
-    let (database, path) = (peer.path().join("handled.db"), format!("/v1/cursors/{cursor}"));
+    let database = peer.path().join("handled.db");
+    let path = format!("/v1/cursors/{cursor}");
     let name = cursor.rsplit(':').next().unwrap_or(cursor);
     let mut worker = client.start(["consume", &peer.api(), name, &database.display().to_string()])?;
     let is_done = wait::until("the cursor has acknowledged everything", STEP_MAX, || {

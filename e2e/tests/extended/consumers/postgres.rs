@@ -50,7 +50,8 @@ impl Postgres {
     }
 
     fn start(programs: PathBuf) -> anyhow::Result<Self> {
-        let (directory, port) = (tempfile::tempdir()?, ports::free_ports()?[0]);
+        let directory = tempfile::tempdir()?;
+        let port = ports::free_ports()?[0];
         if rustix::process::geteuid().is_root() {
             std::os::unix::fs::chown(&directory, Some(NOBODY), Some(NOBODY))?;
         }
@@ -191,7 +192,8 @@ pub(crate) fn migrated_tables_serve_a_role_that_may_create_none_without_deadlock
     let Some(programs) = Postgres::find() else {
         skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
     };
-    let (postgres, peer) = (Postgres::start(programs)?, Solo::prepare("office")?);
+    let postgres = Postgres::start(programs)?;
+    let peer = Solo::prepare("office")?;
     let _running = peer.start()?;
     postgres.query(
         "REVOKE CREATE ON SCHEMA public FROM PUBLIC; CREATE ROLE billing LOGIN;

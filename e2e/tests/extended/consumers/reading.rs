@@ -80,7 +80,8 @@ fn cut_first_connection(api: String, cut: Cut) -> anyhow::Result<String> {
         }
         first.shutdown(Shutdown::Write)?;
         loop {
-            let (client, peer) = (listener.accept()?.0, TcpStream::connect(&api)?);
+            let client = listener.accept()?.0;
+            let peer = TcpStream::connect(&api)?;
             for (mut from, mut to) in [(client.try_clone()?, peer.try_clone()?), (peer, client)] {
                 std::thread::spawn(move || std::io::copy(&mut from, &mut to));
             }
@@ -90,8 +91,10 @@ fn cut_first_connection(api: String, cut: Cut) -> anyhow::Result<String> {
 }
 
 pub(crate) fn answers_that_end_early_are_requested_again(client: &Client) -> anyhow::Result<()> {
-    let (peer, directory) = (Solo::prepare("cut")?, tempfile::tempdir()?);
-    let (_running, state) = (peer.start()?, directory.path().join("publisher").display().to_string());
+    let peer = Solo::prepare("cut")?;
+    let directory = tempfile::tempdir()?;
+    let _running = peer.start()?;
+    let state = directory.path().join("publisher").display().to_string();
     let proxy = cut_first_connection(peer.api(), Cut::InBody)?;
     client.run(["publish", &proxy, &state, "1"])?.ok()?;
     for (cut, cursor) in [(Cut::InBody, "in-body"), (Cut::AtOnce, "at-once")] {
@@ -106,8 +109,10 @@ pub(crate) fn answers_that_end_early_are_requested_again(client: &Client) -> any
 pub(crate) fn batches_are_read_at_a_measured_rate(client: &Client) -> anyhow::Result<()> {
     let is_measured = std::env::var_os("SORCHA_MEASURE").is_some();
     let (wanted, rounds) = if is_measured { (events()?, 3) } else { (UNMEASURED_EVENTS, 1) };
-    let (peer, each) = (Solo::prepare("reader")?, wanted / SUBMITTERS);
-    let (_running, api) = (peer.start()?, peer.api());
+    let peer = Solo::prepare("reader")?;
+    let each = wanted / SUBMITTERS;
+    let _running = peer.start()?;
+    let api = peer.api();
     let submit = || {
         (0..each).try_for_each(|_| {
             let answer =
@@ -120,7 +125,8 @@ pub(crate) fn batches_are_read_at_a_measured_rate(client: &Client) -> anyhow::Re
         let threads: Vec<_> = (0..SUBMITTERS).map(|_| scope.spawn(submit)).collect();
         threads.into_iter().try_for_each(|thread| thread.join().expect("no thread panics"))
     })?;
-    let (count, mut rates) = (each * SUBMITTERS, Vec::new());
+    let count = each * SUBMITTERS;
+    let mut rates = Vec::new();
     for cursor in ["first", "second", "third"].into_iter().take(rounds) {
         // The worker ends only after a batch that brings it to exactly this count.
         let seconds: f64 =

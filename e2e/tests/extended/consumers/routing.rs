@@ -55,7 +55,8 @@ pub(crate) fn clients_leave_a_peer_that_is_cut_off_and_return_if_no_other_is_lef
     })?;
     submit_events(&pool.peers[others[0]], 1..2)?;
     await_line(&mut workers[0], "done event-1")?;
-    let (pause, errors) = (stopwatch.elapsed(), workers.iter().map(Worker::errors).collect::<String>());
+    let pause = stopwatch.elapsed();
+    let errors = workers.iter().map(Worker::errors).collect::<String>();
     ensure!(stopwatch.elapsed_without_load() < PAUSE_MAX, "a pause of {pause:.1?}: {errors}");
 
     workers.truncate(1);
@@ -69,14 +70,16 @@ pub(crate) fn clients_leave_a_peer_that_is_cut_off_and_return_if_no_other_is_lef
 }
 
 pub(crate) fn submissions_without_holders_leave_a_peer_that_is_alone(client: &Client) -> anyhow::Result<()> {
-    let (root, directory) = (Root::new()?, tempfile::tempdir()?);
+    let root = Root::new()?;
+    let directory = tempfile::tempdir()?;
     let start = |status: &'static str| {
         TlsMock::start(&root, move |_, socket| {
             std::thread::sleep(Duration::from_millis(50));
             reply(socket, status, SUBMITTED)
         })
     };
-    let (lone, linked) = (start("200 OK\r\nSorcha-Alone: true")?, start("200 OK")?);
+    let lone = start("200 OK\r\nSorcha-Alone: true")?;
+    let linked = start("200 OK")?;
     let state = directory.path().join("publisher").display().to_string();
     let publisher = root.connect(client, &[&lone, &linked]).start(["publish", "env", &state, "1000"])?;
     await_while(&mut [publisher], "the linked peer gets the submissions", |_| {
@@ -138,7 +141,8 @@ pub(crate) fn a_refused_retry_at_the_same_peer_does_not_hide_the_first_attempt(
         ensure!(result["error"] == expected, "{result}");
     }
 
-    let (root, answered) = (Root::new()?, OnceLock::new());
+    let root = Root::new()?;
+    let answered = OnceLock::new();
     let mock = TlsMock::start(&root, move |_, socket| match answered.set(()) {
         Ok(()) => reply(socket, "202 Accepted", PENDING),
         Err(()) => reply(socket, "400 Bad Request", FEWER_MEMBERS),
@@ -163,7 +167,8 @@ pub(crate) fn a_standby_takes_a_cursor_over_only_when_it_is_no_longer_in_use(
 ) -> anyhow::Result<()> {
     // This is longer than the 4 s after which a client takes over an unused cursor.
     const IN_USE: Duration = Duration::from_secs(6);
-    let (root, first_request) = (Root::new()?, OnceLock::new());
+    let root = Root::new()?;
+    let first_request = OnceLock::new();
     let unreachable = format!("127.0.0.1:{}", ports::free_ports()?[0]);
     let mock = TlsMock::start(&root, move |request, socket| {
         let is_in_use = first_request.get_or_init(Instant::now).elapsed() < IN_USE;

@@ -50,7 +50,9 @@ pub(crate) fn a_holder_in_another_zone_is_not_one_in_another_site(client: &Clien
     let bob = alice.beside("bob")?;
     alice.configure("site: uk\nzone: a\n")?;
     bob.configure(&format!("site: uk\nzone: b\nbootstrap: {{addresses: ['{}']}}\n", alice.peer_address()))?;
-    let (_alice, _bob, api) = (alice.start()?, bob.start()?, alice.api());
+    let _alice = alice.start()?;
+    let _bob = bob.start()?;
+    let api = alice.api();
     let held = submit(client, &api, &json!({"ack": "zone", "wait": 120, "receipt": true}))?;
     ensure!(held["error"].is_null() && held["holders"] == 1, "{held}");
     let short = submit(client, &api, &json!({"ack": "site", "wait": 0.3}))?;
@@ -60,11 +62,13 @@ pub(crate) fn a_holder_in_another_zone_is_not_one_in_another_site(client: &Clien
 
 pub(crate) fn too_few_holders_are_an_error_with_the_id(client: &Client) -> anyhow::Result<()> {
     let alice = Solo::prepare("alice")?;
-    let (_running, api) = (alice.start()?, alice.api());
+    let _running = alice.start()?;
+    let api = alice.api();
     // An empty key is no key, so that the library makes one.
     let alone = submit(client, &api, &json!({"ack": 2, "wait": 0.1, "key": ""}))?;
     ensure!(alone["error"] == "Pending" && contains(&alone["message"], "0 of 2"), "{alone}");
-    let (id, key) = (&alone["id"], &alone["key"]);
+    let id = &alone["id"];
+    let key = &alone["key"];
     assert_eq!(stored(&alice)?, std::slice::from_ref(id));
 
     let bob = alice.beside("bob")?;
@@ -109,7 +113,8 @@ pub(crate) fn a_redirect_that_keeps_the_method_is_followed(client: &Client) -> a
 
 pub(crate) fn a_private_submission_is_private_or_refused(client: &Client) -> anyhow::Result<()> {
     let peer = Solo::prepare("member")?;
-    let (_running, api) = (peer.start()?, peer.api());
+    let _running = peer.start()?;
+    let api = peer.api();
     peer.cli(&["register", "create", "orders", "--members", "member"])?.ok()?;
     for register in ["", "orders", "news", "other.test/orders", "solo.test/invoices"] {
         let refused = submit(client, &api, &json!({"register": register, "private": true}))?;
@@ -137,7 +142,8 @@ pub(crate) fn released_peers_refuse_a_private_submission_and_store_nothing(
 ) -> anyhow::Result<()> {
     for released in programs_of_0_1_0!(client.test) {
         let peer = Solo::prepare("old")?.by(&released.peer);
-        let (_running, api) = (peer.start()?, peer.api());
+        let _running = peer.start()?;
+        let api = peer.api();
         for (register, size) in [("orders", 8), (ORDERS, 8), ("other.test/orders", 4 << 20)] {
             let options = json!({"register": register, "private": true});
             let refused = submit_body(client, &api, &options, &vec![b'x'; size])?;
@@ -171,7 +177,8 @@ pub(crate) fn the_default_ack_is_the_peers(client: &Client) -> anyhow::Result<()
 
 pub(crate) fn a_key_of_another_register_or_alphabet_is_refused(client: &Client) -> anyhow::Result<()> {
     let peer = Solo::prepare("office")?;
-    let (_running, api) = (peer.start()?, peer.api());
+    let _running = peer.start()?;
+    let api = peer.api();
     // The empty register is one, too.
     let first = submit(client, &api, &json!({"key": "1001"}))?;
     let id = first["id"].as_str().with_context(|| first.to_string())?;
@@ -190,7 +197,8 @@ pub(crate) fn a_key_of_another_register_or_alphabet_is_refused(client: &Client) 
 
 pub(crate) fn a_slow_pipe_is_submitted_whole(client: &Client) -> anyhow::Result<()> {
     let pool = Pool::prepare(1)?;
-    let (_running, pipe) = (pool.start()?, pool.peers[0].path().join("pipe"));
+    let _running = pool.start()?;
+    let pipe = pool.peers[0].path().join("pipe");
     programs::run(Command::new("mkfifo").arg(&pipe))?.ok()?;
     let options = json!({"register": "events", "wait": 0.1, "patience": 20}).to_string();
     let worker = pool.connect(client, 0).start(["submit", "env", &options, &pipe.display().to_string()])?;
@@ -221,7 +229,8 @@ pub(crate) fn a_frozen_peer_ends_a_submission_after_its_patience(client: &Client
 
 pub(crate) fn a_long_wait_for_holders_is_made_of_short_ones(client: &Client) -> anyhow::Result<()> {
     let pool = Pool::prepare(1)?;
-    let (_running, stopwatch) = (pool.start()?, Stopwatch::start());
+    let _running = pool.start()?;
+    let stopwatch = Stopwatch::start();
     let alone = submit(&pool.connect(client, 0), "env", &json!({"register": "events", "ack": 1, "wait": 3}))?;
     ensure!(alone["error"] == "Pending" && alone["duplicate"] == false, "{alone}");
     ensure!(stopwatch.elapsed() >= Duration::from_secs(3), "it gave up after {:?}", stopwatch.elapsed());

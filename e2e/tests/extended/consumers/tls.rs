@@ -16,7 +16,8 @@ pub(crate) const SUBMITTED: &str = r#"{"id":"9f","duplicate":false,"holders":0,"
 
 pub(crate) fn the_variables_give_address_roots_and_token(client: &Client) -> anyhow::Result<()> {
     let pool = Pool::prepare(1)?;
-    let (_running, peer) = (pool.start()?, &pool.peers[0]);
+    let _running = pool.start()?;
+    let peer = &pool.peers[0];
     let file = |name: &str| peer.path().join(name).display().to_string();
     pool.connect(client, 0).run(["publish", "env", &file("publisher"), "1"])?.ok()?;
 
@@ -39,10 +40,11 @@ pub(crate) fn the_variables_give_address_roots_and_token(client: &Client) -> any
 }
 
 pub(crate) fn a_wrong_root_or_name_is_a_final_error(client: &Client) -> anyhow::Result<()> {
-    let (root, directory) = (Root::new()?, tempfile::tempdir()?);
+    let root = Root::new()?;
+    let directory = tempfile::tempdir()?;
     let mock = TlsMock::start(&root, |_, socket| reply(socket, "200 OK", SUBMITTED))?;
-    let (trusting, state) =
-        (root.connect(client, &[&mock]), directory.path().join("state").display().to_string());
+    let trusting = root.connect(client, &[&mock]);
+    let state = directory.path().join("state").display().to_string();
     let by_name = format!("https://{}", mock.address.replace("127.0.0.1", "localhost"));
     // The roots of the system do not count beside the given ones.
     let system = directory.path().join("system.pem").display().to_string();
@@ -61,8 +63,10 @@ pub(crate) fn a_wrong_root_or_name_is_a_final_error(client: &Client) -> anyhow::
 }
 
 pub(crate) fn settings_that_cannot_work_are_refused_by_name(client: &Client) -> anyhow::Result<()> {
-    let (mock, root) = (Mock::start(|_| answer("400 Bad Request", ""))?, Root::new()?);
-    let (plain, secure) = (&mock.address, &format!("https://{}", mock.address));
+    let mock = Mock::start(|_| answer("400 Bad Request", ""))?;
+    let root = Root::new()?;
+    let plain = &mock.address;
+    let secure = &format!("https://{}", mock.address);
     for (address, name, value, error) in [
         (&format!("{secure},{plain}"), "SORCHA_TOKEN", "", "has several addresses"),
         (&format!("ftp://{plain}"), "SORCHA_TOKEN", "", "is no address of a peer"),
@@ -83,7 +87,8 @@ pub(crate) fn settings_that_cannot_work_are_refused_by_name(client: &Client) -> 
 pub(crate) fn submissions_share_a_connection_and_follow_the_token_file(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let (root, directory) = (Root::new()?, tempfile::tempdir()?);
+    let root = Root::new()?;
+    let directory = tempfile::tempdir()?;
     let [file, state] = ["token", "state"].map(|name| directory.path().join(name).display().to_string());
     std::fs::write(&file, "expired")?;
     let client = client.with("SORCHA_TOKEN_FILE", &file);
@@ -108,7 +113,8 @@ pub(crate) fn submissions_share_a_connection_and_follow_the_token_file(
 pub(crate) fn a_running_worker_follows_a_rotated_token(client: &Client) -> anyhow::Result<()> {
     const NEXT: &str = "next-token-of-the-application-shop";
     let pool = Pool::prepare(1)?;
-    let (_running, peer) = (pool.start()?, &pool.peers[0]);
+    let _running = pool.start()?;
+    let peer = &pool.peers[0];
     let file = peer.path().join("token");
     std::fs::write(&file, TOKEN)?;
     let client = pool.connect(client, 0).with("SORCHA_TOKEN", "");

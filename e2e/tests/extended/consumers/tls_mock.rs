@@ -22,7 +22,8 @@ pub(crate) struct Root {
 
 impl Root {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate()?);
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate()?;
         params.distinguished_name.push(DnType::CommonName, "applications");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -31,7 +32,8 @@ impl Root {
 
     /// A certificate for 127.0.0.1, and not for `localhost`.
     pub(crate) fn issue(&self) -> anyhow::Result<(Certificate, KeyPair)> {
-        let (mut params, key) = (CertificateParams::new(["127.0.0.1".to_owned()])?, KeyPair::generate()?);
+        let mut params = CertificateParams::new(["127.0.0.1".to_owned()])?;
+        let key = KeyPair::generate()?;
         params.use_authority_key_identifier_extension = true;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         Ok((params.signed_by(&key, &self.issuer)?, key))
@@ -74,15 +76,17 @@ impl TlsMock {
                 vec![certificate.into()],
                 PrivatePkcs8KeyDer::from(key.serialize_der()).into(),
             )?;
-        let (listener, config, script) =
-            (TcpListener::bind("127.0.0.1:0")?, Arc::new(config), Arc::new(script));
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let config = Arc::new(config);
+        let script = Arc::new(script);
         let mock = Self { address: listener.local_addr()?.to_string(), traffic: Arc::default() };
         let traffic = Arc::clone(&mock.traffic);
         std::thread::spawn(move || {
             for socket in listener.incoming().flatten() {
                 traffic.accepted.fetch_add(1, Ordering::Relaxed);
-                let (config, script, traffic) =
-                    (Arc::clone(&config), Arc::clone(&script), Arc::clone(&traffic));
+                let config = Arc::clone(&config);
+                let script = Arc::clone(&script);
+                let traffic = Arc::clone(&traffic);
                 std::thread::spawn(move || serve(socket, config, &*script, &traffic));
             }
         });

@@ -95,7 +95,8 @@ impl Piped {
     }
 
     fn line(&mut self) -> anyhow::Result<String> {
-        let (mut line, stdout) = (Vec::new(), self.0.stdout.as_mut().context("piped")?);
+        let mut line = Vec::new();
+        let stdout = self.0.stdout.as_mut().context("piped")?;
         // Byte by byte: nothing beyond the line is taken.
         while line.last() != Some(&b'\n') {
             let mut byte = [0];
@@ -129,14 +130,17 @@ fn many_peers_are_soon_on_the_page() -> anyhow::Result<()> {
     for (page, address, rows) in pages {
         let began = Stopwatch::start();
         browser.open(&address)?;
-        let (shown, counted) = (rows.min(ROWS_PER_PAGE), rows.min(ROWS_MAX));
+        let shown = rows.min(ROWS_PER_PAGE);
+        let counted = rows.min(ROWS_MAX);
         let there = format!(
             "document.querySelectorAll('#peers-table tbody tr').length >= {shown} && {COUNTED} >= {counted}"
         );
         browser.until("all peers", LOADED_SOMETIME, &there)?;
-        let (loaded, is_loaded_soon) = (began.elapsed(), began.elapsed_without_load() < limit);
+        let loaded = began.elapsed();
+        let is_loaded_soon = began.elapsed_without_load() < limit;
         browser.until("all answers", ANSWERED_SOMETIME, ANSWERED)?;
-        let (answered, is_answered_soon) = (began.elapsed(), began.elapsed_without_load() < limit);
+        let answered = began.elapsed();
+        let is_answered_soon = began.elapsed_without_load() < limit;
         let done = filter(&browser, rows)?;
         // It has followed them for a while.
         std::thread::sleep(Duration::from_secs(10));

@@ -75,7 +75,8 @@ fn await_shown(
     limit: Duration,
     expression: &str,
 ) -> anyhow::Result<()> {
-    let (script, began) = (format!("return Boolean({expression})"), Stopwatch::start());
+    let script = format!("return Boolean({expression})");
+    let began = Stopwatch::start();
     let is_shown = wait::until(description, NOTICED, || {
         let is_late = began.elapsed_without_load() >= limit;
         let is_shown = browser.run(&script).is_ok_and(|value| value == true);
@@ -128,11 +129,14 @@ fn any_peer_shows_which_members_are_away_and_how_far_they_are_behind() -> anyhow
         skip!("dashboard", NO_BROWSER);
     };
     let alice = Solo::prepare("alice")?;
-    let (bob, carol) = (alice.beside("bob")?, alice.beside("carol")?);
+    let bob = alice.beside("bob")?;
+    let carol = alice.beside("carol")?;
     for peer in [&bob, &carol] {
         peer.configure(&bootstrap([&alice]))?;
     }
-    let (_alice, _bob, running) = (alice.start()?, bob.start()?, carol.start()?);
+    let _alice = alice.start()?;
+    let _bob = bob.start()?;
+    let running = carol.start()?;
     browser.open(&format!("http://{}/", alice.admin()))?;
     let row = |name: &str, text: &str| {
         let rows = "[...document.querySelectorAll('#members-table tbody tr')]";
@@ -339,7 +343,8 @@ fn a_peer_is_kept_out_and_let_in_again_by_a_person() -> anyhow::Result<()> {
     let alice = Solo::prepare("alice")?;
     let bob = alice.beside("bob")?;
     bob.configure(&bootstrap([&alice]))?;
-    let (_alice, _bob) = (alice.start()?, bob.start()?);
+    let _alice = alice.start()?;
+    let _bob = bob.start()?;
     browser.open(&format!("http://{}/dashboard/#peers", alice.admin()))?;
     let row = "document.querySelector('#peers-table tbody')?.innerText";
     browser.until("bob as linked", NOTICED, &format!("{row}.includes('stream')"))?;

@@ -26,7 +26,8 @@ fn a_partner_is_in_the_picture_and_its_peers_have_their_full_names() -> anyhow::
     let Some(browser) = Browser::start(1280, 900)? else {
         skip!("dashboard", NO_BROWSER);
     };
-    let (mut us, uk) = (start("us")?, start("uk")?);
+    let mut us = start("us")?;
+    let uk = start("uk")?;
     add_partner(&us, &uk)?;
     add_partner(&uk, &us)?;
     let network_url = format!("http://{}/", us.dashboard()?);

@@ -121,7 +121,9 @@ fn an_invited_machine_joins_through_the_gateway() -> anyhow::Result<()> {
         skip!("middleboxes::gateway::join", reason);
     }
     let lab = Lab::new()?;
-    let (gateway, inside, outside) = (lab.public.host()?, lab.public.host()?, lab.public.host()?);
+    let gateway = lab.public.host()?;
+    let inside = lab.public.host()?;
+    let outside = lab.public.host()?;
     let _traefik = lab::traefik(&gateway, &[("bob.site.test".to_owned(), format!("{}:7450", inside.ipv4))])?;
     let records = [format!("--address=/site.test/{}", gateway.ipv4), "--local=/test/".to_owned()];
     let _names = [lab::dnsmasq(&inside, &records)?, lab::dnsmasq(&outside, &records)?];
@@ -142,7 +144,8 @@ fn a_caller_that_exhausts_the_gateways_address_keeps_no_peer_out() -> anyhow::Re
         skip!("middleboxes::gateway::limits", reason);
     }
     let mut site = Site::new()?;
-    let (alice, stranger) = (site.caller("alice", "bob.site.test:443", "")?, site.host()?);
+    let alice = site.caller("alice", "bob.site.test:443", "")?;
+    let stranger = site.host()?;
     let _bob = site.bob.start()?;
     let began = Instant::now();
     let mut open = begin_handshakes(&stranger, site.gateway, 600)?;

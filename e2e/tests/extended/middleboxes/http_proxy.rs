@@ -91,7 +91,8 @@ fn a_proxy_that_asks_for_a_password_carries_streams() -> anyhow::Result<()> {
     let _proxy = squid(directory.path(), port, &format!("http_port 127.0.0.1:{port}"))?;
     let (alice, bob) = behind(port)?;
     credentials(&alice, "alice", "wrong")?;
-    let (_bob, _alice) = (bob.start()?, alice.start()?);
+    let _bob = bob.start()?;
+    let _alice = alice.start()?;
     let message = "it refuses the configured user name and password (407)";
     wait::until("the log says what the proxy says", SOON, || alice.log().contains(message).then_some(()))
         .with_context(|| alice.log())?;
@@ -131,7 +132,8 @@ fn a_proxy_that_opens_tls_carries_calls_with_the_peers_own_tls_inside() -> anyho
     let _proxy = squid(directory.path(), port, &listen)?;
     let (alice, bob) = behind(port)?;
     credentials(&alice, "alice", PASSWORD)?;
-    let (_bob, _alice) = (bob.start()?, alice.start()?);
+    let _bob = bob.start()?;
+    let _alice = alice.start()?;
     let settled = settle(&alice, "rest")?;
     exchange(&alice, &bob, 0, 20)?;
     each_once(&alice, 40)?;

@@ -33,7 +33,8 @@ struct Rules {
 /// Starts a middlebox that forwards `port` to `to` until the test program exits.
 fn middlebox(port: u16, to: &str, rules: &Arc<Rules>) -> anyhow::Result<()> {
     let listener = TcpListener::bind(("127.0.0.1", port))?;
-    let (to, rules): (SocketAddr, _) = (to.parse()?, Arc::clone(rules));
+    let to: SocketAddr = to.parse()?;
+    let rules = Arc::clone(rules);
     std::thread::spawn(move || {
         for near in listener.incoming().flatten() {
             let rules = Arc::clone(&rules);
@@ -63,7 +64,8 @@ fn pass(mut near: TcpStream, to: SocketAddr, rules: &Rules) -> std::io::Result<(
     std::thread::spawn(move || copy(back.0, back.1, None));
     let cut_after = Duration::from_millis(rules.cut_after_ms.load(Ordering::Relaxed));
     if !cut_after.is_zero() {
-        let (near, far) = (near.try_clone()?, far.try_clone()?);
+        let near = near.try_clone()?;
+        let far = far.try_clone()?;
         std::thread::spawn(move || {
             std::thread::sleep(cut_after);
             for side in [near, far] {
@@ -104,7 +106,8 @@ fn where_http2_is_reset_a_link_stands_on_http1_and_climbs_when_it_may() -> anyho
     let rules = Arc::<Rules>::default();
     rules.no_h2.store(true, Ordering::Relaxed);
     middlebox(port, &bob.peer_address(), &rules)?;
-    let (_bob, _alice) = (bob.start()?, alice.start()?);
+    let _bob = bob.start()?;
+    let _alice = alice.start()?;
     let settled = settle(&alice, "rest")?;
     exchange(&alice, &bob, 0, 10)?;
 
@@ -126,7 +129,8 @@ fn where_connections_are_cut_every_five_seconds_nothing_is_lost_and_the_link_cli
     let rules = Arc::<Rules>::default();
     rules.cut_after_ms.store(5_000, Ordering::Relaxed);
     middlebox(port, &bob.peer_address(), &rules)?;
-    let (_bob, _alice) = (bob.start()?, alice.start()?);
+    let _bob = bob.start()?;
+    let _alice = alice.start()?;
     await_rung(&alice, "stream")?;
     exchange(&alice, &bob, 0, 5)?;
     let settled = settle(&alice, "exchange")?;
@@ -155,7 +159,8 @@ fn where_bytes_are_held_back_and_released_in_bursts_a_link_stands_and_loses_noth
     let rules = Arc::<Rules>::default();
     rules.burst_every_ms.store(1_000, Ordering::Relaxed);
     middlebox(port, &bob.peer_address(), &rules)?;
-    let (_bob, _alice) = (bob.start()?, alice.start()?);
+    let _bob = bob.start()?;
+    let _alice = alice.start()?;
     let began = Stopwatch::start();
     wait::until("a link", Duration::from_secs(20), || link(&alice))?;
     let settled = began.elapsed();

@@ -75,7 +75,8 @@ pub(super) fn the_wrong_peer_is_revoked(scenario: &mut Scenario<'_>) -> anyhow::
 }
 
 pub(super) fn a_peer_lacks_the_root_of_a_partner(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
-    let (berlin, partner) = (Solo::prepare("berlin")?, Solo::prepare_in("partner.test", "rome")?);
+    let berlin = Solo::prepare("berlin")?;
+    let partner = Solo::prepare_in("partner.test", "rome")?;
     let paris = berlin.beside("paris")?;
     berlin.trust(&partner)?;
     partner.trust(&berlin)?;

@@ -71,7 +71,9 @@ fn roll_out_and_rotate(network: &Network, dashboard: &str) -> anyhow::Result<()>
 #[test]
 fn a_network_under_load_shows_no_problem_through_a_rollout_and_a_ca_rotation() -> anyhow::Result<()> {
     let mut network = Network::start("calm", PEERS)?;
-    let (dashboard, peers, stop) = (network.dashboard()?, network.endpoints()?, &AtomicBool::new(false));
+    let dashboard = network.dashboard()?;
+    let peers = network.endpoints()?;
+    let stop = &AtomicBool::new(false);
     let accepted = std::thread::scope(|scope| {
         let clients: Vec<_> =
             peers.iter().map(|peer| scope.spawn(move || submit_until(stop, &peer.api))).collect();

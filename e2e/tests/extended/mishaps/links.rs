@@ -30,7 +30,8 @@ pub(super) fn a_drain_is_forgotten(scenario: &mut Scenario<'_>) -> anyhow::Resul
 
 pub(super) fn the_bootstrap_address_is_wrong(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
     let berlin = scenario.start(Solo::prepare("berlin")?)?;
-    let (paris, never_started) = (berlin.beside("paris")?, berlin.beside("rome")?);
+    let paris = berlin.beside("paris")?;
+    let never_started = berlin.beside("rome")?;
     paris.configure(&bootstrap([&never_started]))?;
     let paris = scenario.start(paris)?;
     let problem = scenario.await_problem(&paris, "NoLinks", "paris")?;
@@ -44,7 +45,8 @@ pub(super) fn the_bootstrap_address_is_wrong(scenario: &mut Scenario<'_>) -> any
 }
 
 pub(super) fn a_partner_is_off(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
-    let (berlin, partner) = (Solo::prepare("berlin")?, Solo::prepare_in("partner.test", "rome")?);
+    let berlin = Solo::prepare("berlin")?;
+    let partner = Solo::prepare_in("partner.test", "rome")?;
     berlin.trust(&partner)?;
     partner.trust(&berlin)?;
     configure(&[&berlin, &partner], "")?;

@@ -16,8 +16,10 @@ use super::shell::{INPUT_FILE, ensure_says, find_command, run};
 fn set_up(name: &str, arguments: &str) -> anyhow::Result<(Solo, String)> {
     let mut machine = Solo::prepare_in("solo", name)?;
     machine.set_environment(vec![("SORCHA_NAT_PORT_MAPPING".to_owned(), "false".to_owned())]);
-    let (file, peer, api, admin) =
-        (machine.config_file(), machine.peer_address(), machine.api(), machine.admin());
+    let file = machine.config_file();
+    let peer = machine.peer_address();
+    let api = machine.api();
+    let admin = machine.admin();
     fs::remove_file(&file)?;
     let line = format!(r#"sudo sorcha-peer {arguments} --no-start --state "$PWD/state" --advertise {peer}"#);
     let printed = run(&machine, &line)?;

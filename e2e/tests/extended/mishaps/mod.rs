@@ -76,7 +76,8 @@ fn each_mishap_is_named_everywhere_and_its_next_step_ends_it() -> anyhow::Result
     let Some(browser) = Browser::start(1280, 900)? else {
         skip!("mishaps", "ChromeDriver is not installed (`apt-get install chromium-driver`)");
     };
-    let (browser, filter) = (&Mutex::new(browser), std::env::var("SORCHA_MISHAP").unwrap_or_default());
+    let browser = &Mutex::new(browser);
+    let filter = std::env::var("SORCHA_MISHAP").unwrap_or_default();
     let selected: Vec<_> = MISHAPS.iter().filter(|(name, _)| name.contains(&filter)).collect();
     ensure!(!selected.is_empty(), "no mishap has '{filter}' in its name");
     let mut failures = Vec::new();

@@ -35,11 +35,14 @@ pub(super) fn minutes_are_meant_as_months(scenario: &mut Scenario<'_>) -> anyhow
 }
 
 pub(super) fn a_line_of_partners_lacks_its_trust_domain(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
-    let (berlin, partner) = (Solo::prepare("berlin")?, Solo::prepare_in("partner.test", "rome")?);
+    let berlin = Solo::prepare("berlin")?;
+    let partner = Solo::prepare_in("partner.test", "rome")?;
     berlin.trust(&partner)?;
     partner.trust(&berlin)?;
-    let (berlin, partner) = (scenario.start(berlin)?, scenario.start(partner)?);
-    let (file, address) = (berlin.path().join("partners"), partner.peer_address());
+    let berlin = scenario.start(berlin)?;
+    let partner = scenario.start(partner)?;
+    let file = berlin.path().join("partners");
+    let address = partner.peer_address();
     std::fs::write(&file, format!("{address}\n"))?;
     let problem = scenario.await_problem(&berlin, "ConfigFaulty", "berlin")?;
 

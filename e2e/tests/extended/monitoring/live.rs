@@ -65,8 +65,10 @@ fn an_application_fills_its_dashboard_and_a_parked_transaction_is_reported() -> 
     if !is_installed() {
         skip!(test, "no prometheus and promtool here (Debian: prometheus)");
     }
-    let (mut solo, [port, ..]) = (Solo::prepare("office")?, free_ports()?);
-    let (directory, secrets) = (solo.path().join("applications"), solo.path().join("applications-secrets"));
+    let mut solo = Solo::prepare("office")?;
+    let [port, ..] = free_ports()?;
+    let directory = solo.path().join("applications");
+    let secrets = solo.path().join("applications-secrets");
     let serving = format!("office=127.0.0.1:{port}");
     programs::peer(&["application", "init", &directory.to_string_lossy(), "--serving-peer", &serving])?
         .ok()?;

@@ -67,7 +67,8 @@ fn each_alert_fires_when_it_should_and_not_otherwise() -> anyhow::Result<()> {
     if !is_installed() {
         skip!("each_alert_fires_when_it_should_and_not_otherwise", "no promtool here (Debian: prometheus)");
     }
-    let (rules, tests) = (alerts_file(), repository(TESTS));
+    let rules = alerts_file();
+    let tests = repository(TESTS);
     for (verb, file) in [("check", &rules), ("test", &tests)] {
         let output = Command::new("promtool").args([verb, "rules"]).arg(file).output()?;
         let printed = [output.stdout, output.stderr].concat();

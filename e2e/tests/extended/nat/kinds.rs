@@ -42,7 +42,8 @@ fn each_kind_of_nat_is_detected_and_named() -> anyhow::Result<()> {
     }
     let (lab, _server, [ipv4, _]) = lab_with_server()?;
     let seen_at = |outside: &Value, gateway: &Gateway| {
-        let (address, expected) = (outside["address"].as_str(), gateway.outside.ipv4.to_string());
+        let address = outside["address"].as_str();
+        let expected = gateway.outside.ipv4.to_string();
         ensure!(address == Some(&expected), "{outside} at {expected}");
         Ok(())
     };

@@ -31,7 +31,8 @@ fn map_by(protocol: &str, with_pcp: bool, rules: &str) -> anyhow::Result<()> {
     let home = lab.public.gateway(Ports::Kept)?;
     home.outside.script(rules)?;
     let (router, address) = lab::miniupnpd(&home, with_pcp)?;
-    let (alice, stranger) = (home.lan.host()?, lab.public.host()?);
+    let alice = home.lan.host()?;
+    let stranger = lab.public.host()?;
     let external = SocketAddr::from((address, PORT));
     let listener = alice.enter(|| TcpListener::bind(("0.0.0.0", PORT)))??;
     ensure!(!connects(&stranger, external)?, "{external} is open before it is mapped");

@@ -16,9 +16,11 @@ fn dead_name_servers_and_dead_addresses_keep_no_peer_offline() -> anyhow::Result
         skip!("nat::names", reason);
     }
     let lab = Lab::new()?;
-    let (public, dead) = (lab.public.host()?, lab.public.host()?);
+    let public = lab.public.host()?;
+    let dead = lab.public.host()?;
     dead.fall_silent()?;
-    let (carol, silent) = (public.ipv4, dead.ipv4);
+    let carol = public.ipv4;
+    let silent = dead.ipv4;
     let records = [
         "--srv-host=_sorcha._tcp.lab.test,carol.lab.test,7450,10".to_owned(),
         format!("--host-record=carol.lab.test,{carol}"),
@@ -28,7 +30,8 @@ fn dead_name_servers_and_dead_addresses_keep_no_peer_offline() -> anyhow::Result
         "--host-record=many.lab.test,2001:db8::dead:3".to_owned(),
         "--host-record=many.lab.test,2001:db8::dead:4".to_owned(),
     ];
-    let (here, down) = ("nameserver 127.0.0.1\n", format!("nameserver {silent}\n"));
+    let here = "nameserver 127.0.0.1\n";
+    let down = format!("nameserver {silent}\n");
     let cases = [
         ("one", "carol.lab.test:7450", format!("{down}{here}")),
         ("two", "carol.lab.test:7450", format!("{down}{down}{here}")),

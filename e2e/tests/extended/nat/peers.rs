@@ -49,7 +49,8 @@ fn network(first: Host, address: &str, others: Vec<(&str, Host)>) -> anyhow::Res
 /// Prepares carol on a public host, and alice and bob behind two kinds of NAT. Bob's random ports prevent a direct link between them.
 /// Also returns the gateways, which exist until they are dropped, and carol's address.
 fn network_behind_two_nats(lab: &Lab) -> anyhow::Result<([Gateway; 2], String, Vec<Solo>)> {
-    let (home, carrier) = (lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Random)?);
+    let home = lab.public.gateway(Ports::Kept)?;
+    let carrier = lab.public.gateway(Ports::Random)?;
     let public = lab.public.host()?;
     let address = format!("{}:7450", public.ipv4);
     let behind = vec![("alice", home.lan.host()?), ("bob", carrier.lan.host()?)];
@@ -109,13 +110,15 @@ fn members_behind_nats_exchange_a_private_register_through_a_peer_that_cannot_re
     let lab = Lab::new()?;
     let (_gateways, _, peers) = network_behind_two_nats(&lab)?;
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
-    let (carol, members) = (&peers[0], &peers[1..]);
+    let carol = &peers[0];
+    let members = &peers[1..];
     for peer in members {
         await_status(peer, "all peers", |status| status["peersKnown"] == 2)?;
     }
 
     members[0].cli(&["register", "create", NAME, "--members", "bob"])?.ok()?;
-    let (began, register) = (Instant::now(), format!("solo.test/{NAME}"));
+    let began = Instant::now();
+    let register = format!("solo.test/{NAME}");
     for (peer, other) in members.iter().zip(["bob", "alice"]) {
         let is_relayed = || {
             let peers = peer.cli(&["peers", "-o", "json"]).ok()?.json().ok()?;
@@ -163,8 +166,8 @@ fn released_peers_behind_nats_take_part_beside_peers_that_link_through_nats() ->
     }
     let releases = all_released_programs!("nat::released");
     let lab = Lab::new()?;
-    let (public, homes) =
-        (lab.public.host()?, [lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Kept)?]);
+    let public = lab.public.host()?;
+    let homes = [lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Kept)?];
     homes.iter().try_for_each(Gateway::drop_unsolicited)?;
     let address = format!("{}:7450", public.ipv4);
     let mut peers =
@@ -196,7 +199,8 @@ fn a_forwarded_port_lets_others_in() -> anyhow::Result<()> {
     }
     let lab = Lab::new()?;
     let home = lab.public.gateway(Ports::Kept)?;
-    let (behind, public) = (home.lan.host()?, lab.public.host()?);
+    let behind = home.lan.host()?;
+    let public = lab.public.host()?;
     home.forward("7450", &behind)?;
     let address = format!("{}:7450", public.ipv4);
     let peers = network(public, &address, vec![("alice", behind)])?;
@@ -235,7 +239,8 @@ fn the_name_of_a_service_leads_to_its_peers() -> anyhow::Result<()> {
         skip!("nat::service", reason);
     }
     let lab = Lab::new()?;
-    let (first, second) = (lab.public.host()?, lab.public.host()?);
+    let first = lab.public.host()?;
+    let second = lab.public.host()?;
     let records = [
         "--srv-host=_sorcha._tcp.lab.test,alice.lab.test,7450,10".to_owned(),
         "--srv-host=_sorcha._tcp.lab.test,carol.lab.test,7450,20".to_owned(),
@@ -257,7 +262,8 @@ fn two_unreachable_peers_report_how_to_fix_their_network() -> anyhow::Result<()>
         skip!("nat::nobody", reason);
     }
     let lab = Lab::new()?;
-    let (home, other) = (lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Kept)?);
+    let home = lab.public.gateway(Ports::Kept)?;
+    let other = lab.public.gateway(Ports::Kept)?;
     let address = format!("{}:7450", home.outside.ipv4);
     let peers = network(home.lan.host()?, &address, vec![("alice", other.lan.host()?)])?;
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
@@ -310,7 +316,8 @@ fn a_router_lets_others_in_over_ipv6_where_the_peer_asks_for_it() -> anyhow::Res
     let lab = Lab::new()?;
     let home = lab.public.gateway(Ports::Kept)?;
     let (router, _) = lab::miniupnpd(&home, true)?;
-    let (behind, stranger) = (home.lan.host()?, lab.public.host()?);
+    let behind = home.lan.host()?;
+    let stranger = lab.public.host()?;
     let address = SocketAddr::from((behind.ipv6.context("IPv6 at home")?, 7450));
     let connects = |limit: Duration| stranger.enter(|| TcpStream::connect_timeout(&address, limit).is_ok());
     let alice = Solo::prepare("alice")?.on(behind)?;
@@ -337,8 +344,10 @@ fn a_machine_that_moves_advertises_its_new_address() -> anyhow::Result<()> {
         skip!("nat::moved", reason);
     }
     let lab = Lab::new()?;
-    let (first, second) = (lab.public.host()?, lab.public.host()?);
-    let (address, before) = (format!("{}:7450", first.ipv4), second.ipv4);
+    let first = lab.public.host()?;
+    let second = lab.public.host()?;
+    let address = format!("{}:7450", first.ipv4);
+    let before = second.ipv4;
     let peers = network(first, &address, vec![("alice", second)])?;
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
     ensure!(await_reach(&peers[1], "reachable")? == serde_json::json!([format!("{before}:7450")]));
@@ -362,7 +371,8 @@ fn calls_and_a_proxy_carry_links_over_ipv6_alone() -> anyhow::Result<()> {
     }
     let [first, exchange_host, rest_host, dave, proxy]: [Host; 5] =
         hosts.try_into().map_err(|_| anyhow::anyhow!("five hosts"))?;
-    let (carol, squid) = (first.ipv6.context("IPv6")?, proxy.ipv6.context("IPv6")?);
+    let carol = first.ipv6.context("IPv6")?;
+    let squid = proxy.ipv6.context("IPv6")?;
     // Dave can reach other peers only through the proxy.
     dave.script(
         "nft add table inet own; nft 'add chain inet own out { type filter hook output priority 0; }'

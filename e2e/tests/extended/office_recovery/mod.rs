@@ -47,11 +47,12 @@ fn refusal(lab: &Lab, invitation: &str) -> anyhow::Result<String> {
 
 #[test]
 fn an_old_backup_of_the_only_issuer_undoes_no_removal_admission_or_cancellation() -> anyhow::Result<()> {
-    let (lab, folder) = (lab!("office_recovery::backup"), tempfile::tempdir()?);
+    let lab = lab!("office_recovery::backup");
+    let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let mut office = Office::start_program(&clock.program, "office", lab.public.host()?, &INIT)?;
-    let (shop, mut laptop) =
-        (office.admit("shop", lab.public.host()?)?, office.admit("laptop", lab.public.host()?)?);
+    let shop = office.admit("shop", lab.public.host()?)?;
+    let mut laptop = office.admit("laptop", lab.public.host()?)?;
     let spare = office.manage(&["invite", "laptop", "--for", "30d"])?.ok()?.text();
     let leaked = office.manage(&["invite", "oslo", "--for", "30d"])?.ok()?.text();
     let listed = office.manage(&["invite", "--list", "-o", "json"])?.ok()?.json()?;
@@ -94,11 +95,13 @@ fn an_old_backup_of_the_only_issuer_undoes_no_removal_admission_or_cancellation(
 #[test]
 fn the_only_reachable_machine_is_reinstalled_and_then_moves() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::reachable");
-    let (first, second) = (lab.public.gateway(Ports::Random)?, lab.public.gateway(Ports::Random)?);
+    let first = lab.public.gateway(Ports::Random)?;
+    let second = lab.public.gateway(Ports::Random)?;
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (shop, mut oslo) =
-        (office.admit("shop", first.lan.host()?)?, office.admit("oslo", second.lan.host()?)?);
-    let (code, before) = (office.recovery_code()?, office.submit(&["--ack", "2", "--wait", "100s"])?);
+    let shop = office.admit("shop", first.lan.host()?)?;
+    let mut oslo = office.admit("oslo", second.lan.host()?)?;
+    let code = office.recovery_code()?;
+    let before = office.submit(&["--ack", "2", "--wait", "100s"])?;
 
     office.stop()?;
     shop.manage(&["promote", "--code-file", &code])?.ok()?;
@@ -158,8 +161,8 @@ fn a_shop_behind_a_nat_that_loses_its_store_finds_the_depot_while_the_office_is_
 fn only_transactions_signed_after_a_members_removal_are_quarantined() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::late");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (shop, laptop) =
-        (office.admit("shop", lab.public.host()?)?, office.admit("laptop", lab.public.host()?)?);
+    let shop = office.admit("shop", lab.public.host()?)?;
+    let laptop = office.admit("laptop", lab.public.host()?)?;
     await_mesh(&[&office, &shop, &laptop])?;
     office.stop()?;
     let early = laptop.submit(&[])?;
@@ -177,11 +180,13 @@ fn only_transactions_signed_after_a_members_removal_are_quarantined() -> anyhow:
 #[test]
 fn an_absent_member_stays_away_over_restarts_and_its_offline_sale_leaves_the_quarantine() -> anyhow::Result<()>
 {
-    let (lab, folder) = (lab!("office_recovery::absent"), tempfile::tempdir()?);
-    let (clock, home) = (Clock::make(folder.path())?, lab.public.gateway(Ports::Random)?);
+    let lab = lab!("office_recovery::absent");
+    let folder = tempfile::tempdir()?;
+    let clock = Clock::make(folder.path())?;
+    let home = lab.public.gateway(Ports::Random)?;
     let mut office = Office::start_program(&clock.program, "office", lab.public.host()?, &INIT)?;
-    let (shop, mut laptop) =
-        (office.admit("shop", lab.public.host()?)?, office.admit("laptop", home.lan.host()?)?);
+    let shop = office.admit("shop", lab.public.host()?)?;
+    let mut laptop = office.admit("laptop", home.lan.host()?)?;
     office.await_state("laptop", "connected")?;
     laptop.stop()?;
     office.await_state("laptop", "away")?;
@@ -207,8 +212,8 @@ fn the_unseen_removal_by_a_stolen_issuer_holds_until_one_command_undoes_it() -> 
     let lab = lab!("office_recovery::thief");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let code = office.recovery_code()?;
-    let (mut paris, shop) =
-        (office.admit("paris", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
+    let mut paris = office.admit("paris", lab.public.host()?)?;
+    let shop = office.admit("shop", lab.public.host()?)?;
     let laptop = office.admit("laptop", lab.public.host()?)?;
     paris.manage(&["promote", "--code-file", &code])?.ok()?;
     wait::until("the office knows the issuer", SOON, || {
@@ -242,7 +247,8 @@ fn the_unseen_removal_by_a_stolen_issuer_holds_until_one_command_undoes_it() -> 
 
 #[test]
 fn wrong_clocks_harm_no_other_member_and_are_named() -> anyhow::Result<()> {
-    let (lab, folder) = (lab!("office_recovery::clocks"), tempfile::tempdir()?);
+    let lab = lab!("office_recovery::clocks");
+    let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     clock.set(-3600)?;
@@ -305,8 +311,9 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
             offices[upgraded].program = programs::directory().join("sorcha-peer");
             offices[upgraded].restart()?;
             // One issuer admits a machine of the release, the other one removes it, and all must follow.
-            let (name, admitting, removing) =
-                (format!("laptop-{step}"), &offices[step % 2], &offices[1 - step % 2]);
+            let name = format!("laptop-{step}");
+            let admitting = &offices[step % 2];
+            let removing = &offices[1 - step % 2];
             let mut laptop = Office::start_program(
                 &old.peer,
                 &name,
@@ -380,8 +387,8 @@ fn a_removal_names_the_roles_that_it_ends_and_the_commands_of_readmit_bring_them
 {
     let lab = lab!("office_recovery::readmit");
     let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (berlin, shop) =
-        (office.admit("berlin", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
+    let berlin = office.admit("berlin", lab.public.host()?)?;
+    let shop = office.admit("shop", lab.public.host()?)?;
     let all = [&office, &berlin, &shop];
     await_mesh(&all)?;
     shop.cli(&["register", "create", "orders", "--members", "office", "--owners", "berlin"])?.ok()?;
@@ -425,8 +432,8 @@ fn a_removal_names_the_roles_that_it_ends_and_the_commands_of_readmit_bring_them
 /// The issuers `office` and `paris`, the member `shop`, and the file with the recovery code.
 fn two_issuers(lab: &Lab) -> anyhow::Result<([Office; 3], String)> {
     let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (paris, shop) =
-        (office.admit("paris", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
+    let paris = office.admit("paris", lab.public.host()?)?;
+    let shop = office.admit("shop", lab.public.host()?)?;
     let code = office.recovery_code()?;
     paris.manage(&["promote", "--code-file", &code])?.ok()?;
     wait::until("the office knows the issuer", SOON, || {

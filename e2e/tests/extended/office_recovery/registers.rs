@@ -12,8 +12,8 @@ fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_on
 -> anyhow::Result<()> {
     let lab = lab!("office_recovery::roles");
     let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut owner, mut shop) =
-        (office.admit("owner", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
+    let mut owner = office.admit("owner", lab.public.host()?)?;
+    let mut shop = office.admit("shop", lab.public.host()?)?;
     let mut laptop = office.admit("laptop", lab.public.host()?)?;
     await_mesh(&[&office, &owner, &shop, &laptop])?;
     owner.cli(&["register", "create", "wages", "--members", "office,shop,laptop"])?.ok()?;
@@ -47,8 +47,8 @@ fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_on
 fn the_only_owner_gets_its_register_back_after_a_reinstall_and_changes_it() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::reinstalled_owner");
     let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut owner, shop) =
-        (office.admit("owner", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
+    let mut owner = office.admit("owner", lab.public.host()?)?;
+    let shop = office.admit("shop", lab.public.host()?)?;
     await_mesh(&[&office, &owner, &shop])?;
     owner.cli(&["register", "create", "wages", "--members", "shop"])?.ok()?;
     let secret = owner.submit(&["--register", "acme/wages", "--ack", "1", "--wait", "100s"])?;
@@ -65,8 +65,8 @@ fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_repl
 {
     let lab = lab!("office_recovery::removed_owner");
     let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut owner, shop) =
-        (office.admit("owner", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
+    let mut owner = office.admit("owner", lab.public.host()?)?;
+    let shop = office.admit("shop", lab.public.host()?)?;
     let mut kiosk = office.admit("kiosk", lab.public.host()?)?;
     await_mesh(&[&office, &owner, &shop, &kiosk])?;
     owner.cli(&["register", "create", "wages", "--members", "shop,kiosk"])?.ok()?;
@@ -117,8 +117,8 @@ fn a_readmitted_owner_whose_register_was_claimed_is_advised_to_consent_and_nothi
 fn an_audit_warns_when_its_list_may_be_incomplete() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::incomplete_audit");
     let office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut shop, laptop) =
-        (office.admit("shop", lab.public.host()?)?, office.admit("laptop", lab.public.host()?)?);
+    let mut shop = office.admit("shop", lab.public.host()?)?;
+    let laptop = office.admit("laptop", lab.public.host()?)?;
     await_mesh(&[&office, &shop, &laptop])?;
     office.cli(&["register", "create", "orders", "--members", "shop,laptop"])?.ok()?;
     office.submit(&["--register", "acme/orders", "--ack", "2", "--wait", "100s"])?;
@@ -136,8 +136,8 @@ fn an_audit_warns_when_its_list_may_be_incomplete() -> anyhow::Result<()> {
 fn what_a_shop_confirmed_before_it_heard_of_a_removal_stays_valid_whatever_its_date() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::late_order");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
-    let (mut shop, mut laptop) =
-        (office.admit("shop", lab.public.host()?)?, office.admit("laptop", lab.public.host()?)?);
+    let mut shop = office.admit("shop", lab.public.host()?)?;
+    let mut laptop = office.admit("laptop", lab.public.host()?)?;
     await_mesh(&[&office, &shop, &laptop])?;
     for machine in [&shop, &laptop] {
         wait::until("it has an address", SOON, || machine.status()?["addresses"].get(0).map(drop))?;

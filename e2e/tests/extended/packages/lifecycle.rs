@@ -70,7 +70,8 @@ fn upgrade_remove_reinstall_and_purge(release: Release) -> anyhow::Result<()> {
         Ok(programs) => programs,
         Err(reason) => skip!("packages::lifecycle", reason),
     };
-    let ((_sources, released), current) = (released_package(programs)?, package("sorcha-peer_")?);
+    let (_sources, released) = released_package(programs)?;
+    let current = package("sorcha-peer_")?;
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let machine = Machine::with_systemd(&host)?;
@@ -120,7 +121,8 @@ fn an_upgrade_without_room_for_the_import_is_aborted_unless_the_peer_is_stopped(
         Ok(programs) => programs,
         Err(reason) => skip!("packages::no_room", reason),
     };
-    let ((_sources, released), current) = (released_package(programs)?, package("sorcha-peer_")?);
+    let (_sources, released) = released_package(programs)?;
+    let current = package("sorcha-peer_")?;
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let machine = Machine::with_systemd(&host)?;
@@ -184,7 +186,8 @@ fn a_stopped_or_disabled_peer_stays_so_through_upgrade_and_reinstallation() -> a
     if let Some(reason) = lacks() {
         skip!("packages::stopped", reason);
     }
-    let (lab, current) = (Lab::new()?, package("sorcha-peer_")?);
+    let lab = Lab::new()?;
+    let current = package("sorcha-peer_")?;
     let host = lab.public.host()?;
     let machine = Machine::with_systemd(&host)?;
     machine.install(&current)?;
@@ -201,7 +204,8 @@ fn a_purge_leaves_nothing_of_an_unused_package_and_copies_nothing_off_a_data_dis
     if let Some(reason) = lacks() {
         skip!("packages::purge", reason);
     }
-    let (lab, current) = (Lab::new()?, package("sorcha-peer_")?);
+    let lab = Lab::new()?;
+    let current = package("sorcha-peer_")?;
     let host = lab.public.host()?;
     let machine = Machine::without_systemd(&host)?;
     // A group of that name may exist without the user.

@@ -26,7 +26,8 @@ fn five_offices_are_built_with_the_commands_of_the_start_page() -> anyhow::Resul
     if let Some(reason) = lacks() {
         skip!("packages::offices", reason);
     }
-    let (lab, began) = (Lab::new()?, Instant::now());
+    let lab = Lab::new()?;
+    let began = Instant::now();
     let homes = [lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Random)?];
     let first = lab.public.host()?;
     let mut office = installed(&first)?;

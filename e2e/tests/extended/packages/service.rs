@@ -63,7 +63,8 @@ fn the_service_dials_through_the_proxy_that_join_has_used() -> anyhow::Result<()
     for address in office_host.addresses() {
         shop_host.script(&format!("ip route add prohibit {address}"))?;
     }
-    let (office, shop) = (installed(&office_host)?, installed(&shop_host)?);
+    let office = installed(&office_host)?;
+    let shop = installed(&shop_host)?;
     office.shell("sorcha-peer init acme --name office")?;
     let invitation = office.run(&["sorcha-peer", "invite", "shop"])?.ok()?.text();
     shop.shell(&format!(

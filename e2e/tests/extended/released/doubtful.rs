@@ -17,8 +17,8 @@ fn doubtful_settings_are_named_by_the_check_the_log_and_the_status() -> anyhow::
     std::fs::write(solo.path().join("denied"), "ban 198.51.100\nban laptop\n")?;
     let check = peer(&["config", "check", &solo.config_file().to_string_lossy()])?.ok()?.err;
     let _running = solo.start()?;
-    let (status, fields) =
-        (solo.cli(&["status"])?.ok()?.text(), solo.status()?["configWarnings"].to_string());
+    let status = solo.cli(&["status"])?.ok()?.text();
+    let fields = solo.status()?["configWarnings"].to_string();
     for warning in ["it means 90 seconds", "'all' means the one register", "'198.51.100' is no address"] {
         for output in [&check, &status, &fields] {
             assert!(output.contains(warning), "'{warning}' is missing in: {output}");

@@ -73,7 +73,8 @@ fn check_contents(peer: &Solo, held: &[Value]) -> anyhow::Result<()> {
 #[test]
 fn the_store_of_a_killed_peer_opens_whole() -> anyhow::Result<()> {
     skip_without_xz!();
-    let (peer, held) = (unpack()?, read_lines("29e9f09/held-by-peers-0.jsonl")?);
+    let peer = unpack()?;
+    let held = read_lines("29e9f09/held-by-peers-0.jsonl")?;
     let _running = peer.start()?;
     check_contents(&peer, &held)?;
     let status = json!({ "outbox": held.len() - BACKED_UP, "damaged": 0, "quarantined": 0 });
@@ -85,7 +86,8 @@ fn the_store_of_a_killed_peer_opens_whole() -> anyhow::Result<()> {
 #[test]
 fn a_released_backup_is_verified_restored_and_continued() -> anyhow::Result<()> {
     skip_without_xz!();
-    let (peer, mut held) = (unpack()?, read_lines("29e9f09/held-by-peers-0.jsonl")?);
+    let peer = unpack()?;
+    let mut held = read_lines("29e9f09/held-by-peers-0.jsonl")?;
     std::fs::remove_dir_all(peer.state())?;
     let _running = peer.start()?;
     let backup = peer.path().join("backup").display().to_string();

@@ -61,7 +61,8 @@ fn listed(file: &FileDescriptorProto) -> Vec<String> {
     for service in &file.service {
         lines.extend(service.method.iter().map(|call| {
             let stream = |is: bool| if is { "stream " } else { "" };
-            let (sent, answered) = (stream(call.client_streaming()), stream(call.server_streaming()));
+            let sent = stream(call.client_streaming());
+            let answered = stream(call.server_streaming());
             format!(
                 "{}/{}({sent}{}) -> {answered}{}",
                 service.name(),

@@ -51,7 +51,8 @@ impl Contents {
     fn check_imported(&self, peer: &Solo) -> anyhow::Result<()> {
         let running = peer.start()?;
         let found = Self::read(peer)?;
-        let (count, expected) = (found.transactions.len(), self.transactions.len());
+        let count = found.transactions.len();
+        let expected = self.transactions.len();
         ensure!(found.transactions == self.transactions, "{count} of {expected} transactions, not the same");
         assert_eq!(found.cursor_position, self.cursor_position);
         assert_eq!((&found.outbox, &found.id_of_key), (&self.outbox, &self.id_of_key));
@@ -101,7 +102,8 @@ fn released_programs_refuse_an_imported_store_and_change_nothing() -> anyhow::Re
         let folder = peer.state().join("store");
         let list_files =
             |state: &Path| store_files::read_files(state).map(|files| files.into_keys().collect::<Vec<_>>());
-        let (before, names) = (store_files::read_files(&folder)?, list_files(&peer.state())?);
+        let before = store_files::read_files(&folder)?;
+        let names = list_files(&peer.state())?;
         for released in releases {
             peer = peer.by(&released.peer);
             std::fs::remove_file(peer.path().join("peer.log"))?;
@@ -128,7 +130,8 @@ fn released_programs_refuse_an_imported_store_and_change_nothing() -> anyhow::Re
 /// Starts the peer and kills it ever later, until its new store has its final name. Returns the delay of each kill.
 fn kill_until_imported(peer: &Solo, seed: usize) -> anyhow::Result<Vec<Duration>> {
     let exists = |name: &str| peer.state().join(name).exists();
-    let (mut delays, mut delay_ms_max) = (Vec::new(), 10_u64);
+    let mut delays = Vec::new();
+    let mut delay_ms_max = 10_u64;
     while !exists("store") {
         let random = BuildHasherDefault::<DefaultHasher>::default().hash_one((seed, delay_ms_max));
         let delay = Duration::from_millis(random % delay_ms_max);
@@ -169,7 +172,8 @@ fn a_store_is_imported_although_the_peer_is_killed_at_random_moments() -> anyhow
 fn an_import_by_way_of_another_folder_leaves_nothing_there() -> anyhow::Result<()> {
     for released in programs_of_0_1_0!("an_import_by_way_of_another_folder_leaves_nothing_there") {
         let (peer, contents) = fill_and_kill(released, 100)?;
-        let (via, before) = (peer.path().join("spare"), store_files::read_files(&peer.state())?);
+        let via = peer.path().join("spare");
+        let before = store_files::read_files(&peer.state())?;
         let refused = import_via(&peer, &via)?;
         ensure!(refused.code == Some(1) && refused.err.contains("name a folder that exists"), "{refused:?}");
         store_files::check_unchanged(&peer.state(), &before)?;

@@ -42,7 +42,8 @@ fn offered(program: &Path) -> anyhow::Result<BTreeSet<String>> {
     while let Some(verb) = verbs.pop() {
         let text = run(command_of(program).args(&verb).arg("--help"))?.ok()?.text();
         let name = verb.join(" ");
-        let (mut in_commands, mut flag) = (false, String::new());
+        let mut in_commands = false;
+        let mut flag = String::new();
         for line in text.lines() {
             let indent = line.len() - line.trim_start().len();
             if indent == 0 {
@@ -78,9 +79,10 @@ fn offered(program: &Path) -> anyhow::Result<BTreeSet<String>> {
 #[test]
 fn every_released_field_of_the_manifest_is_still_there() -> anyhow::Result<()> {
     for released in all_released_programs!("every_released_field_of_the_manifest_is_still_there") {
-        let (before, now) =
-            (definition(&released.operator)?, definition(&directory().join("sorcha-operator"))?);
-        let (mut old, mut new) = (Schema::default(), Schema::default());
+        let before = definition(&released.operator)?;
+        let now = definition(&directory().join("sorcha-operator"))?;
+        let mut old = Schema::default();
+        let mut new = Schema::default();
         old.read("", &before);
         new.read("", &now);
         assert!(old.offers.len() > 100, "only {} fields were read", old.offers.len());

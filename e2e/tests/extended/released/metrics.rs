@@ -13,7 +13,8 @@ use crate::released::{all_released_programs, missing};
 fn every_released_metric_keeps_its_name_type_and_labels() -> anyhow::Result<()> {
     for released in all_released_programs!("every_released_metric_keeps_its_name_type_and_labels") {
         for (old, name) in [(&released.peer, "sorcha-peer"), (&released.operator, "sorcha-operator")] {
-            let (before, now) = (shown(old)?, shown(&directory().join(name))?);
+            let before = shown(old)?;
+            let now = shown(&directory().join(name))?;
             assert!(before.len() > 20, "{name}: only {} metrics were read", before.len());
             assert_eq!(missing(&before, &now), Vec::<String>::new(), "{name} no longer shows these");
         }

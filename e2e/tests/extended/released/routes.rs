@@ -14,7 +14,8 @@ use crate::released::{all_released_programs, missing};
 #[test]
 fn every_released_route_parameter_and_answer_is_still_there() -> anyhow::Result<()> {
     for released in all_released_programs!("every_released_route_parameter_and_answer_is_still_there") {
-        let (before, now) = (described(&released.peer)?, described(&directory().join("sorcha-peer"))?);
+        let before = described(&released.peer)?;
+        let now = described(&directory().join("sorcha-peer"))?;
         assert!(
             before.offers.len() > 300,
             "only {} routes, parameters and fields were read",

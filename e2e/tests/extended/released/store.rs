@@ -73,7 +73,8 @@ fn going_back_takes_an_empty_disk_or_a_backup() -> anyhow::Result<()> {
         run(Command::new("cp").arg("-a").arg(peer.state()).arg(&backup))?.ok()?;
 
         let peer = peer.by(&directory().join("sorcha-peer"));
-        let (_holder, running) = (stays.start()?, peer.start()?);
+        let _holder = stays.start()?;
+        let running = peer.start()?;
         let id = peer.cli(&["submit", "--text", "kept", "--ack", "1", "--wait", "60s"])?.ok()?.text();
         running.stop()?;
 

@@ -237,7 +237,8 @@ impl Set {
 
     /// Installs or builds all programs, or waits for another call that does.
     pub(super) fn build(&self, assets: &Path) -> Result<()> {
-        let (what, version) = (self.what, self.version);
+        let what = self.what;
+        let version = self.version;
         let directory = assets.join(self.directory);
         let work = directory.join("module");
         std::fs::create_dir_all(&work).with_context(|| format!("{} cannot be made", work.display()))?;

@@ -121,7 +121,8 @@ struct Comparison {
 }
 
 fn compare(counts: &Counts, committed: Option<&Counts>, toolchain: &str) -> Comparison {
-    let (mut lines, mut missed) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut missed = Vec::new();
     let is_skipped = committed.is_none() && toolchain != REQUIRED_TOOLCHAIN;
     for (step, &count) in counts {
         let line = format!("{step:<8} {count:>9} instructions per transaction");

@@ -103,7 +103,8 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.output == Output::Json {
         print_line(&json!({ "bench": args.name, "missed": missed, "report": report }).to_string());
     } else {
-        let (version, processors) = (assets::NATS_VERSION, &report["processors"]);
+        let version = assets::NATS_VERSION;
+        let processors = &report["processors"];
         print_line(&format!("\nnats-server {version}, {processors} processors, medians of the rounds"));
         show_table(rows);
         for target in &targets {

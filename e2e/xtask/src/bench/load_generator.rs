@@ -18,7 +18,8 @@ pub(super) fn find_directory(workspace: &Workspace) -> Result<PathBuf> {
 
 /// The generator's command, with the options that its subcommands share.
 pub(super) fn prepare_command(workspace: &Workspace, subcommand: &str, args: &Args) -> Result<Command> {
-    let (directory, given_peer) = (find_directory(workspace)?, args.given_peer()?);
+    let directory = find_directory(workspace)?;
+    let given_peer = args.given_peer()?;
     let generator = directory.join("load");
     assets::build_go_program(&workspace.root().join("e2e/bench/jetstream"), &generator)?;
     let mut command = Command::new(generator);
@@ -32,7 +33,8 @@ pub(super) fn prepare_command(workspace: &Workspace, subcommand: &str, args: &Ar
 
 /// Runs `cargo xtask package` and unpacks the peer of its tarball into `directory`, so that what ships is measured.
 fn build_packaged_peer(directory: &Path) -> Result<PathBuf> {
-    let (platform, packages) = (Platform::of_this_machine(), directory.join("packages"));
+    let platform = Platform::of_this_machine();
+    let packages = directory.join("packages");
     let mut package = Command::new(std::env::current_exe()?);
     package.args(["package", "--target", platform.target(), "--output"]).arg(&packages);
     // Standard output is for the report.

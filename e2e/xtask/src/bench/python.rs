@@ -10,7 +10,8 @@ use crate::shell::{Workspace, output};
 
 /// Builds and installs what is missing, and returns the command that measures.
 pub(super) fn prepare_command(workspace: &Workspace, args: &Args) -> Result<Command> {
-    let (sources, target) = (workspace.root().join("e2e/bench/python"), workspace.target_directory()?);
+    let sources = workspace.root().join("e2e/bench/python");
+    let target = workspace.target_directory()?;
     let environment = target.join("bench-python");
     let pip = environment.join("bin/pip");
     if !pip.is_file() {

@@ -64,7 +64,8 @@ fn find_behind(report: &Value) -> Result<Vec<String>> {
             for (field, what) in COMPARED {
                 // `null` means that the payload never arrived.
                 let value = |payload: &Value| payload[field].as_f64().unwrap_or(f64::INFINITY);
-                let (our_value, their_value) = (value(ours), value(theirs));
+                let our_value = value(ours);
+                let their_value = value(theirs);
                 if our_value >= their_value {
                     messages.push(format!(
                         "{} bytes, {what}: {our_value:.2} against {rival}'s {their_value:.2}",
@@ -77,7 +78,8 @@ fn find_behind(report: &Value) -> Result<Vec<String>> {
     for (ours, theirs) in payloads_of(OURS)?.iter().zip(payloads_of("gossipsub")?) {
         let cpu =
             |payload: &Value| payload["cpuPerDeliveryUs"].as_f64().context("the report lacks processor time");
-        let (bytes, ratio) = (ours["bytes"].as_u64().unwrap_or_default(), cpu(ours)? / cpu(theirs)?);
+        let bytes = ours["bytes"].as_u64().unwrap_or_default();
+        let ratio = cpu(ours)? / cpu(theirs)?;
         if bytes <= SMALL_BYTES_MAX && ratio > CPU_RATIO_MAX {
             messages.push(format!("{bytes} bytes, processor time: {ratio:.2} times gossipsub's"));
         }

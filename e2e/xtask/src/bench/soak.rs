@@ -56,7 +56,8 @@ fn judge(soak: &Value, again: &Value, injected: &Value) -> Result<Vec<String>> {
     for run in list(soak, "runs")? {
         let violations = list(run, "violations")?;
         if let Some(first) = violations.first() {
-            let (count, first) = (violations.len(), &first["sentence"]);
+            let count = violations.len();
+            let first = &first["sentence"];
             missed.push(format!("{count} violations, the first {first}; again: {}", run["reproduce"]));
         }
     }

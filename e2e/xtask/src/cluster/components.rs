@@ -91,8 +91,10 @@ pub(super) fn write_files(layout: &Layout) -> Result<()> {
 }
 
 fn containerd(layout: &Layout) -> String {
-    let (root, state) = (layout.text("containerd"), layout.text("run/containerd"));
-    let (socket, cni) = (layout.containerd(), layout.text("cni"));
+    let root = layout.text("containerd");
+    let state = layout.text("run/containerd");
+    let socket = layout.containerd();
+    let cni = layout.text("cni");
     format!(
         r#"version = 2
 root = "{root}"

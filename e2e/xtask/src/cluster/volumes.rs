@@ -52,7 +52,8 @@ fn volume_name(claim: &Value) -> String {
 /// Makes the volume of a claim, or grows it.
 fn update(layout: &Layout, kubectl: &Kubectl, claim: &Value) -> Result<()> {
     let name = volume_name(claim);
-    let (metadata, asked) = (&claim["metadata"], &claim["spec"]["resources"]["requests"]["storage"]);
+    let metadata = &claim["metadata"];
+    let asked = &claim["spec"]["resources"]["requests"]["storage"];
     let capacity = json!({"capacity": {"storage": asked}});
     if claim["status"]["phase"] != "Bound" {
         if metadata["deletionTimestamp"].is_null() {
@@ -72,7 +73,8 @@ fn update(layout: &Layout, kubectl: &Kubectl, claim: &Value) -> Result<()> {
 }
 
 fn volume(name: &str, directory: &str, claim: &Value) -> Value {
-    let (metadata, spec) = (&claim["metadata"], &claim["spec"]);
+    let metadata = &claim["metadata"];
+    let spec = &claim["spec"];
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",

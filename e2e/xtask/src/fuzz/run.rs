@@ -53,7 +53,9 @@ impl Target {
             std::fs::create_dir_all(&path).with_context(|| format!("{} cannot be made", path.display()))?;
             Ok::<_, anyhow::Error>(path)
         };
-        let (corpus, kept, findings) = (directory("corpus")?, directory("kept")?, directory("findings")?);
+        let corpus = directory("corpus")?;
+        let kept = directory("kept")?;
+        let findings = directory("findings")?;
         for old in [&kept, &findings].into_iter().flat_map(std::fs::read_dir).flatten() {
             std::fs::remove_file(old?.path())?;
         }

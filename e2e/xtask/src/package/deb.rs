@@ -81,7 +81,8 @@ impl Package<'_> {
 
     /// The files that Debian Policy § 12.5 and § 12.7 require, and the reason for linking statically, which § 10.1 asks for.
     fn documents(&self, build: &Build<'_>) -> Result<Vec<File>> {
-        let (name, maintainer) = (self.name, build.maintainer);
+        let name = self.name;
+        let maintainer = build.maintainer;
         let date =
             output(Command::new("date").args(["-u", "-R", "-d", &format!("@{}", build.unix_seconds)]))?;
         let changelog = format!(
@@ -102,7 +103,10 @@ impl Package<'_> {
 
 /// A member of an `ar` archive (deb(5) takes the common format without long names).
 fn add_member(archive: &mut Vec<u8>, name: &str, content: &[u8]) {
-    let (time, owner, mode, length) = (0, 0, "100644", content.len());
+    let time = 0;
+    let owner = 0;
+    let mode = "100644";
+    let length = content.len();
     archive.extend(format!("{name:<16}{time:<12}{owner:<6}{owner:<6}{mode:<8}{length:<10}`\n").bytes());
     archive.extend(content);
     if length % 2 == 1 {

@@ -88,7 +88,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         None => workspace.target_directory()?.join("packages"),
     };
     std::fs::create_dir_all(&output).with_context(|| format!("{} cannot be made", output.display()))?;
-    let (version, architecture) = (env!("CARGO_PKG_VERSION"), args.target.architecture());
+    let version = env!("CARGO_PKG_VERSION");
+    let architecture = args.target.architecture();
 
     // Completions and manual pages come from running the programs, so they need programs for this machine.
     let runnable = match Platform::of_this_machine() {
@@ -233,7 +234,8 @@ fn program_files(built: &Path, runnable: &Path, name: &str) -> Result<Vec<File>>
 
 /// For `kubectl krew install --manifest=sorcha.yaml` (krew.sigs.k8s.io/docs/developer-guide/plugin-manifest).
 fn krew_manifest(url: &str, sha256: &str, platform: Platform) -> String {
-    let (version, architecture) = (env!("CARGO_PKG_VERSION"), platform.architecture());
+    let version = env!("CARGO_PKG_VERSION");
+    let architecture = platform.architecture();
     format!(
         "apiVersion: krew.googlecontainertools.github.com/v1alpha2
 kind: Plugin

@@ -288,7 +288,8 @@ version = "0.2.0"
 
     #[test]
     fn the_peer_lists_its_allocator_and_c_library_but_no_macro_or_tool() {
-        let (workspace, platform) = (Workspace::find().unwrap(), Platform::of_this_machine());
+        let workspace = Workspace::find().unwrap();
+        let platform = Platform::of_this_machine();
         let crates = CrateGraph::resolve(&workspace, platform, &PROGRAMS).unwrap();
         let bill = describe("sorcha-peer", &crates, &Toolchain::detect(&workspace, platform).unwrap());
         let components = components(&bill);

@@ -64,7 +64,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         return Ok(());
     }
     crate::build_tools::require_make()?;
-    let (selection, started) = (args.selection(), Instant::now());
+    let selection = args.selection();
+    let started = Instant::now();
     print_line(
         "Building the programs and their tests in debug (some minutes the first time, seconds later).",
     );

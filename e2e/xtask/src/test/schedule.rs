@@ -36,7 +36,8 @@ pub(super) fn run<J: Send, R: Send>(
     mut report: impl FnMut(R),
 ) -> Result<()> {
     let (sender, results) = sync_channel(jobs.len());
-    let (mut waiting, mut running) = (jobs.into_iter(), 0);
+    let mut waiting = jobs.into_iter();
+    let mut running = 0;
     let mut measured = (Instant::now(), idle_seconds());
     std::thread::scope(|scope| {
         while running > 0 || waiting.len() > 0 {
@@ -49,7 +50,8 @@ pub(super) fn run<J: Send, R: Send>(
                 measured = (Instant::now(), idle_seconds());
             }
             for job in waiting.by_ref().take(wanted.saturating_sub(running)) {
-                let (sender, work) = (sender.clone(), &work);
+                let sender = sender.clone();
+                let work = &work;
                 scope.spawn(move || sender.send(work(job)).is_ok());
                 running += 1;
             }
@@ -73,7 +75,9 @@ mod tests {
 
     /// Runs one job more than there are processors. Each ends when all run at once, or after `patience`. Returns the most that ran at once.
     fn count_concurrent(idle_seconds: impl Fn() -> f64, patience: Duration) -> usize {
-        let (jobs, running, peak) = (processors() + 1, AtomicUsize::new(0), AtomicUsize::new(0));
+        let jobs = processors() + 1;
+        let running = AtomicUsize::new(0);
+        let peak = AtomicUsize::new(0);
         let deadline = Instant::now() + patience;
         let work = |()| {
             peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);

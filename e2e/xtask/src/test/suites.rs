@@ -145,7 +145,8 @@ mod tests {
         let select = |is_basic, has_unit| {
             select_targets(&metadata, Selection { is_basic, has_unit, has_e2e: true, filter: None })
         };
-        let (basic, all) = (select(true, true), select(false, true));
+        let basic = select(true, true);
+        let all = select(false, true);
         let left_out: Vec<&str> = all.difference(&basic).map(|it| it.trim_start_matches("--test=")).collect();
         assert_eq!(left_out, ["api", "chart", "cluster", "extended", "operator"]);
         assert!(

@@ -47,7 +47,10 @@ impl Summary {
 
     /// Adds a program that has ended.
     pub(super) fn add(&mut self, run: &Run) {
-        let (mut total, mut results, mut skipped, mut left_out) = (Count::default(), 0, 0, 0);
+        let mut total = Count::default();
+        let mut results = 0;
+        let mut skipped = 0;
+        let mut left_out = 0;
         for line in &run.lines {
             if let Some(count) = result(line) {
                 results += 1;
@@ -128,7 +131,8 @@ impl Summary {
     /// `N passed, N failed, N skipped`.
     pub(super) fn closing_line(&self) -> String {
         let total = |of: fn(&Count) -> u64| self.suites.iter().map(|suite| of(&suite.count)).sum::<u64>();
-        let (passed, skipped) = (total(|count| count.passed), total(|count| count.skipped));
+        let passed = total(|count| count.passed);
+        let skipped = total(|count| count.skipped);
         format!("{passed} passed, {} failed, {skipped} skipped", self.failed())
     }
 }

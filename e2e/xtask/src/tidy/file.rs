@@ -79,7 +79,8 @@ pub(super) fn check(source: &Source) -> Vec<String> {
 
 /// The line numbers of the public items that have no documentation comment.
 fn find_undocumented(source: &Source) -> Vec<usize> {
-    let (mut lines, mut has_comment) = (Vec::new(), false);
+    let mut lines = Vec::new();
+    let mut has_comment = false;
     for (number, (text, code)) in (1..).zip(source.text.lines().zip(source.shipped_code.lines())) {
         has_comment |= ["///", "#[doc", "$(#["].iter().any(|start| text.trim_start().starts_with(start));
         let item = code.trim_start().strip_prefix("pub ").unwrap_or_default();

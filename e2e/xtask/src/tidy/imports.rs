@@ -62,7 +62,8 @@ pub(super) fn check(sources: &[Source]) -> Vec<String> {
 }
 
 fn reaches(edges: &BTreeMap<(&str, &str), &str>, from: &str, to: &str) -> bool {
-    let (mut seen, mut open) = (BTreeSet::new(), vec![from]);
+    let mut seen = BTreeSet::new();
+    let mut open = vec![from];
     while let Some(module) = open.pop() {
         if seen.insert(module) {
             open.extend(edges.keys().filter(|(from, _)| *from == module).map(|(_, to)| *to));

@@ -20,7 +20,8 @@ pub(super) fn check(root: &Path, path: &str, text: &str) -> Vec<String> {
         }
         if Path::new(path).extension() == Some("md".as_ref()) {
             for link in find_links(Path::new(path), line) {
-                let (file, name) = (root.join(&link.file), link.file.display());
+                let file = root.join(&link.file);
+                let name = link.file.display();
                 if !file.exists() {
                     add(format!("the link to `{name}` leads nowhere"));
                 } else if let Some(anchor) = link.anchor

@@ -87,7 +87,8 @@ fn time_spread(network: &Network, peers: &[Peer]) -> Result<Vec<Duration>> {
 /// earlier one with the id `before`.
 fn kill_and_return(network: &Network, before: &str) -> Result<Duration> {
     let peers = network.peers()?;
-    let (origin, victim) = (&peers[0], &peers[peers.len() - 1]);
+    let origin = &peers[0];
+    let victim = &peers[peers.len() - 1];
     let name = &victim.name;
     let status = victim.status()?;
     let pid = victim.pid.with_context(|| format!("endpoints.json names no process of {name}"))?;
@@ -98,7 +99,8 @@ fn kill_and_return(network: &Network, before: &str) -> Result<Duration> {
         let now = victim.status().ok()?;
         (now["incarnation"] != status["incarnation"]).then_some(now)
     })?;
-    let (uri, uri_before) = (&returned["uri"], &status["uri"]);
+    let uri = &returned["uri"];
+    let uri_before = &status["uri"];
     ensure!(uri == uri_before, "{name} came back as {uri}, it was {uri_before}");
     ensure!(victim.holds(before), "{name} came back without what it held");
     wait_until_held(network, std::slice::from_ref(victim), &missed)?;

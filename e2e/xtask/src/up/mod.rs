@@ -68,7 +68,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         return check::run(&programs, &manifest, args.state_dir.as_deref());
     }
     let state = args.state_dir.clone().unwrap_or_else(|| workspace.root().join("target/sorcha"));
-    let (file, directory) = (manifest.display(), state.display());
+    let file = manifest.display();
+    let directory = state.display();
     print_line(&format!("Starting the network of {file}; its state is kept in {directory}."));
     // This process becomes the operator: Ctrl-C reaches it, and its exit code is ours.
     let error = operator_command(&programs, &manifest, &state).exec();

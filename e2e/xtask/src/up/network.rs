@@ -64,7 +64,9 @@ impl Network {
         command.args(["--output", "json"]).stdin(Stdio::null()).stdout(Stdio::null());
         let operator = command.stderr(File::create(errors)?).spawn();
         let operator = RefCell::new(operator.with_context(|| format!("{OPERATOR} does not start"))?);
-        let (programs, state, errors) = (programs.to_owned(), state.to_owned(), errors.to_owned());
+        let programs = programs.to_owned();
+        let state = state.to_owned();
+        let errors = errors.to_owned();
         Ok(Self { operator, started, programs, state, errors })
     }
 

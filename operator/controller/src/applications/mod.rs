@@ -56,7 +56,8 @@ pub(crate) struct Applications {
 
 impl Applications {
     pub(crate) fn new(client: Client, queue: Arc<Queue<NetworkRef>>) -> Self {
-        let (secrets, cluster_keys) = (Secrets::new(client.clone()), ClusterKeys::new(client.clone()));
+        let secrets = Secrets::new(client.clone());
+        let cluster_keys = ClusterKeys::new(client.clone());
         Self { client, secrets, cluster_keys, queue }
     }
 
@@ -129,7 +130,8 @@ impl Applications {
             return Ok(1);
         }
         // A pool whose Secret is refused must not keep the others from getting theirs.
-        let (mut writes, mut failed) = (0, None);
+        let mut writes = 0;
+        let mut failed = None;
         for write in &plan.writes {
             let secret = names::application_service(&scope.network, &write.pool);
             cache.directories.remove(&write.pool);

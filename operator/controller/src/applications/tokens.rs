@@ -56,7 +56,9 @@ impl Tokens {
         for name in secrets {
             self.0.entry((*name).to_owned()).or_insert_with(|| {
                 let may_have_changed = Arc::new(AtomicBool::new(false));
-                let (flag, queue, key) = (Arc::clone(&may_have_changed), Arc::clone(queue), network.clone());
+                let flag = Arc::clone(&may_have_changed);
+                let queue = Arc::clone(queue);
+                let key = network.clone();
                 let api: Api<PartialObjectMeta<DynamicObject>> =
                     Api::namespaced_with(client.clone(), &network.namespace, &Kind::Secret.resource());
                 let config =
@@ -81,7 +83,8 @@ impl Tokens {
         secrets: &Secrets,
         namespace: &str,
     ) -> Result<(TokenDigests, TokenDigests), ApiError> {
-        let (mut digests, mut next_digests) = (BTreeMap::new(), BTreeMap::new());
+        let mut digests = BTreeMap::new();
+        let mut next_digests = BTreeMap::new();
         for (name, token) in &mut self.0 {
             let may_have_changed = token.may_have_changed.swap(false, Ordering::SeqCst);
             let (digest, next) = match token.digests.take().filter(|_| !may_have_changed) {

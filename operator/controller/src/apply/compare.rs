@@ -70,7 +70,8 @@ fn value(wanted: &Value, live: Option<&Value>, owned: Option<&Value>, quantity: 
     match (wanted, live) {
         (Value::Object(wanted), Value::Object(live)) if !is_leaf => {
             let differing = wanted.iter().find_map(|(field, wanted)| {
-                let (live, owned) = (live.get(field), owned.get(&format!("f:{field}")));
+                let live = live.get(field);
+                let owned = owned.get(&format!("f:{field}"));
                 let rest = value(wanted, live, owned, quantity || holds_quantities(field))?;
                 Some(path(field, &rest))
             });
@@ -246,7 +247,8 @@ mod tests {
     }
 
     fn differs(change: impl FnOnce(&mut Value, &mut Value)) -> Option<String> {
-        let (mut wanted, mut live) = (wanted(), live());
+        let mut wanted = wanted();
+        let mut live = live();
         change(&mut wanted, &mut live);
         difference(&wanted, &live)
     }
@@ -300,7 +302,8 @@ mod tests {
 
     #[test]
     fn the_digest_changes_with_the_planned_object_and_is_stored_in_an_annotation() {
-        let (one, mut other) = (wanted(), wanted());
+        let one = wanted();
+        let mut other = wanted();
         assert_eq!(digest(&one), digest(&wanted()));
         set(&mut other, "/spec/replicas", json!(4));
         assert_ne!(digest(&one), digest(&other));

@@ -70,7 +70,9 @@ impl Executor<'_> {
 
     /// Compares an object. It needs no request if the existing one has not changed since the last comparison.
     pub(crate) async fn compare(&self, object: &Value) -> Result<Comparison, ApplyError> {
-        let (kind, name, digest) = (kind_of(object)?, name_of(object), compare::digest(object));
+        let kind = kind_of(object)?;
+        let name = name_of(object);
+        let digest = compare::digest(object);
         if self.cache.object(self.key, kind, name).is_some_and(|seen| seen.is_verified(&digest)) {
             return Ok(Comparison::Same);
         }

@@ -16,7 +16,8 @@ pub(crate) fn foreign_owner(live: &Value, network: &str, uid: &str) -> Option<Fo
             return None;
         }
         let text = |field: &str| controller[field].as_str().unwrap_or_default().to_owned();
-        let (kind, name) = (text("kind"), text("name"));
+        let kind = text("kind");
+        let name = text("name");
         // Kubernetes deletes the objects of a deleted network a moment later.
         let gone = kind == sorcha_crds::KIND && name == network;
         return Some(if gone {

@@ -27,7 +27,8 @@ impl CachedCertificate {
         let content = || {
             let bundle = stored.value(TRUST_FILE)?;
             let signing_root = TrustBundle::from_der(certificates_from_pem(bundle).ok()?.get(..1)?).ok()?;
-            let (certificate, key) = (stored.value(CERTIFICATE_FILE)?, stored.value(KEY_FILE)?);
+            let certificate = stored.value(CERTIFICATE_FILE)?;
+            let key = stored.value(KEY_FILE)?;
             let checked = check_certificate(certificate, key, &scope.peer_uri(BACKUP), Some(&signing_root));
             let is_complete =
                 checked.is_usable && is_marked(stored, scope, &names::backup_labels(&scope.network));

@@ -46,7 +46,8 @@ pub(super) fn creation_failure(live: &Value) -> Option<String> {
 
 /// Applies the Deployment if it differs. Returns whether it was written.
 pub(super) async fn apply(executor: &Executor<'_>, planned: &Value) -> Result<bool, BackupError> {
-    let (planned, live) = (compare::with_digest(planned), read(executor).await?);
+    let planned = compare::with_digest(planned);
+    let live = read(executor).await?;
     if live.as_ref().is_some_and(|live| compare::difference(&planned, live).is_none()) {
         return Ok(false);
     }

@@ -79,7 +79,8 @@ impl Backups {
         }
         let live = match deployment::read(executor).await {
             Ok(live) => {
-                (cache.source, cache.read_error) = (live.as_ref().and_then(SourceRecord::of), None);
+                cache.source = live.as_ref().and_then(SourceRecord::of);
+                cache.read_error = None;
                 live.unwrap_or_default()
             }
             Err(error) => {
@@ -141,7 +142,8 @@ impl Backups {
         plan: &BackupPlan,
         observed: &mut ObservedNetwork,
     ) -> Result<bool, BackupError> {
-        let (network, now) = (executor.key, Timestamp::now());
+        let network = executor.key;
+        let now = Timestamp::now();
         // The Secret comes first, because it records that there is a Deployment to delete.
         if let Some(order) = &plan.issue {
             let signer = self.authorities.signer(scope, now).await?;
@@ -154,8 +156,9 @@ impl Backups {
                 return Err(error);
             }
             if deployment::apply(executor, planned).await? {
-                (observed.backup.is_rolled_out, observed.backup.pod_trouble, has_written) =
-                    (false, None, true);
+                observed.backup.is_rolled_out = false;
+                observed.backup.pod_trouble = None;
+                has_written = true;
             }
         }
         if !plan.adopt_roots.is_empty() {

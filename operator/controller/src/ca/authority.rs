@@ -67,7 +67,8 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
         let value = stored.value(key);
         value.ok_or_else(|| format!("it has no {key}; it needs {CERTIFICATE} and {KEY}, both PEM."))
     };
-    let (certificate, key) = (wanted(CERTIFICATE)?, wanted(KEY)?);
+    let certificate = wanted(CERTIFICATE)?;
+    let key = wanted(KEY)?;
     let authority = Authority::from_pem(certificate, key).map_err(|error| format!("{error}."))?;
     if authority.trust_domain() != trust_domain {
         return Err(format!(
@@ -86,7 +87,8 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
         ));
     }
     let mut bundle = authority.certificate_pem().to_owned();
-    let (mut change, mut next_root) = (RootChange::None, String::new());
+    let mut change = RootChange::None;
+    let mut next_root = String::new();
     if let Some(next) = stored.value(NEXT) {
         let key = wanted(NEXT_KEY)?;
         let next = Authority::from_pem(next, key).map_err(|error| format!("{NEXT}: {error}."))?;

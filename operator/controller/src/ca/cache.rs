@@ -81,7 +81,8 @@ impl SecretCache {
             inner.identities.remove(&network);
         }
         inner.make_room();
-        let (trust_domain, authority) = (scope.trust_domain.clone(), authority.clone());
+        let trust_domain = scope.trust_domain.clone();
+        let authority = authority.clone();
         inner.roots.insert(key, CachedRoot { metadata, trust_domain, authority });
     }
 

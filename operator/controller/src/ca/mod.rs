@@ -219,7 +219,8 @@ impl Authorities {
             }
         }
         for plan in pools {
-            let (pool_key, root_key) = (scope.key(&plan.secret), scope.key(root_secret));
+            let pool_key = scope.key(&plan.secret);
+            let root_key = scope.key(root_secret);
             if plan.issue.is_empty() && self.cache.holds_exactly(&pool_key, &root_key, plan) {
                 continue;
             }
@@ -348,7 +349,8 @@ impl Authorities {
         }
         let signer = self.signer(scope, now).await?;
         let signing_root = signer.seen.clone();
-        let (plan, scope_for_update) = (plan.clone(), scope.clone());
+        let plan = plan.clone();
+        let scope_for_update = scope.clone();
         // A pool may need hundreds of keys and signatures, so this runs on a blocking thread.
         let update = move || pool::update(&scope_for_update, &signer, before, &plan, now);
         let Some((data, issued)) = issue_on_thread(&cache_key.1, update).await? else { return Ok(None) };

@@ -75,7 +75,8 @@ impl Server {
             ("POST", Some(_)) => failed(409, "AlreadyExists"),
             ("POST", None) => (201, self.put(&name, sent)),
             ("PATCH", there) => {
-                let (asked, is) = (&sent["metadata"]["resourceVersion"], there.unwrap_or_default());
+                let asked = &sent["metadata"]["resourceVersion"];
+                let is = there.unwrap_or_default();
                 if !asked.is_null() && *asked != is["metadata"]["resourceVersion"] {
                     return failed(409, "Conflict");
                 }
@@ -97,7 +98,8 @@ fn client(server: &Shared) -> Client {
         async move {
             let (parts, body) = request.into_parts();
             let sent = body.collect_bytes().await?;
-            let (method, path) = (parts.method.as_str(), parts.uri.path());
+            let method = parts.method.as_str();
+            let path = parts.uri.path();
             let kind = parts.headers.get(http::header::CONTENT_TYPE);
             let merges = kind.is_some_and(|kind| kind == "application/merge-patch+json");
             let (code, answer) = server.lock().unwrap().answer(method, path, merges, &sent);

@@ -74,7 +74,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn tokens_are_verified_by_key_whichever_issuer_they_name() {
-        let (old, new) = (TokenSigner::new("old", "P-256"), TokenSigner::new("new", "P-384"));
+        let old = TokenSigner::new("old", "P-256");
+        let new = TokenSigner::new("new", "P-384");
         let published = Arc::new(Mutex::new((json!({"keys": [old.public_key()]}), 0)));
         let held = Arc::clone(&published);
         let server = tower::service_fn(move |request: http::Request<Body>| {

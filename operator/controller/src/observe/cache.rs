@@ -128,7 +128,8 @@ impl CachedObject {
             self.has_unread_status |= self.content != response.content;
         }
         self.is_ahead_of_watch |= response.is_newer(self);
-        (self.resource_version, self.content) = (response.resource_version, response.content);
+        self.resource_version = response.resource_version;
+        self.content = response.content;
     }
 
     /// Whether the object matched some plan at this version.
@@ -184,7 +185,8 @@ pub(crate) struct Cache {
 impl Cache {
     /// Adds or replaces an object that a watch has reported. Returns whether the network must be reconciled.
     pub(super) fn update(&self, key: &NetworkRef, kind: Kind, name: &str, mut seen: CachedObject) -> bool {
-        (seen.is_watched, seen.is_ahead_of_watch) = (true, false);
+        seen.is_watched = true;
+        seen.is_ahead_of_watch = false;
         let mut networks = self.networks.lock();
         let objects = &mut networks.entry(key.clone()).or_default().0;
         let place = (kind, Box::from(name));
@@ -286,8 +288,9 @@ impl Cache {
             // A watch has already reported a newer version.
             Some(newer) if newer.is_newer(&seen) => newer.verified = seen.verified,
             Some(before) => {
-                (before.version, before.verified, before.controller) =
-                    (seen.version, seen.verified.take(), seen.controller.take());
+                before.version = seen.version;
+                before.verified = seen.verified.take();
+                before.controller = seen.controller.take();
                 before.take_response(seen);
             }
             None => _ = objects.insert((kind, name.into()), seen),
@@ -344,7 +347,8 @@ mod tests {
     }
 
     fn object(uid: &str, resource_version: u32, content: Content) -> CachedObject {
-        let (uid, resource_version) = (Some(uid.into()), Some(resource_version.to_string()));
+        let uid = Some(uid.into());
+        let resource_version = Some(resource_version.to_string());
         CachedObject::new(
             &ObjectMeta { uid, resource_version, generation: Some(1), ..ObjectMeta::default() },
             content,

@@ -128,8 +128,8 @@ impl Diagnostics {
             let Some(gateway) = pool.expose.as_ref().and_then(|expose| expose.gateway.as_ref()) else {
                 continue;
             };
-            let (name, namespace) =
-                (&gateway.name, gateway.namespace.as_ref().unwrap_or(&observed.namespace));
+            let name = &gateway.name;
+            let namespace = gateway.namespace.as_ref().unwrap_or(&observed.namespace);
             if !watched.is_empty() && !watched.contains(namespace) {
                 continue;
             }

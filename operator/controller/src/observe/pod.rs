@@ -454,10 +454,8 @@ mod tests {
                 "startedAt": "2026-01-01T00:00:00Z", "finishedAt": format!("2026-01-01T00:{minutes:02}:01Z"),
             }})
         };
-        let (waits, runs) = (
-            json!({"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 40s"}}),
-            json!({"running": {}}),
-        );
+        let waits = json!({"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 40s"}});
+        let runs = json!({"running": {}});
         let crashes = trouble_of(false, 4, &waits, &end(0)).expect("it crashes");
         assert_eq!(crashes.reason, "CrashLoopBackOff");
         assert_eq!(

@@ -197,7 +197,8 @@ impl Watches {
         K: Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>,
         K: Clone + DeserializeOwned + Debug + Send + 'static,
     {
-        let (client, resource) = (self.client.clone(), id.kind.resource());
+        let client = self.client.clone();
+        let resource = id.kind.resource();
         let api: Api<K> = match &id.scope {
             Some(namespace) => Api::namespaced_with(client, namespace, &resource),
             None => Api::all_with(client, &resource),

@@ -125,13 +125,14 @@ async fn serve_at(
         .with_single_cert(chain, key)
         .unwrap();
     config.alpn_protocols = vec![b"h2".to_vec()];
-    let (acceptor, listener) =
-        (TlsAcceptor::from(Arc::new(config)), TcpListener::bind(("127.0.0.1", port)).await.unwrap());
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let serving = tokio::spawn(async move {
         let mut connections = tokio::task::JoinSet::new();
         while let Ok((tcp, _)) = listener.accept().await {
-            let (acceptor, peer) = (acceptor.clone(), peer.clone());
+            let acceptor = acceptor.clone();
+            let peer = peer.clone();
             connections.spawn(async move {
                 let Ok(tls) = acceptor.accept(tcp).await else { return };
                 peer.connections.fetch_add(1, Ordering::Relaxed);
@@ -227,7 +228,8 @@ async fn an_address_without_a_peer_is_unreachable_within_seconds() {
 
 #[tokio::test]
 async fn a_peer_with_a_certificate_of_another_authority_is_refused() {
-    let (theirs, ours) = (with_authority().await, with_authority().await);
+    let theirs = with_authority().await;
+    let ours = with_authority().await;
     let peer = FakePeer { behaviour: Behaviour::Answers, connections: Arc::default() };
     let port = serve(&theirs, "ledger-peers-0", peer).await;
     let address = PeerAddress {

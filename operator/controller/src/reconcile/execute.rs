@@ -96,8 +96,10 @@ impl Cluster for LiveCluster<'_, '_> {
     }
 
     async fn send(&mut self, step: &Step) -> Result<StepReply, ReconcileError> {
-        let (executor, events) = (&self.reconcile.executor(), self.reconcile.events());
-        let (peers, mut reply) = (&self.reconcile.context.peers, StepReply::Done);
+        let executor = &self.reconcile.executor();
+        let events = self.reconcile.events();
+        let peers = &self.reconcile.context.peers;
+        let mut reply = StepReply::Done;
         match step {
             Step::RecreateSet { set, uid, why } => {
                 recreate_set(executor, set, uid, why).await?;
@@ -201,7 +203,8 @@ impl Operator for LiveCluster<'_, '_> {
     }
 
     async fn write_backup(&mut self, plan: &BackupPlan, observed: &mut ObservedNetwork) -> bool {
-        let (backups, executor) = (&self.reconcile.context.backups, self.reconcile.executor());
+        let backups = &self.reconcile.context.backups;
+        let executor = self.reconcile.executor();
         Box::pin(backups.execute(&mut self.reconcile.state.backup, &executor, self.scope, plan, observed))
             .await
     }

@@ -56,7 +56,9 @@ impl<'a> Reconcile<'a> {
         validated: &Validated,
         scope: &CaScope,
     ) -> Result<ObservedNetwork, ReconcileError> {
-        let (context, options, executor) = (self.context, &self.context.options, self.executor());
+        let context = self.context;
+        let options = &self.context.options;
+        let executor = self.executor();
         let mut observed = ObservedNetwork {
             namespace: self.key.namespace.clone(),
             now_unix_ms: Timestamp::now().as_millisecond(),
@@ -103,7 +105,8 @@ impl<'a> Reconcile<'a> {
         validated: &Validated,
         observed: &mut ObservedNetwork,
     ) -> Result<(), ReconcileError> {
-        let (applications, cache) = (&self.context.applications, &mut self.state.applications);
+        let applications = &self.context.applications;
+        let cache = &mut self.state.applications;
         observed.applications = applications.observe(cache, validated, observed, &network.secrets()).await?;
         Ok(())
     }
@@ -126,7 +129,8 @@ impl<'a> Reconcile<'a> {
             return;
         }
         let Some(failure) = self.state.record_failure(error) else { return };
-        let (generation, now) = (self.manifest.object.metadata.generation, Timestamp::now().as_millisecond());
+        let generation = self.manifest.object.metadata.generation;
+        let now = Timestamp::now().as_millisecond();
         let status = status::status_blocked(&failure, generation, now, self.previous_status());
         self.metrics = Some(metrics_of_status(&status));
         if let Err(error) = self.write_status(&status).await {

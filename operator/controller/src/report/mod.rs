@@ -40,7 +40,8 @@ pub(crate) async fn write_status(
         "metadata": {"name": key.network, "namespace": key.namespace},
         "status": status,
     });
-    let (kind, NetworkRef { namespace, network }) = (Kind::SorchaPeerNetwork, key);
+    let kind = Kind::SorchaPeerNetwork;
+    let NetworkRef { namespace, network } = key;
     let (written, missing_fields) =
         match objects.patch_status(kind, namespace, network, &Patch::Apply(&object)).await {
             Err(error) if error.is_undeclared_field() => {

@@ -50,7 +50,8 @@ pub(super) async fn show(
             args.name
         )));
     };
-    let (pool, output) = (pool_of(application), cluster.global.output);
+    let pool = pool_of(application);
+    let output = cluster.global.output;
     let roots = read_roots(cluster, network).await?;
     let Some(account) = &application.service_account else {
         let api = outside_address(cluster, network, spec, pool, console).await?;
@@ -63,8 +64,8 @@ pub(super) async fn show(
         } else {
             console.value(output, &json!({"SORCHA_API": api, "SORCHA_CA": roots}))?;
         }
-        let (namespace, secret) =
-            (&cluster.namespace, application.token_secret.as_deref().unwrap_or_default());
+        let namespace = &cluster.namespace;
+        let secret = application.token_secret.as_deref().unwrap_or_default();
         return Ok(writeln!(
             console.err,
             "set SORCHA_TOKEN_FILE to a file with the output of: kubectl -n {namespace} get secret {secret} -o jsonpath='{{.data.{FILE_TOKEN}}}' | base64 -d"
@@ -78,8 +79,8 @@ pub(super) async fn show(
         Some(container) => container.clone(),
         None => workload::find_container(cluster, namespace, &account.name, &args.name).await?,
     };
-    let (api, audience) =
-        (cluster_address(cluster, network, pool), names::audience(&cluster.namespace, network));
+    let api = cluster_address(cluster, network, pool);
+    let audience = names::audience(&cluster.namespace, network);
     let patch = patch(&account.name, &container, &api, &roots, &audience);
     console.value(if output == Format::Json { Format::Json } else { Format::Yaml }, &patch)
 }

@@ -116,7 +116,8 @@ pub(super) async fn apply(
     ]);
     let patch = serde_json::from_value(patch).map_err(Failure::failed)?;
     let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    let (networks, patch) = (cluster.networks(), Patch::<()>::Json(patch));
+    let networks = cluster.networks();
+    let patch = Patch::<()>::Json(patch);
     let stored = cluster.call("changing spec.partners", networks.patch(&name, &params, &patch)).await?;
     if !partners.is_empty() && !stored.data["spec"]["partners"].is_array() {
         return Err(Failure::Refused("this cluster's definition of SorchaPeerNetwork has no spec.partners: upgrade the operator's chart".to_owned()));
@@ -212,7 +213,8 @@ fn add(network: &mut SorchaPeerNetwork, own: &Partner, file: PartnerFile) -> Res
 }
 
 fn check_network_id(network: &SorchaPeerNetwork, file: &PartnerFile) -> Result<(), Failure> {
-    let (name, own_id) = (network.name_any(), network_id(network));
+    let name = network.name_any();
+    let own_id = network_id(network);
     if let Some(id) = file.network_id.as_ref().filter(|id| **id != own_id) {
         return Err(Failure::Refused(format!(
             "the file is for the network id '{id}', and {name} has '{own_id}': peers link only within one id, which cannot \
@@ -271,7 +273,8 @@ mod tests {
     #[test]
     fn a_preview_says_who_gets_access_and_warns_before_history_is_refused() {
         let preview = |before: &[Partner], after: &[Partner]| {
-            let (mut out, mut err) = (Vec::new(), Vec::new());
+            let mut out = Vec::new();
+            let mut err = Vec::new();
             let console = &mut Console::plain(PROGRAM, &mut out, &mut err);
             let flags = ConfirmArgs { dry_run: true, yes: false };
             assert!(flags.confirm(console, &describe_change("ledger", before, after)).unwrap().is_dry_run());

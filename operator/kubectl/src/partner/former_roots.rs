@@ -19,7 +19,8 @@ fn all_roots(entry: &Partner) -> impl Iterator<Item = &String> {
 
 /// Retires the roots of a partner's `known` entry that its `new` one lacks, unless they shall be dropped. Returns a note for the user.
 pub(super) fn carry_over(known: &Partner, new: &mut Partner, drops_old_roots: bool) -> Option<String> {
-    let (domain, missing) = (&known.trust_domain, find_unlisted(all_roots(known), new));
+    let domain = &known.trust_domain;
+    let missing = find_unlisted(all_roots(known), new);
     if missing.is_empty() {
         return None;
     }

@@ -79,7 +79,8 @@ pub(super) async fn read_own_roots(
         let own = bundle.roots().filter(|root| root.trust_domain() == trust_domain);
         Ok(own.map(|root| certificate_to_pem(root.der())).collect())
     };
-    let (roots, retired_roots) = (own_roots(TRUST_FILE)?, own_roots(RETIRED_FILE)?);
+    let roots = own_roots(TRUST_FILE)?;
+    let retired_roots = own_roots(RETIRED_FILE)?;
     let mut own = Partner { trust_domain, addresses: Vec::new(), roots, retired_roots };
     if let Some(entry) = network.spec.partners.iter().find(|entry| entry.trust_domain == own.trust_domain) {
         own.retired_roots.extend(find_unlisted(&entry.retired_roots, &own));
@@ -89,7 +90,9 @@ pub(super) async fn read_own_roots(
 
 /// The network's entry, with the addresses of its status. Waits for the operator, so that the command can follow `kubectl apply` at once.
 async fn await_own_entry(cluster: &Cluster, network: &SorchaPeerNetwork) -> Result<Partner, Failure> {
-    let (name, networks, began) = (network.name_any(), cluster.networks(), Instant::now());
+    let name = network.name_any();
+    let networks = cluster.networks();
+    let began = Instant::now();
     loop {
         let status = status_of(&cluster.call("reading the network", networks.get(&name)).await?);
         let partner = read_own_roots(cluster, network).await?;

@@ -11,7 +11,8 @@ use super::json::{list, text};
 /// Evaluates the rules for a StatefulSet's pods. `template` is the `podTemplate` that the manifest gives for them.
 pub(super) fn rules(set: &Value, template: Option<&Value>) -> Vec<Rule> {
     let pod = &set["spec"]["template"]["spec"];
-    let (containers, init_containers) = (list(pod, "/containers"), list(pod, "/initContainers"));
+    let containers = list(pod, "/containers");
+    let init_containers = list(pod, "/initContainers");
     let is_peer = |container: &&Value| text(container, "/name") == "peer";
     let alone = containers.iter().find(is_peer);
     let first = init_containers.first().filter(is_peer);

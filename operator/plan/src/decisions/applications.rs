@@ -38,7 +38,8 @@ pub(crate) fn decide(
     observed: &ObservedNetwork,
     members: &Members<'_>,
 ) -> (ApplicationsPlan, Decision) {
-    let (mut plan, mut decision) = (ApplicationsPlan::default(), Decision::default());
+    let mut plan = ApplicationsPlan::default();
+    let mut decision = Decision::default();
     let mut pools = applications::serving_pools(network, observed);
     // A paused network still gets new certificates, and a right can be withdrawn, but no pool begins to serve.
     pools.retain(|pool| !network.spec.paused || observed.applications.directories.contains_key(*pool));

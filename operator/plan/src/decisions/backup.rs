@@ -85,13 +85,12 @@ fn order_certificate(
     observed: &ObservedNetwork,
     root: &SigningRoot,
 ) -> Option<CertificateOrder> {
-    let (uri, now) = (
-        sorcha_registers::backup_uri(&network.spec.tls.trust_domain, &network.network_id),
-        observed.now_unix_ms,
-    );
+    let uri = sorcha_registers::backup_uri(&network.spec.tls.trust_domain, &network.network_id);
+    let now = observed.now_unix_ms;
     let valid_from = denied::revoked_before(network, &uri).filter(|from| *from <= now);
     let is_current = observed.backup.certificate.as_ref().is_some_and(|it| {
-        let (not_before_unix_ms, not_after_unix_ms) = (it.not_before_unix_ms, it.not_after_unix_ms);
+        let not_before_unix_ms = it.not_before_unix_ms;
+        let not_after_unix_ms = it.not_after_unix_ms;
         let renewal =
             renewal_unix_ms(&ObservedCertificate { not_before_unix_ms, not_after_unix_ms, is_usable: true });
         // Certificate times have a precision of one second.

@@ -17,7 +17,8 @@ pub(super) fn decide<'a>(
     state: &BackupState<'a>,
     members: &Members<'_>,
 ) -> (SourcePeer<'a>, Option<SourceRecord>) {
-    let (preferred, now) = (&state.wanted.preferred.name, state.observed.now_unix_ms);
+    let preferred = &state.wanted.preferred.name;
+    let now = state.observed.now_unix_ms;
     let last = state.observed.backup.source.as_ref();
     let remembered = last.filter(|last| last.preferred == *preferred);
     let reported = state.source.map(|it| &it.foreign_registers_digest).filter(|digest| !digest.is_empty());
@@ -51,7 +52,8 @@ fn find_better_source<'a, 'm>(
     members: &Members<'m>,
     digest: &str,
 ) -> Option<(SourcePeer<'a>, &'m ObservedPeer)> {
-    let (network, preferred) = (state.network, &state.wanted.preferred);
+    let network = state.network;
+    let preferred = &state.wanted.preferred;
     // A peer without links is cut off, unless no peer has any.
     let has_links = members.reports().iter().any(|report| report.peers_linked > 0);
     let mut working: Vec<_> = members

@@ -34,7 +34,8 @@ pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &
     let denied_digest = sha256(&denied);
     let root = observed.authority.root.usable();
     let bundle_digest = root.map(|root| sha256(root.trusted_with(&network.federated_roots())));
-    let (mut refused, mut not_renewed) = (Vec::new(), Vec::new());
+    let mut refused = Vec::new();
+    let mut not_renewed = Vec::new();
     for member in &members.all {
         let Some(report) = member.report() else { continue };
         let fault = report.reload_fault.as_deref().map(without_full_stop);

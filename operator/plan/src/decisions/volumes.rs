@@ -127,7 +127,8 @@ fn recreate(network: &Validated, pool: &Pool, current: &ObservedPool) -> Option<
 /// Expands volumes to the size of their pool.
 fn grow(decision: &mut Decision, pool: &Pool, claims: &[&ObservedClaim]) {
     let size = &pool.storage.size;
-    let (mut fixed, mut growing) = (Vec::new(), Vec::new());
+    let mut fixed = Vec::new();
+    let mut growing = Vec::new();
     for claim in claims {
         let requested = thousandths(&claim.requested);
         let is_smaller = requested < thousandths(&size.0);

@@ -35,8 +35,11 @@ pub(crate) fn deployment(
     record: Option<&SourceRecord>,
     peer_template: &Value,
 ) -> Value {
-    let (network, observed, backup) = (state.network, state.observed, &state.wanted);
-    let (spec, peer_pod) = (backup.spec, &peer_template["spec"]);
+    let network = state.network;
+    let observed = state.observed;
+    let backup = &state.wanted;
+    let spec = backup.spec;
+    let peer_pod = &peer_template["spec"];
     let peer_container = pod_template::container_of(peer_template).unwrap_or(&Value::Null);
     let (volumes, mounts) = volumes_and_mounts(network, backup);
     // The kubelet replaces `$(NAME)` in arguments, and `$$` by `$`.
@@ -44,8 +47,8 @@ pub(crate) fn deployment(
     let variables = network.uid.as_ref().map(|uid| json!([{"name": INSTANCE_VARIABLE, "value": uid}]));
     // The kubelet takes a minute to update a mounted Secret, and a rotation may be faster. A new pod has it at once.
     let roots = observed.authority.root.usable().map(|root| sha256(&root.bundle));
-    let (mut labels, mut selector) =
-        (names::backup_labels(&network.name), names::backup_selector(&network.name));
+    let mut labels = names::backup_labels(&network.name);
+    let mut selector = names::backup_selector(&network.name);
     // The label outlasts `keySecret`, because a rollback of the CRD drops that field while this operator still runs.
     if spec.key_secret.is_some() || observed.backup.has_had_key {
         for map in [&mut labels, &mut selector] {
@@ -158,7 +161,9 @@ pub(crate) fn exec_command(state: &BackupState<'_>, command: &str) -> Command {
 }
 
 fn arguments(state: &BackupState<'_>, source: &SourcePeer<'_>) -> Vec<String> {
-    let (network, backup, spec) = (state.network, &state.wanted, state.wanted.spec);
+    let network = state.network;
+    let backup = &state.wanted;
+    let spec = state.wanted.spec;
     let peer_port = |pool: &str, ordinal: u32| {
         let peer = names::peer(&network.name, pool, ordinal);
         let host = names::host(&peer, &network.name, pool, &state.observed.namespace);

@@ -113,7 +113,8 @@ fn inputs(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Strin
         })
     };
     let default = SorchaPeerNetworkSpec::default();
-    let (mut spec, mut own) = (of_spec(&network.spec), of_pool(pool));
+    let mut spec = of_spec(&network.spec);
+    let mut own = of_pool(pool);
     remove_defaults(&mut spec, &of_spec(&default));
     remove_defaults(&mut own, &of_pool(&pools(&default)[0]));
     sha256(json!([network.name, network.network_id, observed.namespace, pool.name, spec, own]).to_string())

@@ -46,7 +46,8 @@ impl<'a> SourcePeer<'a> {
     /// Whether the manifest asks for both peers, and gives them the same registers. A peer with more registers is no replacement, because
     /// the administrator may have kept those out of the backup on purpose.
     pub(crate) fn can_replace(&self, other: &Self, network: &Validated) -> bool {
-        let (uri, other_uri) = (network.peer_uri(&self.name), network.peer_uri(&other.name));
+        let uri = network.peer_uri(&self.name);
+        let other_uri = network.peer_uri(&other.name);
         self.is_wanted()
             && other.is_wanted()
             && self.open_registers() == other.open_registers()

@@ -112,8 +112,8 @@ impl<'a> BackupState<'a> {
     /// The roots that the restore waits for and `restore.trustRoots` lists.
     pub(crate) fn confirmed_roots(&self) -> Vec<&'a BackupRoot> {
         let report = self.report.filter(|_| self.restore_phase() == Some(RestorePhase::Waiting));
-        let (unknown, listed) =
-            (report.into_iter().flat_map(|it| &it.unknown_roots), self.wanted.trust_roots());
+        let unknown = report.into_iter().flat_map(|it| &it.unknown_roots);
+        let listed = self.wanted.trust_roots();
         unknown.filter(|root| listed.contains(&root.fingerprint)).collect()
     }
 

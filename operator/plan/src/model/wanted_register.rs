@@ -97,7 +97,8 @@ pub(crate) fn problems(network: &Validated) -> Vec<Problem> {
     if network.spec.registers.is_empty() {
         return problems;
     }
-    let (domain, own_name) = (&network.spec.tls.trust_domain, &network.name);
+    let domain = &network.spec.tls.trust_domain;
+    let own_name = &network.name;
     let peers = network.wanted_peers().map(|(pool, ordinal)| names::peer(own_name, pool, ordinal));
     let planned: Vec<String> = peers.map(|peer| network.peer_uri(&peer)).collect();
     let mut seen = BTreeSet::new();

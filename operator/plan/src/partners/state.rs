@@ -57,7 +57,9 @@ pub fn assess(
     now_unix_ms: i64,
     show_command: &str,
 ) -> PartnersState {
-    let (mut partners, mut problems, mut faults) = (Vec::new(), Vec::new(), Vec::new());
+    let mut partners = Vec::new();
+    let mut problems = Vec::new();
+    let mut faults = Vec::new();
     for partner in network.partners() {
         let views: Vec<(&ObservedPeer, &ObservedPartner)> =
             reports.iter().filter_map(|peer| Some((*peer, peer.partner(&partner.trust_domain)?))).collect();

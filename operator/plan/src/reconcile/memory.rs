@@ -30,8 +30,8 @@ impl Memory {
             self.refused.clear();
         }
         observed.refused.clone_from(&self.refused);
-        let (deleted, mut drains) =
-            (std::mem::take(&mut self.deleted_pods), std::mem::take(&mut self.drains));
+        let deleted = std::mem::take(&mut self.deleted_pods);
+        let mut drains = std::mem::take(&mut self.drains);
         for pod in observed.pools.values_mut().flat_map(|pool| pool.pods.values_mut()) {
             if !pod.is_terminating && deleted.contains(&pod.uid) {
                 pod.is_terminating = true;

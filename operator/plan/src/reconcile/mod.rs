@@ -96,7 +96,8 @@ pub async fn reconcile<O: Operator>(
     if let Some(inconsistency) = check_network(&planned, network).into_iter().next() {
         return Err(Failure::Inconsistent(inconsistency));
     }
-    let (foreign, refused) = (observed.foreign.clone(), observed.refused.clone());
+    let foreign = observed.foreign.clone();
+    let refused = observed.refused.clone();
     let executed = execute(operator, memory, &planned, observed).await;
     let is_backup_changing = operator.write_backup(&planned.backup, observed).await;
     let has_new_foreign = foreign != observed.foreign;

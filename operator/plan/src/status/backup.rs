@@ -144,7 +144,8 @@ fn not_whole(state: &BackupState<'_>, report: &WriterReport) -> Verdict {
 /// Adds the writer's warnings to a message, and says if the writer has moved.
 fn with_remarks(state: &BackupState<'_>, mut message: String) -> String {
     if state.is_on_substitute() {
-        let (peer, preferred) = (&state.peer.name, &state.wanted.preferred.name);
+        let peer = &state.peer.name;
+        let preferred = &state.wanted.preferred.name;
         let _ = write!(message, " The backup has moved to {peer}, because {preferred} was unavailable.");
     }
     if let Some(report) = state.report.filter(|report| !report.warnings.is_empty()) {
@@ -233,7 +234,8 @@ fn awaited_roots(state: &BackupState<'_>, report: &WriterReport) -> Verdict {
     if let Some(fault) = restore_fault(report).filter(|_| !report.awaits_roots) {
         return fault;
     }
-    let (listed, confirmed) = (state.wanted.trust_roots(), state.confirmed_roots());
+    let listed = state.wanted.trust_roots();
+    let confirmed = state.confirmed_roots();
     if !state.has_room_for_roots() {
         let facts = "Peers accept at most 64 roots, those of partners included.";
         return fail(Reason::TooManyRoots, facts, "List fewer in spec.backup.restore.trustRoots.");
@@ -259,7 +261,8 @@ fn awaited_roots(state: &BackupState<'_>, report: &WriterReport) -> Verdict {
 
 /// What keeps the writer from running.
 fn find_obstacle(state: &BackupState<'_>) -> Option<Verdict> {
-    let (backup, peer) = (&state.observed.backup, &state.peer.name);
+    let backup = &state.observed.backup;
+    let peer = &state.peer.name;
     if state.network.peers() == 0 {
         return Some(no(
             Reason::PeerMissing.as_str(),
@@ -310,7 +313,8 @@ fn no_report(state: &BackupState<'_>) -> Verdict {
 
 /// What a current backup lacks or keeps for too long.
 fn find_gaps(state: &BackupState<'_>) -> Vec<Finding> {
-    let (peer, uri) = (&state.peer.name, state.network.peer_uri(&state.peer.name));
+    let peer = &state.peer.name;
+    let uri = state.network.peer_uri(&state.peer.name);
     let (mut foreign, mut awaited): (BTreeSet<String>, Vec<String>) = Default::default();
     foreign.extend(state.report.into_iter().flat_map(|report| report.lacking_registers.iter().cloned()));
     for register in wanted_register::wanted(state.network) {

@@ -29,7 +29,8 @@ pub fn events(before: Option<&SorchaPeerNetworkStatus>, after: &SorchaPeerNetwor
         let Some(is_warning) = is_warning(condition, old).filter(|_| !same) else { continue };
         // Two conditions may report the same problem.
         if notes.iter().all(|note| note.reason != condition.reason) {
-            let (reason, note) = (condition.reason.clone(), condition.message.clone());
+            let reason = condition.reason.clone();
+            let note = condition.message.clone();
             notes.push(Note { is_warning, reason, note });
         }
     }

@@ -15,7 +15,8 @@ use crate::wording::{count_peers, without_full_stop};
 
 /// The condition `Exposed`, and a finding for `Degraded` if a person has to act. No condition without a gateway or `perPeer`.
 pub(super) fn assess(network: &Validated, observed: &ObservedNetwork) -> (Option<Verdict>, Option<Finding>) {
-    let (mut is_asked, mut obstacles) = (false, Vec::new());
+    let mut is_asked = false;
+    let mut obstacles = Vec::new();
     for pool in &network.pools {
         let Some(expose) = &pool.expose else { continue };
         is_asked |= expose.gateway.is_some() || expose.per_peer;
@@ -86,8 +87,10 @@ fn route_obstacle(
             return Some(Finding::degraded(Reason::RoutesForbidden, facts, step));
         }
     }
-    let (name, namespace) = (&gateway.name, gateway.namespace.as_ref().unwrap_or(&observed.namespace));
-    let (peers, routes) = (peer_names(network, pool), &observed.exposure.routes);
+    let name = &gateway.name;
+    let namespace = gateway.namespace.as_ref().unwrap_or(&observed.namespace);
+    let peers = peer_names(network, pool);
+    let routes = &observed.exposure.routes;
     for peer in &peers {
         if let Some(RouteAnswer::Rejected { reason, message }) = routes.get(peer) {
             let answer = if message.is_empty() {
@@ -126,7 +129,8 @@ fn find_terminating_listener<'a>(
     pool: &Pool,
     gateway: &Gateway,
 ) -> Option<&'a TlsListener> {
-    let (listeners, expose) = (observed.exposure.listeners.get(&pool.name)?, pool.expose.as_ref()?);
+    let listeners = observed.exposure.listeners.get(&pool.name)?;
+    let expose = pool.expose.as_ref()?;
     let is_named =
         |listener: &TlsListener| gateway.section_name.as_ref().is_none_or(|name| *name == listener.name);
     (0..pool.peers()).filter_map(|ordinal| route_host(expose, ordinal)).find_map(|host| {

@@ -62,7 +62,8 @@ pub fn status(
         ("Linked", report.linked()),
     ];
     if let Some(state) = &observed.registers {
-        let (reason, message) = (state.reason(), state.message());
+        let reason = state.reason();
+        let message = state.message();
         let verdict = if state.is_declared() { yes(reason, message) } else { no(reason, message) };
         verdicts.push(("RegistersDeclared", verdict));
     }

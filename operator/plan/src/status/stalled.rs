@@ -64,7 +64,8 @@ fn find_missing_image(member: &Member<'_>, observed: &ObservedNetwork) -> Option
         }
         _ => false,
     };
-    let (peer, why) = (&member.name, without_full_stop(&failure.message));
+    let peer = &member.name;
+    let why = without_full_stop(&failure.message);
     let subject = if pod.trouble.is_some() { "Peer" } else { "The application of peer" };
     let message = format!(
         "{subject} {peer} cannot start: {why}. Correct the image, or make it available to the nodes."

@@ -43,7 +43,8 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     problems.extend(expose::shared_host(&pools));
     problems.extend(denied::problems(spec));
     let policy = &spec.network_policy;
-    let (scrapers, ports) = (!policy.metrics_from.is_empty(), !policy.open_ports.is_empty());
+    let scrapers = !policy.metrics_from.is_empty();
+    let ports = !policy.open_ports.is_empty();
     for (field, is_set) in [("metricsFrom", scrapers), ("openPorts", ports)] {
         if is_set && !policy.enabled {
             let message = "has no effect without spec.networkPolicy.enabled: set that, or remove this field.";
@@ -73,7 +74,8 @@ fn toleration_problem(toleration: &Toleration) -> Option<&'static str> {
 }
 
 fn forgetting(spec: &SorchaPeerNetworkSpec) -> Option<Problem> {
-    let (heartbeat, forget) = (&spec.discovery.heartbeat_interval, &spec.discovery.forget_after);
+    let heartbeat = &spec.discovery.heartbeat_interval;
+    let forget = &spec.discovery.forget_after;
     let is_short = forget.milliseconds()? < 2 * heartbeat.milliseconds()?;
     let message = format!(
         "{forget} is shorter than twice spec.discovery.heartbeatInterval ({heartbeat}), so peers would be forgotten before they can \
@@ -85,14 +87,16 @@ fn forgetting(spec: &SorchaPeerNetworkSpec) -> Option<Problem> {
 /// Reports resource requests above their limits. Kubernetes itself would refuse them only when it creates the pod.
 pub(super) fn resources(path: &str, given: Option<&Resources>) -> Vec<Problem> {
     let given = given.cloned().unwrap_or_default();
-    let (requests, limits) = (given.requests.unwrap_or_default(), given.limits.unwrap_or_default());
+    let requests = given.requests.unwrap_or_default();
+    let limits = given.limits.unwrap_or_default();
     let amounts = [
         ("cpu", requests.cpu, limits.cpu),
         ("memory", requests.memory, limits.memory),
         ("ephemeral-storage", requests.ephemeral_storage, limits.ephemeral_storage),
     ];
     let problems = amounts.into_iter().filter_map(|(field, request, limit)| {
-        let (request, limit) = (request?, limit?);
+        let request = request?;
+        let limit = limit?;
         let message = format!(
             "{request} is above {path}.resources.limits.{field} ({limit}): lower it, or raise the limit."
         );

@@ -103,7 +103,8 @@ fn spoilt_objects_are_seen() {
 
 #[test]
 fn each_spoilt_field_of_a_stateful_set_is_seen() {
-    let (pod, peer) = ("/template/spec", "/template/spec/containers/0");
+    let pod = "/template/spec";
+    let peer = "/template/spec/containers/0";
     for (parent, field, value, message) in [
         ("", "podManagementPolicy", Value::from("OrderedReady"), "lets its controller replace pods"),
         ("", "serviceName", "other".into(), "has no headless Service"),

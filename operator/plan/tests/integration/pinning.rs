@@ -26,7 +26,8 @@ fn rendered(
         let it = objects.iter().find(|object| object["kind"] == kind);
         it.expect("it is planned").clone()
     };
-    let (set, file) = (of_kind("StatefulSet"), of_kind("ConfigMap"));
+    let set = of_kind("StatefulSet");
+    let file = of_kind("ConfigMap");
     let text = set["metadata"]["annotations"]["sorcha.org/rendered"].as_str().expect("it is kept");
     let kept: RenderedPool = serde_json::from_str(text).expect("it can be read back");
     assert_eq!(kept.template, set["spec"]["template"]);
@@ -109,7 +110,9 @@ fn the_digest_covers_exactly_the_fields_that_reach_template_and_file() {
     let mut base = quickstart();
     // Groups with a required address or name start with a value that differs from the example's.
     base.spec.traces = Some(Traces { collector: "http://another:4318".to_owned(), one_in: 1 });
-    let (name, kind, group) = ("another".to_owned(), "Issuer".to_owned(), "example.org".to_owned());
+    let name = "another".to_owned();
+    let kind = "Issuer".to_owned();
+    let group = "example.org".to_owned();
     base.spec.tls.issuer = Some(sorcha_crds::Issuer { name, kind, group });
     let whole = serde_json::to_value(&load(EVERYTHING).expect("the example is right").spec).expect("JSON");
     let (before, ..) = rendered(&base, None, "sorcha-peer:1");

@@ -55,7 +55,8 @@ fn empty() -> RegistersAnswer {
 /// The answers of three members that hold the first declaration.
 fn holding(is_of_signing_root: bool) -> [RegistersAnswer; 3] {
     let first = plan(ORDERS, PeerStage::Planned, [empty(), empty(), empty()]).to_sign.remove(0).declaration;
-    let (name, declaration) = (first.name.clone(), Arc::new(first));
+    let name = first.name.clone();
+    let declaration = Arc::new(first);
     let [signed, signature, certificate] = ["signed", "signature", "certificate"].map(Into::into);
     let signed = Arc::new(SignedDeclaration { declaration, signed, signature, certificate });
     let declarations = vec![VerifiedDeclaration { signed, is_of_signing_root, not_before_unix_ms: 0 }];
@@ -223,7 +224,8 @@ fn a_removed_member_gets_its_removal_until_it_knows_of_it() {
     for is_member in [true, false] {
         let [first, second, _] = holding_with(|held| {
             let signed = Arc::make_mut(&mut held.declarations[0].signed);
-            (signed.declaration, signed.signed) = (Arc::new(removal.clone()), "signed later".into());
+            signed.declaration = Arc::new(removal.clone());
+            signed.signed = "signed later".into();
         });
         let [removed, ..] = holding_with(|held| held.is_member = is_member);
         let sent = plan(ORDERS, PeerStage::Drained, [first, second, removed]).to_send;

@@ -36,7 +36,8 @@ fn a_manifest_with_everything_renders() {
 #[test]
 fn rendering_twice_gives_the_same_bytes() {
     for text in [QUICKSTART, EVERYTHING] {
-        let (first, second) = (planned(&example(text)), planned(&example(text)));
+        let first = planned(&example(text));
+        let second = planned(&example(text));
         assert_eq!(render::to_yaml(&first), render::to_yaml(&second));
         assert_eq!(render::to_json(&first), render::to_json(&second));
     }

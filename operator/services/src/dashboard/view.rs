@@ -120,7 +120,8 @@ pub(super) struct Dashboard {
 impl Dashboard {
     /// Shows the networks of this source.
     pub(super) fn new(source: impl NetworkSource) -> Self {
-        let (connections, calls) = (Connections::default(), Semaphore::new(CALLS_MAX));
+        let connections = Connections::default();
+        let calls = Semaphore::new(CALLS_MAX);
         Self { source: Box::new(source), connections, calls, cached: Mutex::default() }
     }
 
@@ -154,7 +155,8 @@ impl Dashboard {
         answers.lock().retain(|name, _| names.contains(&**name));
         let (finished, under_way) = watch::channel(());
         let poll = Poll { began: Instant::now(), members: Arc::new(members), answers, under_way };
-        let (dashboard, spawned) = (Arc::clone(self), poll.clone());
+        let dashboard = Arc::clone(self);
+        let spawned = poll.clone();
         tokio::spawn(async move {
             let Poll { members, answers, .. } = &spawned;
             let read = async |member| {

@@ -68,7 +68,9 @@ impl CertificateIssuer {
         request: EnrolRequest,
         now: Timestamp,
     ) -> Result<EnrolResponse, Status> {
-        let (proof, source, network) = (proof_kind(&request), caller.source, caller.place.to_string());
+        let proof = proof_kind(&request);
+        let source = caller.source;
+        let network = caller.place.to_string();
         let asked: String = request.uri.chars().take(300).collect();
         let mut proven = None;
         match self.decide(caller, request, now, &mut proven).await {
@@ -78,7 +80,8 @@ impl CertificateIssuer {
                 Ok(response)
             }
             Err(refusal) => {
-                let (reason, message) = (refusal.reason(), refusal.message());
+                let reason = refusal.reason();
+                let message = refusal.message();
                 self.source.count(reason);
                 warn!(%source, network, ?asked, proof, reason, "no certificate was issued: {message}");
                 if let Some((peer, manifest)) = proven {
@@ -112,7 +115,8 @@ impl CertificateIssuer {
         let asked = PublicKey::of_request(&request.signing_request)?;
         let uri: SpiffeId = request.uri.parse()?;
         let network = self.network(&caller.place).await?;
-        let (mut join_token, mut is_kept) = (None, false);
+        let mut join_token = None;
+        let mut is_kept = false;
         let (peer, signer) = match request.proof {
             Some(Proof::PodToken(token)) => {
                 let peer = self.source.pod_peer(&token, &caller.place, &network, now).await?;

@@ -93,7 +93,8 @@ pub fn parse_validity(text: &str) -> Result<Duration, String> {
 
 /// A hint for the user on how to enrol with a token.
 pub fn enrol_hint(token: &JoinToken, expires: Timestamp, server: Option<&str>) -> String {
-    let (uri, server) = (&token.uri, server.unwrap_or("HOST:7460"));
+    let uri = &token.uri;
+    let server = server.unwrap_or("HOST:7460");
     format!(
         "It admits {uri} once, until {expires:.0}. On that machine: sorcha-peer enrol --server {server} --token-file FILE"
     )

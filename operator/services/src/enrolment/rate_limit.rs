@@ -27,7 +27,8 @@ impl RateLimiter {
 
     /// Counts one request; the error is the time to wait.
     pub(super) fn take(&mut self, source: IpAddr, now: Instant) -> Result<(), Duration> {
-        let (key, now) = (address_key(source), now.into_std());
+        let key = address_key(source);
+        let now = now.into_std();
         if self.by_address.len() >= ADDRESSES_MAX && !self.by_address.contains_key(&key) {
             self.by_address.retain(|_, limit| !limit.used(now).is_zero());
             let quietest =

@@ -150,10 +150,8 @@ impl EndpointCache {
         chain.push(signer.authority.certificate().to_vec());
         let config = tls::server_config(&issued, chain)
             .map_err(|error| Refusal::Issue(sorcha_pki::AuthorityError::Failed(error.to_string())))?;
-        let (trust, retired) = (
-            signer.seen.trusted_with(&network.federated_roots()),
-            signer.seen.retired_with(&network.retired_partner_roots()),
-        );
+        let trust = signer.seen.trusted_with(&network.federated_roots());
+        let retired = signer.seen.retired_with(&network.retired_partner_roots());
         let roots = Arc::new(GetRootsResponse { trust, retired });
         let endpoint = NetworkEndpoint { created: Instant::now(), config: Arc::new(config), roots };
         let mut cached = self.cached.lock();

@@ -137,7 +137,8 @@ fn read_finding(finding: &v1::BackupFinding) -> BackupFinding {
 fn read_root(pem: &str) -> Option<BackupRoot> {
     let bundle = TrustBundle::from_pem(pem.as_bytes()).ok()?;
     let root = bundle.roots().next()?;
-    let (fingerprint, trust_domain) = (hex::encode(root.sha256()), printable(root.trust_domain()));
+    let fingerprint = hex::encode(root.sha256());
+    let trust_domain = printable(root.trust_domain());
     Some(BackupRoot { fingerprint, trust_domain, pem: certificate_to_pem(root.der()) })
 }
 

@@ -156,7 +156,8 @@ impl Pass<'_> {
     async fn read(&self, peer: &PoolPeer) -> RegistersAnswer {
         let Some((address, port)) = &peer.address else { return RegistersAnswer::Silent };
         let _permit = self.declarer.calls.acquire().await;
-        let (mut report, mut after) = (PeerRegisters::default(), String::new());
+        let mut report = PeerRegisters::default();
+        let mut after = String::new();
         for _ in 0..PAGES_MAX {
             let request = v1::ReportRegistersRequest { after };
             let call = async move |mut client: OperateClient<Channel>| match client

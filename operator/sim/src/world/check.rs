@@ -219,7 +219,8 @@ fn is_complete(world: &World) -> bool {
 /// Names a part beside the pods that is not as the manifest says.
 pub(crate) fn find_outdated(world: &World) -> Option<&'static str> {
     let cluster = &world.cluster;
-    let (spec, authority) = (&cluster.manifest.as_ref()?.resource.spec, cluster.authority.as_ref()?);
+    let spec = &cluster.manifest.as_ref()?.resource.spec;
+    let authority = cluster.authority.as_ref()?;
     let has_directory = cluster.has_secret(names::application_service(NETWORK, names::POOL));
     let directory = cluster.applications.directories.get(names::POOL).filter(|_| has_directory);
     let list: Value = directory.and_then(|it| serde_json::from_str(&it.list).ok()).unwrap_or_default();

@@ -44,7 +44,8 @@ fn sync_set(world: &mut World, name: &str) {
     let version = world.cluster.new_uid();
     if let Some(live) = world.cluster.sets.get_mut(name) {
         if live.counts != counts || live.observed_generation != live.generation {
-            (live.counts, live.version) = (counts, version);
+            live.counts = counts;
+            live.version = version;
         }
         live.observed_generation = live.generation;
         live.update_revision = Some(set.revision.clone());
@@ -118,7 +119,8 @@ fn create_claim(world: &mut World, set: &StatefulSet, ordinal: u32) -> Result<()
 }
 
 fn create_pod(world: &mut World, set: &StatefulSet, ordinal: u32) -> Result<(), String> {
-    let (now_ms, pool) = (world.cluster.now_ms, set.pool.clone());
+    let now_ms = world.cluster.now_ms;
+    let pool = set.pool.clone();
     let name = names::peer(NETWORK, &pool, ordinal);
     if world.cluster.pods.len() >= world.cluster.quota {
         return Err(format!("pods \"{name}\" is forbidden: exceeded quota: few"));
@@ -155,7 +157,8 @@ fn own_claim(world: &mut World, set: &StatefulSet, ordinal: u32, pod: Uid) {
     let is_condemned = ordinal >= set.replicas;
     let by_pod = set.deletes_scaled && is_condemned;
     let by_set = set.deletes_deleted && !by_pod;
-    (claim.pod_owner, claim.set_owner) = (by_pod.then_some(pod), by_set.then_some(set.uid));
+    claim.pod_owner = by_pod.then_some(pod);
+    claim.set_owner = by_set.then_some(set.uid);
 }
 
 /// Deletes the pods above `replicas`, highest ordinal first.

@@ -197,7 +197,8 @@ fn delete_left_claims(world: &mut World) {
         let is_beyond =
             sets.get(&names::pool(NETWORK, &claim.pool)).is_some_and(|set| claim.ordinal >= set.replicas);
         if is_beyond && !pods.contains_key(&names::peer(NETWORK, &claim.pool, claim.ordinal)) {
-            (claim.is_deleting, claim.is_given_up) = (true, true);
+            claim.is_deleting = true;
+            claim.is_given_up = true;
         }
     }
 }
@@ -217,7 +218,8 @@ fn change_node(world: &mut World, state: NodeState) {
     let id = world.random.below(world.cluster.nodes.len());
     let node = &mut world.cluster.nodes[id];
     if node.state == NodeState::Up {
-        (node.state, node.since_ms) = (state, now_ms);
+        node.state = state;
+        node.since_ms = now_ms;
         world.note(&format!("node {id}: {state:?}"));
     }
 }
@@ -225,7 +227,8 @@ fn change_node(world: &mut World, state: NodeState) {
 pub(crate) fn revive_nodes(world: &mut World) {
     world.note("all nodes are up");
     for node in &mut world.cluster.nodes {
-        (node.state, node.is_cordoned) = (NodeState::Up, false);
+        node.state = NodeState::Up;
+        node.is_cordoned = false;
     }
 }
 

@@ -61,7 +61,8 @@ fn schedule(world: &mut World, name: &str) {
     }
     let Some(claim) = world.cluster.claim_of(pod).filter(|claim| !claim.is_deleting) else { return };
     let has_no_volume = claim.class == MISSING_CLASS;
-    let (claim, bound_to) = (claim.name.clone(), claim.node);
+    let bound_to = claim.node;
+    let claim = claim.name.clone();
     let takes = |id: &NodeId| {
         let node = &world.cluster.nodes[*id];
         node.state == NodeState::Up && !node.is_cordoned && bound_to.is_none_or(|bound| bound == *id)
@@ -81,7 +82,8 @@ fn schedule(world: &mut World, name: &str) {
         return;
     }
     let node = *world.random.pick(&free);
-    (pod.node, pod.status.trouble) = (Some(node), None);
+    pod.node = Some(node);
+    pod.status.trouble = None;
     let claim = world.cluster.claims.get_mut(&claim).expect("it was there");
     claim.capacity.get_or_insert_with(|| claim.requested.clone());
     if world.cluster.has_local_disks {
@@ -91,8 +93,8 @@ fn schedule(world: &mut World, name: &str) {
 
 /// Models the node controller for a pod on an unresponsive node.
 fn handle_silent_node(world: &mut World, name: &str, node: NodeId) {
-    let (now_ms, silent_ms) =
-        (world.cluster.now_ms, world.cluster.now_ms - world.cluster.nodes[node].since_ms);
+    let now_ms = world.cluster.now_ms;
+    let silent_ms = world.cluster.now_ms - world.cluster.nodes[node].since_ms;
     if silent_ms >= NOT_READY_MS {
         let pod = world.cluster.pods.get_mut(name).expect("it is there");
         pod.status.set_ready(false, now_ms);
@@ -125,7 +127,9 @@ fn run_pod(world: &mut World, name: &str) {
     let is_ready = is_certified && (pod.status.is_ready || world.random.happens(0.5));
     let status = &mut world.cluster.pods.get_mut(name).expect("it is there").status;
     status.restarts += u32::from(is_new && status.has_started);
-    (status.is_running, status.is_started, status.trouble) = (runs, is_serving, trouble);
+    status.is_running = runs;
+    status.is_started = is_serving;
+    status.trouble = trouble;
     status.has_started |= runs;
     status.set_ready(is_ready, now_ms);
     if let Some(claim) = world.cluster.claims.get_mut(&names::claim(NETWORK, &pod.pool, pod.ordinal)) {
@@ -137,7 +141,8 @@ fn run_pod(world: &mut World, name: &str) {
 /// Computes the restarts of a crashing container from the age of its pod.
 fn crash(world: &mut World, pod: &Pod) {
     let now_ms = world.cluster.now_ms;
-    let (mut restarts, mut left_ms) = (0, now_ms - pod.created_ms);
+    let mut restarts = 0;
+    let mut left_ms = now_ms - pod.created_ms;
     let is_running = loop {
         if left_ms < CRASHES_AFTER_MS {
             break true;
@@ -153,7 +158,9 @@ fn crash(world: &mut World, pod: &Pod) {
     let message = "container peer exits soon after each start (last: Error, exit code 2)".to_owned();
     let trouble = FailureReason { reason: "CrashLoopBackOff".to_owned(), message };
     let status = &mut world.cluster.pods.get_mut(&pod.name).expect("it is there").status;
-    (status.is_running, status.is_started, status.has_started) = (is_running, false, true);
+    status.is_running = is_running;
+    status.is_started = false;
+    status.has_started = true;
     status.restarts = restarts;
     status.trouble = (!is_running || restarts >= 2).then_some(trouble);
     status.set_ready(false, now_ms);

@@ -137,7 +137,8 @@ fn certify_peers(world: &mut World) {
         world.cluster.pods.values().filter(|pod| world.cluster.is_up(pod.node)).cloned().collect();
     for pod in pods {
         let Some(volume) = world.cluster.claim_of(&pod).map(|claim| claim.volume) else { continue };
-        let (now_ms, is_wanted) = (world.cluster.now_ms, is_wanted(world, &pod));
+        let now_ms = world.cluster.now_ms;
+        let is_wanted = is_wanted(world, &pod);
         let Some(process) = world.peers.get_mut(&pod.uid) else { continue };
         if process.serving_since_ms.is_none() && now_ms - process.started_ms >= WITHOUT_CERTIFICATE_MS {
             process.serving_since_ms = Some(now_ms);

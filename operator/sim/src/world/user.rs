@@ -52,7 +52,8 @@ pub(crate) fn follow_advice(world: &mut World) -> bool {
     let message = &degraded.message;
     if message.contains("node.kubernetes.io/out-of-service") {
         world.note("a person says that the dead node is out of service");
-        let (nodes, now_ms) = (&world.cluster.nodes, world.cluster.now_ms);
+        let nodes = &world.cluster.nodes;
+        let now_ms = world.cluster.now_ms;
         let is_gone = |node: Option<usize>| node.is_some_and(|node| nodes[node].state == NodeState::Dead);
         world
             .cluster

@@ -39,7 +39,8 @@ impl AnonymousConnections {
     }
 
     pub(super) fn add(self: &Arc<Self>, from: IpAddr) -> AnonymousSlot {
-        let (source, evicted) = (source_of(from), CancellationToken::new());
+        let source = source_of(from);
+        let evicted = CancellationToken::new();
         let mut state = self.state.lock();
         let id = state.next_id;
         state.next_id += 1;

@@ -55,7 +55,8 @@ impl ConnectionServer {
     pub(super) async fn serve(self: Arc<Self>, stream: TcpStream, slot: AnonymousSlot) {
         // Sends small answers at once. If this fails they are only delayed.
         let _ = stream.set_nodelay(true);
-        let (evicted, deadline) = (slot.evicted.clone(), Instant::now() + self.authentication_timeout);
+        let evicted = slot.evicted.clone();
+        let deadline = Instant::now() + self.authentication_timeout;
         let session = Arc::new(Session::new(slot));
         let serving = async {
             let handshake = self.handshake(MeteredStream { stream, session: Arc::clone(&session) });
@@ -105,7 +106,8 @@ impl ConnectionServer {
         deadline: Instant,
     ) {
         let service = service_fn(|request: http::Request<Incoming>| {
-            let (server, session) = (Arc::clone(self), Arc::clone(session));
+            let server = Arc::clone(self);
+            let session = Arc::clone(session);
             async move { Ok::<_, Infallible>(server.requests.respond(&session, request.map(Body::new)).await) }
         });
         let mut http = auto::Builder::new(TokioExecutor::new());

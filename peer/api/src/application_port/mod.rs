@@ -92,7 +92,8 @@ impl ApplicationPort {
     /// Serves until the peer stops. Then returns when the connections are closed, or after `SHUTDOWN_TIMEOUT`.
     pub async fn serve(self, api: LocalApi) {
         let Self { listener, directory, submissions_max, limits, .. } = self;
-        let (shutdown, metrics) = (api.shutdown.clone(), api.metrics.clone());
+        let shutdown = api.shutdown.clone();
+        let metrics = api.metrics.clone();
         let pool = Arc::new(resource_pool(&api, submissions_max, limits));
         let mut reloader = Reloader::new(directory, api.node.clone(), metrics.clone(), pool);
         reloader.reload().await;
@@ -100,7 +101,8 @@ impl ApplicationPort {
         let health = HealthReporter::default();
         grpc::report_serving(&health).await;
         let body_bytes_max = api.node.submit_settings().body_bytes_max;
-        let (cursors, problems) = (Arc::clone(&api.cursors), api.node.problems().clone());
+        let cursors = Arc::clone(&api.cursors);
+        let problems = api.node.problems().clone();
         // `with_state` makes the services of the routes now, and not for each request.
         let routes = grpc::router(api.clone(), &health).merge(rest::router(api)).with_state(());
         let requests = RequestHandler::new(

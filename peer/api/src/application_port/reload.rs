@@ -48,7 +48,8 @@ impl Reloader {
         metrics: Metrics,
         pool: Arc<ResourcePool>,
     ) -> Self {
-        let (certificate, tables) = (watch::Sender::new(None), watch::Sender::new(Arc::default()));
+        let certificate = watch::Sender::new(None);
+        let tables = watch::Sender::new(Arc::default());
         let rights_log = RightsLog::open(node.admin_log(), APPLICATIONS_FILE);
         let watched = directory.clone();
         let watcher = FileWatcher::new(POLL_INTERVAL, move || DirectoryContent {
@@ -128,7 +129,8 @@ impl Reloader {
     }
 
     fn apply_certificate(&self, files: Result<CertificateFiles, String>) -> Result<(), String> {
-        let (directory, has_last) = (self.directory.display(), self.certificate.borrow().is_some());
+        let directory = self.directory.display();
+        let has_last = self.certificate.borrow().is_some();
         let parsed = files.and_then(|files| files.parse());
         let expired = parsed.as_ref().ok().and_then(|certificate| certificate.check_time().err());
         match (parsed, expired) {

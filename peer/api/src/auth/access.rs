@@ -157,7 +157,8 @@ impl Access {
     }
 
     fn refuse_register(&self, right: &str, register: &str) -> ApiError {
-        let (register, list) = (excerpt(register), self.grant().map_or("", Grant::listed_in));
+        let register = excerpt(register);
+        let list = self.grant().map_or("", Grant::listed_in);
         self.refuse(&format!(
             "{right} register '{register}': add it to `{right}` of the application in {list}"
         ))

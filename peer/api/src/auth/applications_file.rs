@@ -51,7 +51,9 @@ impl ApplicationsFile {
                 cached.table = Arc::new(self.next_table(&cached.table, &content));
                 self.rights_log.lock().update(content.as_ref().ok());
             }
-            (cached.read_at, cached.version, cached.content) = (Some(Instant::now()), version, Some(content));
+            cached.read_at = Some(Instant::now());
+            cached.version = version;
+            cached.content = Some(content);
         }
         Arc::clone(&cached.table)
     }

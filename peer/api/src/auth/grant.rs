@@ -66,7 +66,8 @@ impl Grant {
     pub(super) fn shared_key(&self, key: &str) -> Option<SharedKey> {
         let ApplicationSource::Port(tables) = &self.source else { return None };
         // A stream follows changes of the serving peers.
-        let (latest, name) = (tables.borrow(), &self.caller.application.name);
+        let latest = tables.borrow();
+        let name = &self.caller.application.name;
         let table = if latest.application(name).is_some() { &latest } else { &self.table };
         table.shared_key(name, key)
     }

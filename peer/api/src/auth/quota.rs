@@ -132,7 +132,8 @@ pub(crate) struct Reservation {
 impl Reservation {
     /// An application's only reservation may take all that is free, so that the largest body is accepted.
     pub(crate) fn grow_to(&mut self, amount: u64) -> Result<(), ApiError> {
-        let (index, more) = (self.resource as usize, amount.saturating_sub(self.amount));
+        let index = self.resource as usize;
+        let more = amount.saturating_sub(self.amount);
         let Some(pool) = self.quota.pool.as_ref().filter(|_| more > 0) else { return Ok(()) };
         let own = self.quota.held[index].fetch_add(more, Relaxed);
         let free = pool.capacity[index].saturating_sub(pool.held[index].fetch_add(more, Relaxed));

@@ -72,9 +72,11 @@ impl AccountVerifier {
 
     /// Refuses what needs no check of the signature, and returns the keys for that check.
     fn check_unverified(&self, token: &Token<'_>) -> Result<&KeySet, TokenRefusal> {
-        let (claims, expected) = (token.unverified_claims(), &self.settings.audience);
+        let claims = token.unverified_claims();
+        let expected = &self.settings.audience;
         if !claims.is_for(expected) {
-            let (presented, expected) = (claims.audiences().to_vec(), expected.clone());
+            let presented = claims.audiences().to_vec();
+            let expected = expected.clone();
             return Err(TokenRefusal::WrongAudience { presented, expected });
         }
         claims.check_time(now_seconds()).map_err(refusal_of)?;

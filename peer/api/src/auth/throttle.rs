@@ -45,7 +45,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn work_beyond_the_burst_waits_for_its_share() {
-        let (throttle, began) = (Throttle::default(), Instant::now());
+        let throttle = Throttle::default();
+        let began = Instant::now();
         throttle.run(|| ()).await;
         assert_eq!(began.elapsed(), Duration::ZERO);
         for _ in 0..=20 {

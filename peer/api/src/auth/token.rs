@@ -81,7 +81,8 @@ impl ApiAuth {
                 return false;
             }
         };
-        let (token, presented) = (decode_text_leniently(&token), decode_text_leniently(&presented));
+        let token = decode_text_leniently(&token);
+        let presented = decode_text_leniently(&presented);
         let token = clean_token(&token);
         // Comparing digests takes the same time for every guess.
         !token.is_empty() && Sha256::digest(token) == Sha256::digest(clean_token(&presented))

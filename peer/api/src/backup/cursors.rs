@@ -103,7 +103,8 @@ async fn remove_foreign_reasons(node: &NodeHandle, parked: &ParkedSet) -> Result
 
 /// Acknowledges the positions whose numbers the replicas of the cursors have, so that they no longer count as behind.
 pub(crate) async fn skip_acknowledged(node: &NodeHandle) -> Result<(), ApiError> {
-    let (store, is_partial) = (node.store(), node.is_partial());
+    let store = node.store();
+    let is_partial = node.is_partial();
     let head = *store.head().borrow();
     for (name, state) in store.cursor_states()? {
         let mut after = state.position;

@@ -90,10 +90,8 @@ fn add_transaction(
 /// Returns the bytes that the transaction takes in the batch.
 fn add_with_body(stored: &StoredTransaction, body: Option<Bytes>, batch: &mut v1::TransactionBatch) -> usize {
     let envelope = &stored.envelope;
-    let (bytes, certificates) = (
-        envelope.signed().len() + envelope.signature().len() + body.as_ref().map_or(0, Bytes::len),
-        batch.certificates.len(),
-    );
+    let bytes = envelope.signed().len() + envelope.signature().len() + body.as_ref().map_or(0, Bytes::len);
+    let certificates = batch.certificates.len();
     add_to_batch(batch, stored.position, envelope, body);
     bytes + (batch.certificates.len() - certificates) * envelope.certificate().len()
 }
@@ -129,7 +127,8 @@ pub(crate) fn read_transactions(
                 LogItem::Unassigned { .. } => Some(0),
             };
             batch.removed.extend(added.is_none().then_some(v1::PositionRun { first, last }));
-            (batch.until, bytes) = (last, bytes + added.unwrap_or(16));
+            batch.until = last;
+            bytes = bytes + added.unwrap_or(16);
             if bytes >= PAGE_BYTES || batch.transactions.len() == BATCH_TRANSACTIONS_MAX {
                 return Ok(batch);
             }
@@ -152,7 +151,8 @@ pub(crate) async fn export_transaction(store: &Store, id: TxId) -> Result<v1::Tr
 
 /// The registers whose names sort after `page`. `own` is this peer's URI.
 pub(crate) fn read_registers(store: &Store, own: &str, page: &str) -> Result<v1::BackupRecords, StoreFault> {
-    let (mut records, mut bytes) = (v1::BackupRecords::default(), 0);
+    let mut records = v1::BackupRecords::default();
+    let mut bytes = 0;
     for RegisterUpdate { participation, declarations, bases, .. } in store.registers_after(page, READ_MAX)? {
         let Some(all) = Declarations::load(declarations, &bases, own) else { continue };
         let register = v1::BackedUpRegister {

@@ -161,7 +161,8 @@ async fn restore_declarations(
     }
     let latest = waiting.first().map(|(signed, _)| Arc::clone(signed));
     loop {
-        let (mut refused, mut result) = (Vec::new(), Ok(()));
+        let mut refused = Vec::new();
+        let mut result = Ok(());
         for (declaration, is_witnessed) in waiting.iter().cloned() {
             let admission =
                 Admission::RestoredDeclaration { declaration: Arc::clone(&declaration), is_witnessed };

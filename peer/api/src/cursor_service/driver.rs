@@ -92,13 +92,15 @@ impl CursorDriver {
 
     /// Tells the service of timeouts, new transactions and changed settings, for ever.
     pub(crate) async fn run(self: Arc<Self>) {
-        let (serving, mut head) = (self.node.serving(), self.node.store().head());
-        let (mut failover, mut duty) = (serving.failover.subscribe(), serving.duty.subscribe());
+        let serving = self.node.serving();
+        let mut head = self.node.store().head();
+        let mut failover = serving.failover.subscribe();
+        let mut duty = serving.duty.subscribe();
         loop {
             let (deadline, watches_log) = {
                 let mut state = self.lock();
-                (state.deadline, state.watches_log) =
-                    (state.service.poll_deadline(), state.service.has_consumers());
+                state.deadline = state.service.poll_deadline();
+                state.watches_log = state.service.has_consumers();
                 (state.deadline, state.watches_log)
             };
             let timeout = tokio::time::sleep_until(self.clock.instant(deadline.unwrap_or_default()).into());
@@ -114,8 +116,10 @@ impl CursorDriver {
 
     /// Sends a request, which is cancelled when the result is dropped.
     pub(crate) fn send(self: &Arc<Self>, cursor: &str, request: Request) -> PendingRequest {
-        let (id, cursor) = (RequestId(self.last_request.fetch_add(1, Ordering::Relaxed)), Arc::from(cursor));
-        let ((sender, answers), mut state) = (mpsc::channel(ANSWERS_MAX), self.lock());
+        let id = RequestId(self.last_request.fetch_add(1, Ordering::Relaxed));
+        let cursor = Arc::from(cursor);
+        let (sender, answers) = mpsc::channel(ANSWERS_MAX);
+        let mut state = self.lock();
         state.clients.insert(id, sender);
         self.apply(&mut state, Input::Request { id, cursor: Arc::clone(&cursor), request });
         PendingRequest { driver: Arc::clone(self), id, cursor, answers }
@@ -154,8 +158,10 @@ impl CursorDriver {
 
     /// The service learns of changed settings first, so that no request is answered by outdated ones.
     fn lock(self: &Arc<Self>) -> MutexGuard<'_, State> {
-        let (mut state, serving) = (self.state.lock(), self.node.serving());
-        let (failover, duty) = (serving.failover.borrow().clone(), *serving.duty.borrow());
+        let mut state = self.state.lock();
+        let serving = self.node.serving();
+        let failover = serving.failover.borrow().clone();
+        let duty = *serving.duty.borrow();
         if state.failover != failover {
             let only_this = || vec![PeerId::of_uri(&self.node.identity().uri)];
             let keepers = failover.peers().map_or_else(only_this, |peers| peers.keepers().collect());
@@ -225,7 +231,8 @@ impl CursorDriver {
 
     /// Polls an effect once under the lock, which puts writes into the store's queue in their order. A task waits for the rest.
     fn start(self: &Arc<Self>, effect: impl Future<Output = Input> + Send + 'static) -> Option<Input> {
-        let (mut effect, _entered) = (effect.boxed(), self.runtime.enter());
+        let mut effect = effect.boxed();
+        let _entered = self.runtime.enter();
         let result = (&mut effect).now_or_never();
         if result.is_none() {
             let this = Arc::clone(self);

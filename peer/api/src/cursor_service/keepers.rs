@@ -23,8 +23,8 @@ const MESSAGES_MAX: usize = 256;
 
 /// Runs until the peer stops.
 pub(crate) async fn connect(driver: &Arc<CursorDriver>, transport: Transport) {
-    let (transport, (inbox, messages)) =
-        (driver.transport.get_or_init(|| transport), mpsc::channel(MESSAGES_MAX));
+    let transport = driver.transport.get_or_init(|| transport);
+    let (inbox, messages) = mpsc::channel(MESSAGES_MAX);
     tokio::select! {
         _ = report_health(driver, transport, inbox) => {}
         () = receive(driver, messages) => {}
@@ -37,7 +37,8 @@ async fn report_health(
     inbox: mpsc::Sender<KeeperMessage>,
 ) -> Result<(), Stopped> {
     let node = &driver.node;
-    let (mut failover, mut keepers) = (node.serving().failover.subscribe(), Vec::new());
+    let mut failover = node.serving().failover.subscribe();
+    let mut keepers = Vec::new();
     loop {
         let is_shared = failover.borrow_and_update().peers().is_some();
         let current = driver.inspect(CursorService::other_keepers);
@@ -59,7 +60,8 @@ async fn report_health(
         }
         driver.handle(Input::Time(node.time_bounds().await?));
         let keeps_clients = !keepers.is_empty() && {
-            let (hears_any_peer, shut_out) = (node.hears_any_peer().await?, ShutOut::at(node));
+            let hears_any_peer = node.hears_any_peer().await?;
+            let shut_out = ShutOut::at(node);
             !shut_out.excludes(&node.identity().uri)
                 && is_best_keeper(&keepers, |peer| shut_out.excludes_id(peer), hears_any_peer)
         };

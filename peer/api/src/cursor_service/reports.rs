@@ -18,7 +18,8 @@ const PARKING_TARGET: &str = "sorcha_peer_api::subscribe::parking";
 
 /// The name of a keeper, or its id.
 pub(crate) fn name_keeper(node: &NodeHandle, keeper: &PeerId) -> String {
-    let (failover, uri) = (node.serving().failover.borrow(), &node.identity().uri);
+    let failover = node.serving().failover.borrow();
+    let uri = &node.identity().uri;
     match failover.peers().and_then(|peers| peers.describe(keeper)) {
         Some((name, _)) => name.to_owned(),
         None if *keeper == PeerId::of_uri(uri) => uri.rsplit('/').next().unwrap_or_default().to_owned(),
@@ -77,7 +78,8 @@ pub(super) fn log_notice(notice: Notice, metrics: Option<&Metrics>) {
             } else {
                 &entry.reason
             };
-            let (cursor, attempts) = (&*cursor, entry.attempts);
+            let cursor = &*cursor;
+            let attempts = entry.attempts;
             tracing::warn!(target: PARKING_TARGET, cursor, %id, attempts, "a transaction keeps failing and is parked: {reason}");
         }
         Notice::HoldsBack(cursor) => tracing::warn!(

@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn the_last_hour_is_kept_as_rates() {
-        let (history, start) = (History::default(), Instant::now());
+        let history = History::default();
+        let start = Instant::now();
         for step in 0..=500_u32 {
             let count = u64::from(step);
             let totals = ActivityTotals {

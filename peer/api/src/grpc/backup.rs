@@ -139,7 +139,8 @@ impl Backup for BackupService {
     }
 
     async fn read_records(&self, request: Request<v1::ReadRecordsRequest>) -> GrpcResult<v1::BackupRecords> {
-        let (request, Self { node, numbers, .. }) = (request.into_inner(), self.clone());
+        let request = request.into_inner();
+        let Self { node, numbers, .. } = self.clone();
         let reading = read_store(self.node.store(), move |store| match request.kind() {
             Kind::Registers => read::read_registers(store, &node.identity().uri, &request.page),
             Kind::Erasures => Ok(read::read_erasures(store, request.page.parse().unwrap_or(0))),

@@ -97,7 +97,8 @@ impl NodeService {
         request: Request<Streaming<v1::SubmitPart>>,
         privacy: Privacy,
     ) -> Result<ResponseStream<v1::SubmitResponse>, ApiError> {
-        let (context, window) = (self.context(&request), submit_stream::read_window(request.metadata())?);
+        let context = self.context(&request);
+        let window = submit_stream::read_window(request.metadata())?;
         Ok(Box::pin(submit_stream::submit_stream(
             Arc::clone(&self.api),
             context,
@@ -169,7 +170,8 @@ impl Node for NodeService {
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> GrpcResult<Self::SubscribeStream> {
-        let (context, slots) = (self.context(&request), Arc::clone(&self.api.streams));
+        let context = self.context(&request);
+        let slots = Arc::clone(&self.api.streams);
         Ok(Response::new(Box::pin(subscription::start_grpc_stream(context, slots, request.into_inner()))))
     }
 

@@ -172,8 +172,10 @@ impl OperateService {
     }
 
     async fn report_register(&self, register: &RegisterView) -> Result<v1::ReportedRegister, ApiError> {
-        let (id, merged) = (register.id, &register.declaration);
-        let (name, founder) = (merged.name.clone(), merged.founder.to_string());
+        let id = register.id;
+        let merged = &register.declaration;
+        let name = merged.name.clone();
+        let founder = merged.founder.to_string();
         if !merged.is_of_operator() {
             return Ok(v1::ReportedRegister { name, founder, ..v1::ReportedRegister::default() });
         }
@@ -214,7 +216,9 @@ impl OperateService {
         let absent_owners = if has_other_registers { self.absent_owners().await? } else { Vec::new() };
         let failed_dials = partners::failed_dials(&status).into_iter().take(FAILED_DIALS_MAX).collect();
         let link_root_digests = self.link_roots().await;
-        let (identity, tls, store) = (self.node.identity(), self.tls.current(), self.node.store().stats());
+        let identity = self.node.identity();
+        let tls = self.tls.current();
+        let store = self.node.store().stats();
         let list =
             self.node.problems().latest().map(|all| view::problems::for_operator(&all, &identity.name));
         let v1::Problems { problems, health, .. } = list.unwrap_or_default();
@@ -276,7 +280,8 @@ impl Operate for OperateService {
         if partners && let Some(transport) = self.transport.get() {
             let credentials = self.tls.current();
             let (own, others) = partners::report(&self.node, &self.partners, transport, &credentials).await?;
-            (report.own_peers, report.partners) = (Some(own), others);
+            report.own_peers = Some(own);
+            report.partners = others;
         }
         if links {
             report.links = self.links().await?;
@@ -368,7 +373,8 @@ impl Operate for OperateService {
 
     async fn test(&self, request: Request<v1::TestRequest>) -> GrpcResult<v1::TestResponse> {
         self.authorize(request)?;
-        let (register, body) = (TEST_REGISTER.to_owned(), Bytes::from_static(TEST_BODY));
+        let register = TEST_REGISTER.to_owned();
+        let body = Bytes::from_static(TEST_BODY);
         let accepted = self.node.submit(register, body, String::new()).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::TestResponse { id: accepted.id.as_bytes().to_vec().into() }))
     }

@@ -84,7 +84,8 @@ async fn run(
     answers: &mpsc::Sender<Result<SubmitResponse, Status>>,
 ) {
     // After the first error nothing more is read or submitted.
-    let (refused, pipeline) = (&CancellationToken::new(), &Pipeline::new(context, &api.holder_waits));
+    let refused = &CancellationToken::new();
+    let pipeline = &Pipeline::new(context, &api.holder_waits);
     let incoming = futures::stream::try_unfold(parts, |mut parts| async move {
         let next = tokio::select! {
             biased;

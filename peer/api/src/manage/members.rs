@@ -34,10 +34,12 @@ pub(crate) async fn list(
     let round = reports.collect(true).await?;
     let (peers, presence) = reports.peers().await?;
     let mut answer = node.members().as_ref().clone();
-    let (identity, is_partial) = (node.identity().clone(), node.is_partial());
+    let identity = node.identity().clone();
+    let is_partial = node.is_partial();
     if answer.members.is_empty() {
         let since_unix_ms = presence.now.as_unix_ms().saturating_sub(context.readiness.uptime_ms());
-        let (name, state) = (identity.name.clone(), "this peer".to_owned());
+        let name = identity.name.clone();
+        let state = "this peer".to_owned();
         answer.members.push(v1::MemberInfo { name, state, since_unix_ms, ..v1::MemberInfo::default() });
         answer.members.extend(peers.iter().map(|peer| known_peer(peer, &presence)));
         answer.members.sort_by(|one, other| one.name.cmp(&other.name));

@@ -38,7 +38,8 @@ pub(crate) async fn report(
 ) -> Result<(v1::OwnPeers, Vec<v1::ReportedPartner>), ApiError> {
     let status = node.status().await?;
     let peers: Vec<PeerView> = node.peers().await?.into_iter().map(|known| known.peer).collect();
-    let (rules, own_domain) = (partners.presence_rules(&status), credentials.uri.trust_domain());
+    let rules = partners.presence_rules(&status);
+    let own_domain = credentials.uri.trust_domain();
     let own = || peers.iter().filter(|peer| trust_domain_of(&peer.uri) == own_domain);
     let own_peers = v1::OwnPeers {
         known: own().count() as u32,

@@ -19,7 +19,8 @@ pub(crate) async fn peers(context: &RequestContext) -> Result<v1::ListPeersRespo
     if !context.access.is_full() {
         // The byte counts include registers that the caller may not read.
         for peer in &mut peers {
-            (peer.sent_bytes, peer.received_bytes) = (0, 0);
+            peer.sent_bytes = 0;
+            peer.received_bytes = 0;
         }
     }
     Ok(v1::ListPeersResponse { peers })
@@ -66,7 +67,8 @@ fn application_warnings(RequestContext { cursors, .. }: &RequestContext) -> Vec<
 /// Stops counting the transactions that the disk has lost as missing.
 pub(crate) async fn accept_loss(context: &RequestContext) -> Result<v1::AcceptedLoss, ApiError> {
     let stats = context.node.store().stats();
-    let (transactions, uncounted) = (stats.damaged_missing, stats.is_damage_uncounted);
+    let transactions = stats.damaged_missing;
+    let uncounted = stats.is_damage_uncounted;
     if transactions > 0 || uncounted {
         context.node.store().accept_loss().await?;
         let more = if uncounted { ", and of an unknown number of others" } else { "" };

@@ -24,8 +24,12 @@ pub async fn monitor_problems(api: LocalApi) {
 }
 
 async fn check_repeatedly(api: &LocalApi) {
-    let (board, name, started) = (api.node.problems(), &api.node.identity().name, Instant::now());
-    let (mut memory, mut tracker, mut found) = (Memory::default(), ProblemTracker::default(), Vec::new());
+    let board = api.node.problems();
+    let name = &api.node.identity().name;
+    let started = Instant::now();
+    let mut memory = Memory::default();
+    let mut tracker = ProblemTracker::default();
+    let mut found = Vec::new();
     loop {
         let began = Instant::now();
         let stuck = match timeout(DRIVER_TIMEOUT, gather_facts(api, &mut memory)).await {

@@ -92,7 +92,8 @@ pub(crate) async fn mute(
             format!("a mute cannot last {duration_ms} ms: choose a time above 0 and up to 365 days");
         return Err(ApiError::invalid("duration", message));
     }
-    let (now_unix_ms, target) = (wall_now().as_unix_ms(), describe_target(code, subject));
+    let now_unix_ms = wall_now().as_unix_ms();
+    let target = describe_target(code, subject);
     let mute = Mute {
         code: code.to_string(),
         subject: normalize_subject(code, subject),

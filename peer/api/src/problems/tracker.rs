@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn a_problem_appears_once_its_cause_has_lasted_without_a_break() {
-        let (tracker, away) = (&mut ProblemTracker::default(), Some(Code::PeerAway));
+        let tracker = &mut ProblemTracker::default();
+        let away = Some(Code::PeerAway);
         let delay = Code::PeerAway.appears_after().as_secs();
         assert_eq!(check(tracker, 1, away), None);
         assert_eq!(check(tracker, 2, None), None);
@@ -83,7 +84,8 @@ mod tests {
 
     #[test]
     fn a_cause_that_comes_and_goes_is_one_steady_problem() {
-        let (tracker, refuses) = (&mut ProblemTracker::default(), Some(Code::StoreRefuses));
+        let tracker = &mut ProblemTracker::default();
+        let refuses = Some(Code::StoreRefuses);
         assert_eq!(check(tracker, 1, refuses), Some(1));
         assert_eq!(check(tracker, 2, None), Some(1));
         assert_eq!(check(tracker, 3, refuses), Some(1));

@@ -71,11 +71,13 @@ impl DurableSubmission {
         let Accepted { id, duplicate, published_unix_ms, is_private, .. } = self.accepted;
         let AckLevel { holders: wanted, outside, .. } = self.level;
         let holders = self.level.count_holders(node, id).await;
-        let (id, pending) = (id.as_bytes().to_vec().into(), holders < wanted);
+        let id = id.as_bytes().to_vec().into();
+        let pending = holders < wanted;
         let is_stranded = pending && is_dated_ahead(self.dated_unix_ms);
         let warnings: Vec<&str> =
             self.warning.as_deref().into_iter().chain(is_stranded.then_some(STRANDED)).collect();
-        let (private, warning) = (Some(is_private), warnings.join("; "));
+        let private = Some(is_private);
+        let warning = warnings.join("; ");
         let other_register = self.other_register;
         let response = v1::SubmitResponse {
             id,
@@ -186,7 +188,8 @@ pub(crate) async fn accept(
         }
         refused => refused,
     })?;
-    let (mut warning, mut other_register) = (None, None);
+    let mut warning = None;
+    let mut other_register = None;
     let mut has_other_body = false;
     let mut dated_unix_ms = accepted.published_unix_ms;
     if accepted.duplicate {

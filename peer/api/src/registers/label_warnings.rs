@@ -32,7 +32,8 @@ pub(crate) fn for_submission(context: &RequestContext, label: &str) -> Option<St
 
 /// The warning for a reader that would wait in vain for the transactions of a private register.
 pub(crate) fn for_reader(context: &RequestContext, label: &str) -> Option<String> {
-    let (node, names) = (&context.node, context.node.store().private_names());
+    let node = &context.node;
+    let names = context.node.store().private_names();
     if names.founded(label).is_some() || node.is_listed_as_open(label) {
         return None;
     }

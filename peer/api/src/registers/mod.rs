@@ -266,8 +266,8 @@ fn describe_request(change: &RegisterChange) -> String {
     match change {
         RegisterChange::Create { .. } => "created it".to_owned(),
         RegisterChange::Add { peers, is_writer, is_owner } => {
-            let (writer, owner) =
-                (if *is_writer { " and writer" } else { "" }, if *is_owner { " and owner" } else { "" });
+            let writer = if *is_writer { " and writer" } else { "" };
+            let owner = if *is_owner { " and owner" } else { "" };
             format!("added {} as member{writer}{owner}", peers.join(", "))
         }
         RegisterChange::Remove { peers, role, force } => {
@@ -333,7 +333,8 @@ async fn describe_all(
 fn describe(view: &RegisterView, transactions: u64, own: &str, shut_out: &ShutOut) -> v1::RegisterInfo {
     let declaration = &view.declaration;
     let with_role = |role| declaration.with_role(role).map(str::to_owned).collect::<Vec<_>>();
-    let (members, founder) = (with_role(Role::Member), declaration.founder.to_string());
+    let members = with_role(Role::Member);
+    let founder = declaration.founder.to_string();
     let linked = members.iter().filter(|uri| view.linked.contains(&PeerId::of_uri(uri))).cloned().collect();
     v1::RegisterInfo {
         name: declaration.name.clone(),

@@ -38,7 +38,8 @@ pub(super) async fn list_transactions(
     view: &RegisterView,
     info: &mut v1::RegisterInfo,
 ) -> Result<(), ApiError> {
-    let (id, declaration) = (view.id, &view.declaration);
+    let id = view.id;
+    let declaration = &view.declaration;
     // The transactions of a suspended register are set aside too, and are not void.
     if !context.access.may_read(&declaration.name) || view.participation.is_withdrawn() {
         return Ok(());
@@ -69,9 +70,11 @@ pub(super) async fn list_transactions(
 
 /// The warnings about removals that wait for members, and about members whose version cannot take part.
 pub(super) fn warnings(view: &RegisterView) -> Vec<RegisterWarning> {
-    let (declaration, name) = (&view.declaration, &view.declaration.name);
+    let declaration = &view.declaration;
+    let name = &view.declaration.name;
     let is_old = |uri: &&str| view.not_reporting.contains(&PeerId::of_uri(uri));
-    let (mut warnings, mut old) = (Vec::new(), BTreeSet::new());
+    let mut warnings = Vec::new();
+    let mut old = BTreeSet::new();
     for writer in view.removals.writers() {
         let awaited = view.removals.awaited(declaration, writer).members;
         old.extend(awaited.iter().copied().filter(is_old));

@@ -81,7 +81,8 @@ pub(crate) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
 
 /// For a peer that the declaration still lists, although it was removed from the network since its grant.
 fn ended_roles_warning(view: &RegisterView, own: &str, shut_out: &ShutOut) -> Option<RegisterWarning> {
-    let (declaration, name) = (&view.declaration, &view.declaration.name);
+    let declaration = &view.declaration;
+    let name = &view.declaration.name;
     if !shut_out.ends_roles(declaration, own) || shut_out.excludes(own) || declaration.is_of_operator() {
         return None;
     }
@@ -102,7 +103,8 @@ fn ended_roles_warning(view: &RegisterView, own: &str, shut_out: &ShutOut) -> Op
 
 fn absent_owner_warning(view: &RegisterView, own: &str, shut_out: &ShutOut) -> Option<RegisterWarning> {
     let declaration = &view.declaration;
-    let (name, owners) = (&declaration.name, summarize_names(declaration.with_role(Role::Owner))?);
+    let name = &declaration.name;
+    let owners = summarize_names(declaration.with_role(Role::Owner))?;
     let domain = trust_domain_of(name);
     let place =
         if domain == trust_domain_of(own) { "a member".to_owned() } else { format!("a member of {domain}") };
@@ -196,7 +198,8 @@ pub(super) fn for_retention(name: &str, waiting: &WaitingRetention) -> String {
 
 /// The warning in the answer to a submission that reaches no other member. `own`: the URI of this peer.
 pub(crate) fn for_submission(view: &RegisterView, own: &str, shut_out: &ShutOut) -> Option<String> {
-    let (declaration, name) = (&view.declaration, &view.declaration.name);
+    let declaration = &view.declaration;
+    let name = &view.declaration.name;
     let mut others = declaration.with_role(Role::Member).filter(|member| *member != own).peekable();
     let cause = if view.conflict.is_some() && is_refused_by_all(view) {
         format!("while they keep another register named {name}")

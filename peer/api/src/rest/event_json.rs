@@ -127,7 +127,8 @@ impl JsonSchema for NamedEvent {
             ("origin-gap", "OriginGapEvent", v1::OriginGap::json_schema(generator)),
             ("erasure", "ErasureEvent", v1::ErasureInfo::json_schema(generator)),
         ];
-        let (mut references, mut mapping) = (Vec::new(), Map::new());
+        let mut references = Vec::new();
+        let mut mapping = Map::new();
         for (event, name, schema) in kinds {
             let mut schema = schema.to_value();
             schema["properties"]["event"] = json!({ "type": "string", "enum": [event] });

@@ -148,7 +148,8 @@ fn value_schema(value_type: ValueType) -> Value {
     let number = |min: u64, max: u64, default: Option<u64>| json!({ "type": "integer", "minimum": min, "maximum": limit(max), "default": default });
     without_nulls(match value_type {
         ValueType::Text { min, max, default } => {
-            let (min, default) = (Some(min).filter(|min| *min > 0), default.filter(|text| !text.is_empty()));
+            let min = Some(min).filter(|min| *min > 0);
+            let default = default.filter(|text| !text.is_empty());
             json!({ "type": "string", "minLength": min, "maxLength": limit(max), "default": default })
         }
         ValueType::Pattern(pattern) => json!({ "type": "string", "pattern": pattern }),
@@ -223,7 +224,8 @@ mod tests {
         check("BackupFinding", &sent(&v1::BackupFinding::default()));
         check("Peer", &sent(&v1::PeerInfo::default()));
         check("Event", &sent(&v1::Event::default()));
-        let (private, other_register) = (Some(false), Some(String::new()));
+        let private = Some(false);
+        let other_register = Some(String::new());
         check(
             "Submitted",
             &sent(&v1::SubmitResponse {

@@ -34,7 +34,8 @@ impl Query {
         }
         for part in query.split('&').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            let (name, value) = (decode(name)?, decode(value)?);
+            let name = decode(name)?;
+            let value = decode(value)?;
             let Some(parameter) = parameters().find(|it| it.name == name) else {
                 let known = parameters().map(|it| it.name).collect::<Vec<_>>().join(", ");
                 let message = format!("parameter '{}' is not known here; known: {known}", excerpt(&name));

@@ -179,7 +179,8 @@ impl Route {
 
     /// Documents another response than JSON with status 200.
     pub(super) fn responds(mut self, status: u16, media: &'static str) -> Self {
-        (self.docs.status, self.docs.media) = (status, media);
+        self.docs.status = status;
+        self.docs.media = media;
         self
     }
 

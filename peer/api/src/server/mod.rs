@@ -23,7 +23,8 @@ pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// returns when the connections are closed or after `SHUTDOWN_TIMEOUT`.
 pub async fn serve_local(listener: Listener, auth: ApiAuth, api: LocalApi) -> Result<(), BindError> {
     let guard = BrowserGuard::local(listener.bound_address().map_err(socket_error)?);
-    let (readiness, shutdown) = (api.readiness.clone(), api.shutdown.clone());
+    let readiness = api.readiness.clone();
+    let shutdown = api.shutdown.clone();
     let health = HealthReporter::default();
     let app = grpc::router(api.clone(), &health).merge(rest::router(api));
     readiness.set_serving(true);

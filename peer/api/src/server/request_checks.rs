@@ -51,7 +51,8 @@ impl RequestChecks {
 
     /// Counts the connection against its caller. Beyond the caller's share, returns a refusal and closes the connection.
     fn admit_connection(&self, connection: &ConnectionState, request: &Request) -> Option<Response> {
-        let (connections, mut share) = (self.connections.as_ref()?, connection.share.lock());
+        let connections = self.connections.as_ref()?;
+        let mut share = connection.share.lock();
         if share.is_some() {
             return None;
         }
@@ -71,7 +72,8 @@ impl RequestChecks {
 
     /// The response for a request that fails a check.
     fn refuse(&self, request: &Request) -> Option<Response> {
-        let (caller, headers) = (Caller::of(request.extensions()), request.headers());
+        let caller = Caller::of(request.extensions());
+        let headers = request.headers();
         if let Err(error) = self.guard.check(caller, request.uri(), headers) {
             return Some(error.into_response_for(headers));
         }

@@ -64,7 +64,8 @@ pub(crate) async fn extend(
     done: BatchResult,
     lease: Duration,
 ) -> Result<v1::LeaseExtension, ApiError> {
-    let (name, batch) = (context.access.stored_cursor(cursor), parse_batch(&done.batch, "batch")?);
+    let name = context.access.stored_cursor(cursor);
+    let batch = parse_batch(&done.batch, "batch")?;
     let extended = may_read_batches(context, &name)
         && settle(context, &name, batch, done, AfterResults::Extend(lease)).await?;
     Ok(v1::LeaseExtension { extended })
@@ -101,7 +102,9 @@ impl Drop for UnsentBatch<'_> {
             self.batch = unread.id;
         }
         if let Some(batch) = self.batch {
-            let (results, reason, then) = (BatchResults::NONE, String::new(), AfterResults::Leave);
+            let results = BatchResults::NONE;
+            let reason = String::new();
+            let then = AfterResults::Leave;
             self.context.cursors.send(self.cursor, Request::Settle { batch, results, reason, then });
         }
     }
@@ -156,7 +159,8 @@ fn count_deliveries(context: &RequestContext, events: &[Event]) {
 /// Names an origin that no peer can have, or a private register that the application may read and cannot get at this peer.
 fn warn_of_filter(context: &RequestContext, open: &v1::SubscribeOpen) -> Option<String> {
     open.origins.iter().find_map(|origin| origin_warning(origin)).or_else(|| {
-        let (node, is_unnamed) = (&context.node, context.access.is_on_application_port() && open.registers.is_empty());
+        let node = &context.node;
+        let is_unnamed = context.access.is_on_application_port() && open.registers.is_empty();
         let register = context.access.readable().filter(|_| is_unnamed)?.iter().find(|register| {
             !register.contains('*') && node.is_private_name(register) && node.store().private_id(register).is_none()
         })?;

@@ -46,7 +46,8 @@ async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::
         context.cursors.check_keeps()?;
     }
     let found = read_store(context.node.store(), move |store| store.cursor_lags(name.as_deref())).await?;
-    let (all, mut filter_bytes) = (CursorFilter::default(), 0);
+    let all = CursorFilter::default();
+    let mut filter_bytes = 0;
     let cursor = |CursorLag { name, state, behind, has_gap, ahead, parked, server }| {
         // The stored filter is that of the last subscription. If the caller may no longer read all that it selects, the lag is hidden.
         let filter = context.node.store().cursor_filter(&name);
@@ -54,7 +55,8 @@ async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::
         let (behind, gap) = if may_count { (behind, has_gap) } else { (0, false) };
         let CursorStatus { is_subscribed: subscribed, generation, consumers } = context.cursors.status(&name);
         let served_by = server.map(|server| name_keeper(&context.node, &server)).unwrap_or_default();
-        let (name, position) = (context.access.visible_cursor(&name)?.to_owned(), state.position);
+        let name = context.access.visible_cursor(&name)?.to_owned();
+        let position = state.position;
         filter_bytes += filter.as_ref().map_or(0, CursorFilter::encoded_len);
         let shown = filter.filter(|_| may_count && filter_bytes <= LISTED_FILTER_BYTES_MAX);
         let all_registers = shown.as_ref().is_some_and(CursorFilter::matches_all_registers);
@@ -158,7 +160,8 @@ pub(super) async fn ask_serving_peer(
 }
 
 fn cursor_not_found(context: &RequestContext, name: &str) -> ApiError {
-    let (replicas, suffix) = (context.node.store().replicas(), format!("/{name}"));
+    let replicas = context.node.store().replicas();
+    let suffix = format!("/{name}");
     let similar = replicas.iter().find(|(stored, replica)| {
         context.access.is_full()
             && !replica.identity.is_deleted()

@@ -49,7 +49,8 @@ pub(super) struct Deliveries<'a> {
 impl<'a> Deliveries<'a> {
     /// Delivers stored and new transactions until an error ends the stream.
     pub(super) async fn run(mut self) -> Result<(), ApiError> {
-        let (storage, clock) = (&self.context.cursors.storage, &self.context.cursors.clock);
+        let storage = &self.context.cursors.storage;
+        let clock = &self.context.cursors.clock;
         let mut head = self.context.node.store().head();
         loop {
             match self.reader.poll_output(clock.now().time, storage) {

@@ -57,7 +57,9 @@ async fn encode_transaction(
     late: bool,
     attempt: u32,
 ) -> Result<Encoded, ApiError> {
-    let (position, mut transaction, mut rest) = (stored.position, view::transaction(&stored), None);
+    let position = stored.position;
+    let mut transaction = view::transaction(&stored);
+    let mut rest = None;
     transaction.body = match &stored.body {
         _ if !filter.includes_body(&stored) => Bytes::new(),
         Some(body) => body.clone(),
@@ -72,8 +74,8 @@ async fn encode_transaction(
             Err(error) => return Err(error),
         },
     };
-    let (rest, idempotency_hash) =
-        (rest.filter(|rest| !rest.is_complete()), duplicate_mark(&stored, &transaction));
+    let rest = rest.filter(|rest| !rest.is_complete());
+    let idempotency_hash = duplicate_mark(&stored, &transaction);
     let submitted = stored.envelope.header().shared_key.as_ref().and_then(|key| key.submitted);
     let delivery = v1::Delivery {
         position,

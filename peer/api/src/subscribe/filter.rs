@@ -46,7 +46,9 @@ pub(super) async fn read_subscription(
     registers.check_subscription()?;
     let stored = CursorFilter { origins, ..registers.for_store() };
     let start = if open.start() == subscribe_open::Start::Last && open.last > 0 {
-        let (count, stored, registers) = (open.last as usize, stored.clone(), registers.clone());
+        let count = open.last as usize;
+        let stored = stored.clone();
+        let registers = registers.clone();
         read_store(context.node.store(), move |store| find_start_of_last(store, count, &stored, &registers))
             .await?
     } else {
@@ -100,7 +102,8 @@ async fn find_members(node: &NodeHandle, registers: &[String]) -> Result<Members
     if private.is_empty() {
         return Ok(Members::All);
     }
-    let (private, me) = (Vec::from_iter(private), PeerId::of_uri(&node.identity().uri));
+    let private = Vec::from_iter(private);
+    let me = PeerId::of_uri(&node.identity().uri);
     let views = node.registers(&private).await?;
     let of_each = views.iter().map(|view| {
         let declared = view.declaration.with_role(Role::Member).map(PeerId::of_uri);

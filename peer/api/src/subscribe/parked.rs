@@ -35,7 +35,8 @@ async fn select_readable(
     name: &str,
     parked: &ParkedSet,
 ) -> Result<ParkedSet, ApiError> {
-    let (store, access) = (context.node.store(), &context.access);
+    let store = context.node.store();
+    let access = &context.access;
     let ids: Vec<TxId> = parked.present().map(|(id, _)| *id).collect();
     let held = read_store(store, move |store| store.transactions(&ids, 0)).await?;
     let filters = read_store(store, Store::cursor_filters).await?;

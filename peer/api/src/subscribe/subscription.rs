@@ -146,7 +146,8 @@ async fn serve(
     for warning in open.origins.iter().filter_map(|origin| origin_warning(origin)) {
         tracing::warn!("a subscription: {warning}");
     }
-    let (cursor, filter) = (context.access.stored_cursor(&open.cursor), Arc::clone(&subscription.filter));
+    let cursor = context.access.stored_cursor(&open.cursor);
+    let filter = Arc::clone(&subscription.filter);
     let mut claim = None;
     let (generation, position, reader, tracking) = if cursor.is_empty() {
         let start = subscription.start;

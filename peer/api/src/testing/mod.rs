@@ -90,12 +90,14 @@ impl TestPeer {
         let (parts, mut main_loop) =
             network.assemble(NAME, &settings, open, |parts| peer_port_router(parts, [0; 32])).await;
         let hook = CommandHook::install(&mut main_loop);
-        let (node, store, readiness) =
-            (parts.node.clone(), parts.node.store().clone(), parts.readiness.clone());
+        let node = parts.node.clone();
+        let store = parts.node.store().clone();
+        let readiness = parts.readiness.clone();
         let running = RunningNode::start(parts, main_loop, TEST_TIMEOUT);
 
         let shutdown = CancellationToken::new();
-        let ((local, api), (admin, admin_address)) = (listener().await, listener().await);
+        let (local, api) = listener().await;
+        let (admin, admin_address) = listener().await;
         let state = LocalApi::new(node.clone(), readiness.clone(), shutdown.clone());
         tokio::spawn(crate::monitor_problems(state.clone()));
         let serving = super::serve_local(local, ApiAuth::default(), state.clone());
@@ -201,8 +203,10 @@ impl TestPeer {
 
     /// Serves both ports again with other authentication, until the shutdown. Returns the addresses of the API and the admin port.
     pub(crate) async fn serve_with(&self, auth: ApiAuth) -> (String, String) {
-        let ((local, api), (admin, admin_address)) = (listener().await, listener().await);
-        let (node, readiness) = (self.node.clone(), self.readiness.clone());
+        let (local, api) = listener().await;
+        let (admin, admin_address) = listener().await;
+        let node = self.node.clone();
+        let readiness = self.readiness.clone();
         let state = LocalApi::new(node.clone(), readiness.clone(), self.shutdown.clone());
         let dashboard = crate::dashboard::routes(state.clone(), &[]);
         tokio::spawn(super::serve_local(local, auth.clone(), state));

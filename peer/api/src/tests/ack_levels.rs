@@ -54,7 +54,9 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
     let level = AckLevel::new(&peer.node, Some(1), "", 20_000).expect("a level");
     let body = body_budget.reserve(&Access::Full, noise(BYTES as usize).into()).expect("room");
     let submitting = async {
-        let (register, idempotency_key, privacy) = ("r".to_owned(), String::new(), Privacy::Optional);
+        let register = "r".to_owned();
+        let idempotency_key = String::new();
+        let privacy = Privacy::Optional;
         submit::accept(
             &context,
             &api.holder_waits,

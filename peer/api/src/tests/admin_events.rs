@@ -61,10 +61,8 @@ async fn changed_rights_are_recorded_without_tokens_and_hidden_from_applications
         "added: a token of shop",
         "added: shop may read 'orders'",
     ];
-    let (lines, expected) = (
-        read_lines(peer.node.admin_log()),
-        changes.map(|change| format!("file listen.applicationsFile: {change}")),
-    );
+    let lines = read_lines(peer.node.admin_log());
+    let expected = changes.map(|change| format!("file listen.applicationsFile: {change}"));
     assert!(lines.ends_with(&expected), "{lines:#?}");
 }
 
@@ -72,7 +70,8 @@ async fn changed_rights_are_recorded_without_tokens_and_hidden_from_applications
 async fn a_member_records_the_signer_of_a_register_that_arrives() {
     let peer = TestPeer::start().await;
     let paris = peer.add_linked_peer("paris").await;
-    let (name, members) = ("orders".to_owned(), vec!["paris".to_owned()]);
+    let name = "orders".to_owned();
+    let members = vec!["paris".to_owned()];
     let request = v1::CreateRegisterRequest { name, members, ..v1::CreateRegisterRequest::default() };
     peer.client().await.create_register(request).await.expect("created");
     let arrival = async {
@@ -93,7 +92,8 @@ async fn a_member_records_the_signer_of_a_register_that_arrives() {
 #[tokio::test]
 async fn an_erasure_is_recorded_without_its_rehearsal() {
     let peer = TestPeer::start().await;
-    let (mut client, name) = (peer.client().await, "test.local/orders");
+    let mut client = peer.client().await;
+    let name = "test.local/orders";
     let register = v1::CreateRegisterRequest { name: "orders".to_owned(), ..Default::default() };
     client.create_register(register).await.expect("created");
     let path = format!("/v1/transactions?register={name}");

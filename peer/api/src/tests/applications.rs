@@ -33,7 +33,8 @@ struct PeerWithApplications {
 impl PeerWithApplications {
     async fn start() -> Self {
         let peer = TestPeer::start().await;
-        let (token, applications) = (peer.state().join("token"), peer.state().join("applications.yaml"));
+        let token = peer.state().join("token");
+        let applications = peer.state().join("applications.yaml");
         std::fs::write(&token, "admin").expect("written");
         std::fs::write(&applications, APPLICATIONS).expect("written");
         let (api, admin) = peer
@@ -371,7 +372,8 @@ async fn slow_uploads_give_way_once_another_application_was_refused() {
 
 #[tokio::test]
 async fn thousands_of_applications_are_served() {
-    let (fixture, mut text) = (PeerWithApplications::start().await, APPLICATIONS.to_owned());
+    let fixture = PeerWithApplications::start().await;
+    let mut text = APPLICATIONS.to_owned();
     for number in 0..3_000 {
         writeln!(text, "- {{name: till-{number}, token: till-{number}, read: [orders]}}").expect("a string");
     }

@@ -56,7 +56,8 @@ async fn a_restore_brings_the_reason_for_parking_a_private_transaction_only_to_a
     let own = peer.node.register(name).await.expect("it runs").expect("a register").id;
     let mut replica = CursorReplica::empty(CursorIdentity::created(None, 1));
     for (number, private) in [(1, None), (2, Some(own)), (3, Some(RegisterId::MAX))] {
-        let (state, reason) = (ParkedState::Parked, "quote".to_owned());
+        let state = ParkedState::Parked;
+        let reason = "quote".to_owned();
         let entry = ParkedEntry { changed: wall_now(), state, attempts: 1, reason, private };
         replica.parked.extend([(TxId::from_bytes([number; 32]), entry)]);
     }

@@ -149,7 +149,8 @@ async fn a_wide_window_keeps_the_order_of_the_stream() {
 
 #[tokio::test]
 async fn a_stream_keeps_its_order_while_other_callers_fill_the_queue_of_the_main_loop() {
-    let (peer, mut callers) = (TestPeer::start().await, tokio::task::JoinSet::new());
+    let peer = TestPeer::start().await;
+    let mut callers = tokio::task::JoinSet::new();
     for node in std::iter::repeat_n(peer.node.clone(), 1000) {
         callers.spawn(async move { while node.register_names().await.is_ok() {} });
     }

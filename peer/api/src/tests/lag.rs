@@ -74,7 +74,8 @@ async fn a_reader_that_has_read_its_register_is_not_behind() {
 #[tokio::test]
 async fn transactions_that_retention_removed_count_as_a_gap_and_not_as_lag() {
     let peer = TestPeer::start().await;
-    let (old, young) = (WallTime::from_unix_ms(1_000), WallTime::from_unix_ms(3_000));
+    let old = WallTime::from_unix_ms(1_000);
+    let young = WallTime::from_unix_ms(3_000);
     for (at, published) in [old, old, old, young].into_iter().enumerate() {
         peer.arrive_in("logs", (&format!("{at}"), 3, 1), published, "x").await;
     }

@@ -69,12 +69,16 @@ impl PeerWithPort {
         let port = ApplicationPort::bind(([127, 0, 0, 1], 0).into(), directory.clone(), SUBMISSIONS_MAX);
         let mut port = port.expect("a free port");
         change(&mut port.limits);
-        let (node, readiness, metrics) = (peer.node.clone(), peer.readiness.clone(), Metrics::default());
+        let node = peer.node.clone();
+        let readiness = peer.readiness.clone();
+        let metrics = Metrics::default();
         let api = LocalApi::new(node.clone(), readiness.clone(), peer.shutdown.clone())
             .with_metrics(metrics.clone());
-        let ((local_listener, local), (admin_listener, admin)) = (listener().await, listener().await);
+        let (local_listener, local) = listener().await;
+        let (admin_listener, admin) = listener().await;
         tokio::spawn(crate::serve_local(local_listener, ApiAuth::default(), api.clone()));
-        let (state, dashboard) = (AdminState { node, metrics, readiness }, axum::Router::new());
+        let state = AdminState { node, metrics, readiness };
+        let dashboard = axum::Router::new();
         tokio::spawn(crate::serve_admin(
             admin_listener,
             ApiAuth::default(),
@@ -161,7 +165,8 @@ impl PeerWithPort {
 
     /// The value of a series, which is named without `sorcha_peer_`.
     pub(crate) async fn metric(&self, series: &str) -> Option<f64> {
-        let (text, prefix) = (get(&self.admin, "/metrics").await.text(), format!("sorcha_peer_{series} "));
+        let text = get(&self.admin, "/metrics").await.text();
+        let prefix = format!("sorcha_peer_{series} ");
         text.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
     }
 }

@@ -38,7 +38,8 @@ fn submission_head(token: &str, length: u64) -> String {
 #[tokio::test]
 async fn a_flood_of_silent_connections_evicts_only_its_own() {
     let port = PeerWithPort::start_with(|limits| {
-        (limits.anonymous_connections, limits.authentication_timeout) = (8, 2 * TEST_TIMEOUT);
+        limits.anonymous_connections = 8;
+        limits.authentication_timeout = 2 * TEST_TIMEOUT;
     })
     .await;
     let mut established = port.rest().await;
@@ -67,8 +68,9 @@ async fn a_connection_without_a_token_ends_at_its_deadline() {
     let mut application = port.rest().await;
     assert_eq!(application.call("payroll", Method::GET, STATUS, &[]).await.code, 200);
     let silent = TcpStream::connect(port.address).await.expect("connected");
-    let (idle, mut unfinished, mut http2) =
-        (port.connect().await, port.connect().await, port.connect().await);
+    let idle = port.connect().await;
+    let mut unfinished = port.connect().await;
+    let mut http2 = port.connect().await;
     unfinished.write_all(b"GET /v1/status HTTP/1.1\r\nHost: p\r\n").await.expect("sent");
     http2.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.expect("sent");
     read_until_closed(silent).await;
@@ -105,7 +107,8 @@ async fn without_a_token_a_small_body_gets_its_refusal_and_a_huge_one_is_not_rea
     let answers = read_until_closed(small).await;
     assert!(answers.starts_with("HTTP/1.1 401") && answers.contains("HTTP/1.1 201"), "{answers}");
 
-    let (mut huge, mut sent) = (port.connect().await, 0);
+    let mut huge = port.connect().await;
+    let mut sent = 0;
     huge.write_all(submission_head("guess", 1 << 30).as_bytes()).await.expect("sent");
     while huge.write_all(&part).await.is_ok() {
         sent += part.len();
@@ -214,7 +217,8 @@ fn parts(count: usize, holders: Option<u32>) -> impl futures::Stream<Item = v1::
 #[tokio::test]
 async fn waits_for_holders_are_shared_too() {
     let port = PeerWithPort::start().await;
-    let (mut streams, submitted) = (Vec::new(), "application_submissions_total{application=\"payroll\"}");
+    let mut streams = Vec::new();
+    let submitted = "application_submissions_total{application=\"payroll\"}";
     let mut grpc = port.grpc().await;
     // Half of the 4,096 waits, within the share of submissions in progress. The test peer finds no holders.
     for round in 1..=64 {

@@ -89,7 +89,8 @@ async fn each_refusal_says_what_is_wrong_with_the_token() {
 #[tokio::test]
 async fn nothing_administrative_is_served() {
     let port = PeerWithPort::start().await;
-    let (routes, mut connection) = (routes::all(), port.rest().await);
+    let routes = routes::all();
+    let mut connection = port.rest().await;
     let document = document(&routes);
     for route in routes.iter().filter(|route| route.permission == Permission::Admin) {
         // The query is checked before the permission, so it has to be valid.
@@ -113,7 +114,8 @@ async fn nothing_administrative_is_served() {
 #[tokio::test]
 async fn a_withdrawn_right_ends_streams_and_is_refused_on_open_connections() {
     let port = PeerWithPort::start().await;
-    let (token, mut connection) = (port.shop_token(), port.rest().await);
+    let token = port.shop_token();
+    let mut connection = port.rest().await;
     assert_eq!(connection.call(&token, Method::POST, ORDERS, &[]).await.code, 201);
     let stream = port.rest().await.send(&token, Method::GET, "/v1/subscribe", &[], "").await;
     port.swap_files(&APPLICATIONS.replace("write: [orders, invoices], ", ""));
@@ -261,7 +263,9 @@ async fn an_unavailable_peer_closes_the_connection() {
 async fn a_key_is_shared_as_its_keyed_hash_and_a_duplicate_names_another_register() {
     let failover = "failover: {keyFile: failover.key, peers: {'test-peers-{ordinal}': 'p{ordinal}:7453'}}";
     let port = PeerWithPort::start_on(|_| {}, |it| it.swap_files(&format!("{APPLICATIONS}{failover}"))).await;
-    let (shop, key, mut connection) = (port.shop_token(), [("Idempotency-Key", "1001")], port.rest().await);
+    let shop = port.shop_token();
+    let key = [("Idempotency-Key", "1001")];
+    let mut connection = port.rest().await;
     let first = connection.call(&shop, Method::POST, ORDERS, &key).await.json();
     let again = connection.call(&shop, Method::POST, ORDERS, &key).await.json();
     assert_eq!((&again["id"], &again["otherRegister"]), (&first["id"], &json!(null)), "{again}");

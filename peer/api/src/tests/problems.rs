@@ -82,7 +82,8 @@ async fn a_peer_shows_the_problems_and_the_drain_of_another() {
         tokio::spawn(Arc::clone(&reports).serve());
         LocalApi::new(node.clone(), readiness.clone(), peer.shutdown.clone()).with_reports(reports)
     };
-    let (api, api_of_paris) = (start_api(&peer.running.parts), start_api(&paris.parts));
+    let api = start_api(&peer.running.parts);
+    let api_of_paris = start_api(&paris.parts);
     // Without its monitor, paris gives no list, like a peer of an earlier version.
     assert_eq!(problems::list(&api, true).await.expect("listed").unknown_peers, ["paris"]);
 

@@ -66,7 +66,8 @@ async fn pages_follow_one_another_without_gap_or_overlap() {
     for number in 0..5 {
         ids.push(peer.submit("r", format!("{number}")).await.to_string());
     }
-    let (mut after, mut seen) = (0, Vec::new());
+    let mut after = 0;
+    let mut seen = Vec::new();
     loop {
         let page = get(&peer.api, &format!("/v1/transactions?after={after}&limit=2")).await.json();
         assert_eq!(page["head"], 5);
@@ -95,7 +96,8 @@ async fn a_page_reports_the_head_and_its_gaps() {
     let gap = |from: u64, to: u64| format!("[{{\"from\":{from},\"to\":{to}}}]");
     assert_eq!(page("").await, (vec![], 0, 0, none()));
     assert_eq!(page("after=999999").await, (vec![], 999_999, 999_999, gap(1, 999_999)));
-    let (old, young) = (WallTime::from_unix_ms(1_000), WallTime::from_unix_ms(3_000));
+    let old = WallTime::from_unix_ms(1_000);
+    let young = WallTime::from_unix_ms(3_000);
     for (at, published) in [old, young, old, old, young].into_iter().enumerate() {
         peer.arrive_from((&format!("{at}"), 3, 1), published, "x").await;
     }
@@ -158,7 +160,8 @@ async fn an_invalid_request_gets_a_problem_that_names_the_field() {
             assert_eq!(problem["field"].as_str().unwrap_or(""), field, "{path}: {problem}");
             assert!(problem["detail"].as_str().expect("a message").contains(message), "{path}: {problem}");
         };
-    let (get, post) = (Method::GET, Method::POST);
+    let get = Method::GET;
+    let post = Method::POST;
     check(get.clone(), "/v1/transactions/xyz", "", 400, "id", "'xyz' is not an id").await;
     check(get.clone(), &unknown, "", 404, "", "is not held here").await;
     check(get.clone(), &unknown_body, "", 404, "", "is not held here").await;

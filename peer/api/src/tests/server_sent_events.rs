@@ -48,13 +48,15 @@ impl Stream {
     async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some((block, rest)) = self.text.split_once("\n\n") {
-                let (block, rest) = (block.to_owned(), rest.to_owned());
+                let block = block.to_owned();
+                let rest = rest.to_owned();
                 self.text = rest;
                 let field = |name: &str| {
                     let found = block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
                     found.map(|value| value.trim_start().to_owned()).unwrap_or_default()
                 };
-                let (name, id) = (field("event"), field("id"));
+                let name = field("event");
+                let id = field("id");
                 if !name.is_empty() {
                     let data = serde_json::from_str(&field("data")).expect("JSON");
                     return Some(Event { name, id, data });

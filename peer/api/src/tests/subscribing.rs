@@ -235,7 +235,8 @@ async fn a_stalled_subscriber_delays_no_other_client_and_misses_nothing() {
     assert_eq!(fast.until_caught_up().await.len(), 8);
     peer.submit("r", "after").await;
     assert!(matches!(fast.next().await.expect("open"), Event::Delivery(it) if it.position == 9));
-    let (mut bytes, mut position) = (0, 0);
+    let mut bytes = 0;
+    let mut position = 0;
     while position < 9 {
         match slow.next().await.expect("open") {
             Event::Delivery(delivery) => {

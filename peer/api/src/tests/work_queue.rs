@@ -65,7 +65,8 @@ async fn one_bad_order_in_1200_is_parked_and_can_be_retried_and_dropped() {
     let peer = peer_with(1_200).await;
     let take =
         async |done: &str| post(&peer, &format!("app/take?wait=1s&parkAfter=3&backoff=10ms&{done}")).await;
-    let (mut done, mut processed) = (String::new(), 0);
+    let mut done = String::new();
+    let mut processed = 0;
     while processed < 1_199 || show(&peer, "app").await["parked"] == 0 {
         let batch = take(&done).await;
         // As with a database transaction, one failure undoes the whole batch.
@@ -74,9 +75,11 @@ async fn one_bad_order_in_1200_is_parked_and_can_be_retried_and_dropped() {
         done = format!("done={}&{}", name(&batch), if fails { "processed=0&reason=%1B[2Jbad" } else { "" });
     }
     take(&done).await;
-    let (cursor, list) = (show(&peer, "app").await, show(&peer, "app/parked").await);
+    let cursor = show(&peer, "app").await;
+    let list = show(&peer, "app/parked").await;
     assert_eq!((processed, &cursor["behind"], &cursor["parked"]), (1_199, &json!(0), &json!(1)));
-    let (parked, id) = (&list["parked"][0], list["parked"][0]["id"].as_str().expect("an id"));
+    let parked = &list["parked"][0];
+    let id = list["parked"][0]["id"].as_str().expect("an id");
     let reason = parked["reason"].as_str().expect("text");
     assert!(parked["attempts"] == 3 && reason.ends_with("bad") && !reason.contains('\x1b'), "{parked}");
 

@@ -33,7 +33,8 @@ impl IdPrefix {
         if (DIGITS_MIN / 2..=DIGITS_MAX / 2).contains(&id.len()) {
             return Ok(Self(hex::encode(id)));
         }
-        let (min, max) = (DIGITS_MIN / 2, DIGITS_MAX / 2);
+        let min = DIGITS_MIN / 2;
+        let max = DIGITS_MAX / 2;
         let message = format!("an id has {max} bytes, or at least its first {min}, not {}", id.len());
         Err(ApiError::invalid("id", message))
     }

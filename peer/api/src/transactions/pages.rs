@@ -101,7 +101,8 @@ fn read_last_matching(
     count: usize,
     registers: &RegisterFilter,
 ) -> Result<Vec<StoredTransaction>, StoreFault> {
-    let (filter, mut found) = (registers.for_store(), Vec::new());
+    let filter = registers.for_store();
+    let mut found = Vec::new();
     // For the store an empty filter matches everything.
     while found.len() < count && !filter.matches_all() {
         let candidates = store.last_matching(end, count, &filter)?;

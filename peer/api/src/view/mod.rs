@@ -68,7 +68,8 @@ pub(crate) fn transaction(stored: &StoredTransaction) -> v1::Transaction {
 
 /// The status of this peer.
 pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness) -> v1::Status {
-    let (identity, stats) = (node.identity(), node.store().stats());
+    let identity = node.identity();
+    let stats = node.store().stats();
     let members = node.members();
     let backups = node.backups().worst_first(wall_now());
     // The names of the registers can fill most of a gRPC message, so they are sent once.
@@ -285,7 +286,8 @@ pub(crate) fn peer(node: &NodeHandle, known: &PeerWithTraffic) -> v1::PeerInfo {
     let view = &known.peer;
     let link = view.link.as_ref();
     let address = link.map(|link| &link.address).or(view.addresses.first());
-    let (detour, port) = (view.detour.as_ref(), node.identity().peer_port);
+    let detour = view.detour.as_ref();
+    let port = node.identity().peer_port;
     v1::PeerInfo {
         peer_id: view.id.as_bytes().to_vec().into(),
         uri: view.uri.clone(),

@@ -144,7 +144,8 @@ mod tests {
             changed[offset] ^= 1;
             assert_eq!(key.decrypt("context", &changed), None, "changed at {offset}");
         }
-        let (end, mut swapped) = (object.len() - TAG_BYTES, object);
+        let end = object.len() - TAG_BYTES;
+        let mut swapped = object;
         swapped[SALT_BYTES..end].rotate_left(SEGMENT_BYTES + TAG_BYTES);
         assert_eq!(key.decrypt("context", &swapped), None);
     }

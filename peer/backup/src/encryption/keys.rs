@@ -123,7 +123,8 @@ mod tests {
 
     #[test]
     fn a_key_file_is_read_however_it_was_saved() {
-        let (new, old) = (generate_key().unwrap(), generate_key().unwrap());
+        let new = generate_key().unwrap();
+        let old = generate_key().unwrap();
         let ids = [&new, &old].map(|key| Keys::parse(key).unwrap().current().unwrap()).to_vec();
         for text in [
             format!("{new}\n{old}\n"),
@@ -154,7 +155,8 @@ mod tests {
 
     #[test]
     fn joined_key_files_may_have_different_encodings() {
-        let (new, old) = (generate_key().unwrap(), generate_key().unwrap());
+        let new = generate_key().unwrap();
+        let old = generate_key().unwrap();
         let ids = Keys::parse(&format!("{new}\n{old}")).unwrap().ids();
         let encode = |key: &str| -> [Vec<u8>; 4] {
             let marked = format!("\u{feff}{key} # Büro\r\n");
@@ -175,7 +177,8 @@ mod tests {
     #[test]
     fn a_mistyped_key_is_refused_and_never_quoted() {
         let key = generate_key().unwrap();
-        let (cut, secret) = (&key[..key.len() - 1], &key[key.len() - 40..key.len() - 1]);
+        let cut = &key[..key.len() - 1];
+        let secret = &key[key.len() - 40..key.len() - 1];
         let mistyped = format!("{cut}{}", if key.ends_with('0') { '1' } else { '0' });
         for line in [cut, mistyped.as_str(), "correct horse"] {
             let error = read_saved(format!("\n{line}\n").as_bytes()).unwrap_err();

@@ -34,7 +34,8 @@ fn start_writer(bucket: &SharedBucket, every: Option<Duration>) -> Writer {
 /// Returns the number of requests that the run has sent.
 async fn back_up(writer: &mut Writer, network: &RefCell<Network>, bucket: &SharedBucket) -> u64 {
     let repository = bucket.open(&Keys::default(), ConnectionFaults::default());
-    let (peer, mut report) = (ModelPeer { network, index: 0 }, BackupReport::default());
+    let peer = ModelPeer { network, index: 0 };
+    let mut report = BackupReport::default();
     let outcome = Box::pin(writer.run(&repository, &peer, &mut report)).await;
     assert!(
         matches!(outcome, Ok(Outcome::Written(_))) && report.problems.is_empty(),
@@ -44,7 +45,8 @@ async fn back_up(writer: &mut Writer, network: &RefCell<Network>, bucket: &Share
 }
 
 fn has_body(bucket: &ModelBucket, sequence: u64) -> bool {
-    let (paths, body) = (bucket.list_paths(), body_of(sequence));
+    let paths = bucket.list_paths();
+    let body = body_of(sequence);
     let mut contents = paths.iter().flat_map(|path| bucket.list_contents(path));
     contents.any(|content| String::from_utf8_lossy(content).contains(&body))
 }
@@ -54,7 +56,8 @@ async fn many_small_runs_leave_few_objects_and_an_erasure_or_a_restore_takes_few
     let runs = read_variable("SORCHA_BACKUP_RUNS", sorcha_test_size::scale(RUNS));
     let network = RefCell::new(Network::new(4096));
     let bucket = SharedBucket::new(ModelBucket::new(Protection::Versioned));
-    let (mut writer, mut objects) = (start_writer(&bucket, Some(EVERY)), 0);
+    let mut writer = start_writer(&bucket, Some(EVERY));
+    let mut objects = 0;
     for run in 0..runs {
         network.borrow_mut().apply(Change::Publish(1));
         if run.is_multiple_of(10) {

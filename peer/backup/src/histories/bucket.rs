@@ -74,7 +74,8 @@ pub(super) struct ModelBucket {
 impl ModelBucket {
     /// An empty bucket.
     pub(super) fn new(protection: Protection) -> Self {
-        let (objects, originals) = (BTreeMap::new(), BTreeMap::new());
+        let objects = BTreeMap::new();
+        let originals = BTreeMap::new();
         Self { protection, now_unix_ms: START_UNIX_MS, requests: 0, objects, originals, last_number: 0 }
     }
 

@@ -121,7 +121,8 @@ impl Checker<'_> {
             let faults = ConnectionFaults { failing: request..u64::MAX, ..ConnectionFaults::default() };
             let _interrupted = target.restore(&self.open(faults)).await;
         }
-        let (restored, promised) = (target.restore(&repository).await, self.list_promised());
+        let restored = target.restore(&repository).await;
+        let promised = self.list_promised();
         let has_no_damage = restored.as_ref().is_ok_and(|restored| restored.damage.is_empty());
         if restored.as_ref().is_ok_and(|restored| restored.is_complete) {
             target.assert_holds(&promised, "the restore succeeds");
@@ -158,7 +159,8 @@ impl Checker<'_> {
         if bodies.is_empty() || self.promises.has_lost_journal {
             return;
         }
-        let (repository, paths) = (self.open(ConnectionFaults::default()), self.bucket.lock().list_paths());
+        let repository = self.open(ConnectionFaults::default());
+        let paths = self.bucket.lock().list_paths();
         for path in paths.iter().filter(|path| path.contains(folder)) {
             let (series, object) = parse_path(path).unwrap();
             let content = match read_content(&repository, &series, object).await.unwrap() {

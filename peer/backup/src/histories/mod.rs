@@ -82,7 +82,8 @@ fn a_whole_backup_restores_all_that_was_acknowledged_and_keeps_no_erased_body() 
     let failures = Mutex::new(Vec::<FailedHistory>::new());
     std::thread::scope(|scope| {
         for thread in 0..threads {
-            let (seeds, failures) = ((first..first + count).skip(thread).step_by(threads), &failures);
+            let seeds = (first..first + count).skip(thread).step_by(threads);
+            let failures = &failures;
             scope.spawn(move || {
                 for failure in seeds.filter_map(|seed| play(seed).err()) {
                     failures.lock().unwrap().push(failure);

@@ -98,7 +98,8 @@ pub(super) struct Network {
 impl Network {
     /// A network with its registers and a cursor, and without transactions.
     pub(super) fn new(batch_max: usize) -> Self {
-        let (name, server) = (format!("shop/{MARKER}"), Bytes::from_static(&[1; 32]));
+        let name = format!("shop/{MARKER}");
+        let server = Bytes::from_static(&[1; 32]);
         let cursor = CursorUpdate { name, server, claim: 1, ..CursorUpdate::default() };
         let stores = PEERS.map(|_| Store::new(STORE_DISTANCE));
         let mut network = Self { stores, batch_max, cursor, ..Self::default() };
@@ -251,7 +252,8 @@ pub(super) struct ModelPeer<'a> {
 impl Peer for ModelPeer<'_> {
     async fn describe_source(&self, request: DescribeSourceRequest) -> Result<BackupSource, Failure> {
         let network = self.network.borrow();
-        let (store, mut held) = (&network.stores[self.index], Vec::<u8>::new());
+        let store = &network.stores[self.index];
+        let mut held = Vec::<u8>::new();
         if request.with_held {
             let positions = store.log.iter().filter_map(|(position, entry)| entry.and(Some(*position)));
             positions.collect::<RoaringTreemap>().serialize_into(&mut held).unwrap();
@@ -271,7 +273,9 @@ impl Peer for ModelPeer<'_> {
 
     async fn read_transactions(&self, request: ReadTransactionsRequest) -> Result<TransactionBatch, Failure> {
         let network = self.network.borrow();
-        let (store, after, until) = (&network.stores[self.index], request.after, request.until);
+        let store = &network.stores[self.index];
+        let after = request.after;
+        let until = request.until;
         let mut batch = TransactionBatch { after, until, ..TransactionBatch::default() };
         for (&position, &entry) in store.log.range(after + 1..=until) {
             let Some(sequence) = entry else {
@@ -289,7 +293,8 @@ impl Peer for ModelPeer<'_> {
     }
 
     async fn read_records(&self, kind: Kind, _page: String) -> Result<BackupRecords, Failure> {
-        let (network, mut records) = (self.network.borrow(), BackupRecords::default());
+        let network = self.network.borrow();
+        let mut records = BackupRecords::default();
         match kind {
             Kind::Registers => records.registers.extend(network.registers.iter().map(|(_, it)| it.clone())),
             Kind::Erasures => records.erasures.extend(network.stores[self.index].erasures.values().cloned()),

@@ -84,7 +84,8 @@ pub(super) fn read_variable(name: &str, default: u64) -> u64 {
 /// The history of this seed.
 pub(super) fn generate(seed: u64) -> (Setup, Vec<Step>) {
     let mut generator = Generator { random: ChaCha8Rng::seed_from_u64(seed), steps: Vec::new() };
-    let (setup, may_destroy) = (generator.choose_setup(), generator.one_in(2));
+    let setup = generator.choose_setup();
+    let may_destroy = generator.one_in(2);
     for _ in 0..generator.pick(&[2, 4, 6, 10]) {
         generator.add_round(&setup, may_destroy);
     }

@@ -88,13 +88,16 @@ impl RestoreTarget for ModelTarget<'_> {
     }
 
     async fn restore_transactions(&self, batch: TransactionBatch) -> Result<RestoreResult, Failure> {
-        let (network, mut result) = (self.network.borrow(), RestoreResult::default());
+        let network = self.network.borrow();
+        let mut result = RestoreResult::default();
         let refusal =
             |cause: &str| RestoreRefusal { cause: cause.to_owned(), count: 1, ..RestoreRefusal::default() };
         let mut void = 0;
         for (envelope, transaction) in batch_envelopes(&batch).unwrap().iter().zip(&batch.transactions) {
-            let (header, body) = (envelope.header(), transaction.body.as_deref());
-            let (sequence, is_erased) = (header.sequence, self.holds(&Item::Erasure(header.sequence)));
+            let header = envelope.header();
+            let body = transaction.body.as_deref();
+            let sequence = header.sequence;
+            let is_erased = self.holds(&Item::Erasure(header.sequence));
             assert!(network.has_published(envelope, body), "the backup has changed transaction {sequence}");
             assert!(!is_erased || body.is_none(), "the restore sends the erased body {sequence}");
             if header.private.is_some() && !self.holds(&Item::Declaration(header.register.clone(), 1)) {

@@ -92,7 +92,8 @@ impl Scene {
 
     async fn run_writer(&mut self) -> Result<Vec<String>, Failure> {
         self.now_unix_ms += RUN_INTERVAL_MS;
-        let (now, mut report) = (self.now_unix_ms, BackupReport::default());
+        let now = self.now_unix_ms;
+        let mut report = BackupReport::default();
         let deletion = DeletionArgs { retention: None, erasure_delay: Duration::from_secs(1) };
         let mut writer = Writer::new(
             WriterOptions { deletion, network_instance: None, every: None },
@@ -228,7 +229,8 @@ async fn neither_later_entries_nor_a_merge_hide_a_lost_journal_entry() {
 #[tokio::test]
 async fn a_checkpoint_without_journal_ids_does_not_count_later_entries() {
     let mut scene = Scene::start(&[]).await;
-    let (mut loaded, later) = (scene.examine().await.series.remove(0), scene.now_unix_ms + 10);
+    let mut loaded = scene.examine().await.series.remove(0);
+    let later = scene.now_unix_ms + 10;
     let checkpoint = BackupCheckpoint { journal_ids: Vec::new(), ..loaded.checkpoint.clone() };
     scene.lose("/checkpoints/");
     loaded.series.write_record(&scene.repository, RecordKind::Checkpoint, &checkpoint, 0).await.unwrap();

@@ -131,19 +131,23 @@ impl World {
     }
 
     fn checker(&self) -> Checker<'_> {
-        let (bucket, keys, promises) =
-            (self.bucket.clone(), self.keys.clone(), self.promises.borrow().clone());
+        let bucket = self.bucket.clone();
+        let keys = self.keys.clone();
+        let promises = self.promises.borrow().clone();
         Checker { network: &self.network, bucket, keys, promises }
     }
 
     /// Returns `None` unless the run succeeds, and otherwise whether a new process has found the backup whole.
     async fn run(&self, Run { writer, faults, is_killed }: Run) -> Option<bool> {
-        let (options, running) = (&self.setup.writers[writer], self.processes.borrow_mut().remove(&writer));
-        let (is_new, may_fail) = (running.is_none(), !faults.failing.is_empty());
+        let options = &self.setup.writers[writer];
+        let running = self.processes.borrow_mut().remove(&writer);
+        let is_new = running.is_none();
+        let may_fail = !faults.failing.is_empty();
         let (mut process, mut report) = running
             .unwrap_or_else(|| (Writer::new(options.clone(), self.bucket.clock()), BackupReport::default()));
         let peer = ModelPeer { network: &self.network, index: PEER_OF_WRITER[writer] };
-        let (items, started) = (self.network.borrow().list_items(peer.index), self.bucket.now_unix_ms());
+        let items = self.network.borrow().list_items(peer.index);
+        let started = self.bucket.now_unix_ms();
         let repository = self.bucket.open(&self.keys, faults);
         let outcome = Box::pin(process.run(&repository, &peer, &mut report)).await;
 
@@ -170,7 +174,8 @@ impl World {
     }
 
     async fn race(&self, first: Run, after_ms: u64, change: Change, second: Run) {
-        let (checker, delay_seed) = (self.checker(), first.faults.delay_seed);
+        let checker = self.checker();
+        let delay_seed = first.faults.delay_seed;
         let later = async {
             tokio::time::sleep(Duration::from_millis(after_ms)).await;
             self.network.borrow_mut().apply(change);
@@ -180,7 +185,8 @@ impl World {
     }
 
     fn damage(&self, damage: Damage, folder: &str, choice: Option<usize>) {
-        let (mut bucket, destroys) = (self.bucket.lock(), damage.destroys(self.setup.protection));
+        let mut bucket = self.bucket.lock();
+        let destroys = damage.destroys(self.setup.protection);
         let mut paths = bucket.list_paths();
         paths.retain(|path| path.contains(folder) && !(destroys && path.contains(self.setup.spared_folder)));
         if let Some(choice) = choice {
@@ -227,7 +233,8 @@ impl World {
 
     /// Checks a copy of the bucket. `is_omitted` gets the index and the path of each object.
     async fn check_copy(&self, is_omitted: impl Fn(usize, &str) -> bool) {
-        let (mut checker, mut copy) = (self.checker(), self.bucket.lock().clone());
+        let mut checker = self.checker();
+        let mut copy = self.bucket.lock().clone();
         for (index, path) in copy.list_paths().iter().enumerate() {
             if is_omitted(index, path) {
                 self.note(format!("    the copy lacks {path}"));

@@ -89,7 +89,8 @@ impl Storage for ScriptedBucket {
         if state.free_bytes.is_some_and(|free| content.len() > free) {
             return Err(Failure::failed("the bucket is full"));
         }
-        let (written_unix_ms, locked_until_unix_ms) = (state.now_unix_ms, state.now_unix_ms + state.lock_ms);
+        let written_unix_ms = state.now_unix_ms;
+        let locked_until_unix_ms = state.now_unix_ms + state.lock_ms;
         let object = StoredObject { content, written_unix_ms, locked_until_unix_ms, is_hidden: false };
         state.objects.insert(path.to_owned(), object);
         Ok(())
@@ -159,7 +160,8 @@ impl Scene {
     }
 
     fn start_writer(&self, instance: &str, follows: bool) -> Writer {
-        let (retention, bucket) = (Some(Duration::from_millis(HOUR_MS)), Arc::clone(&self.bucket));
+        let retention = Some(Duration::from_millis(HOUR_MS));
+        let bucket = Arc::clone(&self.bucket);
         let options = WriterOptions {
             deletion: DeletionArgs { retention, erasure_delay: Duration::ZERO },
             network_instance: Some(instance.to_owned()),
@@ -307,7 +309,8 @@ async fn in_a_locked_bucket_leftovers_cost_little_and_needed_objects_stay_locked
     assert!(scene.state().requests <= 50);
     scene.state().now_unix_ms += 120 * HOUR_MS;
     assert_eq!(scene.write_once().await.transactions, 40);
-    let (objects, now) = (scene.copy_objects(""), scene.state().now_unix_ms);
+    let objects = scene.copy_objects("");
+    let now = scene.state().now_unix_ms;
     assert!(objects.len() <= 25 && objects.values().all(|it| it.locked_until_unix_ms > now));
 
     for object in scene.state().objects.values_mut() {
@@ -344,12 +347,13 @@ async fn a_writer_that_may_not_delete_names_the_right_and_does_not_merge() {
 
 #[tokio::test]
 async fn a_copy_of_the_network_stays_out_and_a_successor_writes_but_expires_nothing_of_it() {
-    let (scene, copy) = (Scene::new(), Scene::new());
+    let scene = Scene::new();
+    let copy = Scene::new();
     scene.apply(Change::Publish(2));
     copy.apply(Change::ReplaceDisk { catches_up: false });
     copy.apply(Change::Publish(1));
-    let (mut production, mut test) =
-        (scene.start_writer("production", true), scene.start_writer("test", true));
+    let mut production = scene.start_writer("production", true);
+    let mut test = scene.start_writer("test", true);
     scene.write(&mut production, &scene.peer(0)).await;
     assert!(matches!(scene.run(&mut test, &copy.peer(0)).await.0, Ok(Outcome::Waiting(_))));
 
@@ -423,7 +427,8 @@ async fn a_series_that_vanishes_from_a_bucket_is_a_loss() {
 async fn a_backup_is_converted_to_a_key_and_then_to_another() {
     let mut scene = Scene::new();
     scene.write_small_runs(4).await;
-    let (old, new) = ("01".repeat(32), "02".repeat(32));
+    let old = "01".repeat(32);
+    let new = "02".repeat(32);
     for keys in [&old, &format!("{new}\n{old}"), &new] {
         scene.repo.keys = Keys::parse(keys).unwrap();
         let report = scene.write_once().await;
@@ -435,7 +440,8 @@ async fn a_backup_is_converted_to_a_key_and_then_to_another() {
 #[tokio::test]
 async fn a_renewed_lease_has_current_cursors_and_does_not_override_a_second_writer() {
     let scene = Scene::new();
-    let (mut writer, peer) = (scene.start_writer("production", true), scene.peer(0));
+    let mut writer = scene.start_writer("production", true);
+    let peer = scene.peer(0);
     scene.apply(Change::Publish(1));
     scene.write(&mut writer, &peer).await;
     scene.apply(Change::Park);
@@ -518,7 +524,8 @@ async fn a_wrong_clock_of_the_writer_does_not_shorten_the_retention() {
 async fn the_warning_about_a_foreign_series_says_what_a_restore_does_with_it() {
     // A restore recognises only a copy that has the name of production's peer.
     for (index, effect) in [(0, "leaves it out"), (1, "includes it")] {
-        let (scene, copy) = (Scene::new(), Scene::new());
+        let scene = Scene::new();
+        let copy = Scene::new();
         scene.write_small_runs(1).await;
         copy.apply(Change::ReplaceDisk { catches_up: false });
         copy.apply(Change::Publish(1));

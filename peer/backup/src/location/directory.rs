@@ -126,7 +126,8 @@ impl Directory {
             let file = if_found(fs::metadata(self.root.join(&prefix)))?.filter(fs::Metadata::is_file);
             return Ok(file.map(|metadata| describe_file(prefix, &metadata)).into_iter().collect());
         }
-        let (mut folders, mut files) = (vec![prefix], Vec::new());
+        let mut folders = vec![prefix];
+        let mut files = Vec::new();
         while let Some(folder) = folders.pop() {
             for entry in if_found(fs::read_dir(self.root.join(&folder)))?.into_iter().flatten() {
                 let entry = entry?;

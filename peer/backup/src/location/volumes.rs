@@ -105,7 +105,9 @@ fn read_text(file: &Path) -> io::Result<String> {
 fn parse_mount_points(table: &str) -> Vec<PathBuf> {
     let parse_line = |line: &str| {
         let mut fields = line.split_whitespace();
-        let (source, point, options) = (fields.next()?, fields.next()?, fields.nth(1).unwrap_or_default());
+        let source = fields.next()?;
+        let point = fields.next()?;
+        let options = fields.nth(1).unwrap_or_default();
         let is_ignored =
             source.starts_with('#') || options.split(',').any(|option| IGNORED_OPTIONS.contains(&option));
         (!is_ignored && point != "/").then(|| PathBuf::from(point.replace(r"\040", " ")))
@@ -146,7 +148,8 @@ mod tests {
     fn a_mount_point_is_required_until_the_backup_has_moved_off_its_volume() {
         let folder = tempfile::tempdir().unwrap();
         let known = create_files(folder.path(), "");
-        let (directory, mounted) = (Path::new("/mnt/backup/ledger"), [PathBuf::from("/mnt/backup")]);
+        let directory = Path::new("/mnt/backup/ledger");
+        let mounted = [PathBuf::from("/mnt/backup")];
         known.check(directory, &[]).unwrap();
         known.remember(directory, &mounted).unwrap();
         known.remember(Path::new("/srv/ledger"), &[]).unwrap();

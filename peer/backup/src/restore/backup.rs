@@ -138,7 +138,8 @@ impl<'a> Backup<'a> {
 
     /// Adds the findings on all but the series that were left out.
     fn add_verdict(&self, mut restored: Restored, args: &RestoreArgs) -> Restored {
-        let (verdict, all) = (judge(&self.evidence), &self.evidence.series);
+        let verdict = judge(&self.evidence);
+        let all = &self.evidence.series;
         let left_out: Vec<String> = all
             .iter()
             .filter(|it| !is_restored(it, all, args))

@@ -18,7 +18,8 @@ fn find_rivals<'a>(own: &'a LoadedSeries, all: &'a [LoadedSeries]) -> impl Itera
 
 /// Whether a series is of another network than its rival, and ended before that rival. One that went on longer may be its successor.
 fn is_copy_of(own: &LoadedSeries, rival: &LoadedSeries) -> bool {
-    let (ours, theirs) = (&own.checkpoint.network_instances, &rival.checkpoint.network_instances);
+    let ours = &own.checkpoint.network_instances;
+    let theirs = &rival.checkpoint.network_instances;
     let is_other_network = if ours.is_empty() || theirs.is_empty() {
         let shares_root =
             own.checkpoint.network_roots.iter().any(|it| rival.checkpoint.network_roots.contains(it));
@@ -43,7 +44,8 @@ pub(crate) fn is_restored(own: &LoadedSeries, all: &[LoadedSeries], args: &Resto
 pub(super) fn describe_copies(all: &[LoadedSeries], args: &RestoreArgs) -> Vec<String> {
     let describe = |own: &LoadedSeries| {
         let rival = find_rivals(own, all).find(|rival| !is_skipped(rival, args))?;
-        let (name, rival) = (&own.series.name, &rival.series.name);
+        let name = &own.series.name;
+        let rival = &rival.series.name;
         Some(if is_restored(own, all, args) {
             format!(
                 "The series {name} was written at the same time as {rival}. If a test network wrote it, restore into empty peers with --skip-series {name}."

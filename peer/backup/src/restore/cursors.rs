@@ -46,7 +46,8 @@ pub(super) async fn select_cursors(
     sources: &[&LoadedSeries],
     uri: &str,
 ) -> Result<SelectedCursors, Failure> {
-    let (cursors, mut shared) = (find_latest(sources, uri), list_backed_up_memberships(sources, uri));
+    let cursors = find_latest(sources, uri);
+    let mut shared = list_backed_up_memberships(sources, uri);
     if cursors.values().any(|cursor| cursor.needs_limit(&shared)) {
         shared.extend(target.list_memberships().await?);
     }

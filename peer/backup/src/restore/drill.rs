@@ -82,10 +82,12 @@ async fn rehearse(
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (repository, started) = (location.open_read_only()?, Instant::now());
+    let repository = location.open_read_only()?;
+    let started = Instant::now();
     let backup = Backup::read(&repository).await?;
     backup.check_skipped_series(args)?;
-    let (sources, roots) = (backup.sources(args), backup.roots(args));
+    let sources = backup.sources(args);
+    let roots = backup.roots(args);
     let checkpoints = sources.iter().map(|source| &source.checkpoint).filter(|it| !it.uri.is_empty());
     let Some(latest) = checkpoints.max_by_key(|it| it.written_unix_ms) else {
         return Err(Failure::Failed(format!(

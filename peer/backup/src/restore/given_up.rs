@@ -67,7 +67,8 @@ impl DefinitionLosses {
         let all = sources.iter().flat_map(|source| source.journal.registers.values());
         let (lost, kept): (Vec<&BackedUpRegister>, Vec<&BackedUpRegister>) =
             all.partition(|register| marks.contains(&mark_register(register)));
-        let (surviving, mut writers) = (merge_definitions(kept), BTreeSet::new());
+        let surviving = merge_definitions(kept);
+        let mut writers = BTreeSet::new();
         for (id, register) in &surviving {
             let uris = register.peers().filter(|uri| !register.changes(uri, Role::Writer).is_empty());
             writers.extend(uris.map(|uri| (*id, PeerId::of_uri(uri))));

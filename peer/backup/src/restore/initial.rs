@@ -96,7 +96,8 @@ fn report_phase(report: &watch::Sender<BackupReport>, phase: &str, message: Stri
             report.fault.clear();
             report.awaits_roots = Some(false);
         }
-        (report.restore_phase, report.restore_message) = (phase.to_owned(), message);
+        report.restore_phase = phase.to_owned();
+        report.restore_message = message;
     });
 }
 
@@ -159,7 +160,8 @@ impl<'a> InitialRestore<'a> {
         client: &Client,
         report: &watch::Sender<BackupReport>,
     ) -> Result<FinishedRestore, Failure> {
-        let (repository, uri) = (self.from.open_read_only()?, client.describe_target().await?.uri);
+        let repository = self.from.open_read_only()?;
+        let uri = client.describe_target().await?.uri;
         let evidence = Evidence::read(&repository).await?;
         // Version 0.2.0 recorded its restores in the journal.
         let own = evidence.series.iter().filter(|it| it.series.name.is_of(&uri));
@@ -189,7 +191,8 @@ impl<'a> InitialRestore<'a> {
         client: &Client,
         report: &watch::Sender<BackupReport>,
     ) -> Result<Restored, Failure> {
-        let (repository, args) = (backup.repository, &self.args.selection);
+        let repository = backup.repository;
+        let args = &self.args.selection;
         backup.check_skipped_series(args)?;
         let notes = backup.restore_access(client, args).await?.notes;
         self.check_roots(&backup, client, report).await?;
@@ -217,7 +220,8 @@ impl<'a> InitialRestore<'a> {
         client: &Client,
         report: &watch::Sender<BackupReport>,
     ) -> Result<(), Failure> {
-        let (trusted, awaited) = (client.describe_target().await?.roots, &self.args.trust_root);
+        let trusted = client.describe_target().await?.roots;
+        let awaited = &self.args.trust_root;
         let mut unknown = backup.roots(&self.args.selection);
         unknown.retain(|root| !trusted.contains(root));
         report.send_modify(|report| {

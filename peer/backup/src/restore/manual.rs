@@ -24,7 +24,8 @@ pub(crate) async fn restore(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let repository = location.open_read_only()?;
-    let (program, location) = (console.program, location.to_shell_words());
+    let program = console.program;
+    let location = location.to_shell_words();
     let recover = format!("{program} recover {location}");
     let client = ask.connect().await.map_err(|failure| suggest_recovery(failure, &recover))?;
     // A wrong token is reported before the backup is read, which can take minutes.
@@ -45,7 +46,8 @@ pub(crate) async fn restore(
             "add what `{program} backup roots {location} --confirm FINGERPRINT` prints to retired.crt at every peer, and wait 5 s"
         )
     };
-    let (trusted, roots) = (client.describe_target().await?.roots, backup.roots(args));
+    let trusted = client.describe_target().await?.roots;
+    let roots = backup.roots(args);
     let is_other_network =
         members.has_roster && !roots.is_empty() && roots.iter().all(|root| !trusted.contains(root));
     if is_other_network {

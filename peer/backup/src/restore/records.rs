@@ -81,9 +81,11 @@ impl<T: RestoreTarget> RecordSender<'_, T> {
         records: impl IntoIterator<Item = (bool, R)>,
         field: fn(&mut BackupRecords) -> &mut Vec<R>,
     ) -> Result<u64, Failure> {
-        let (mut records, mut accepted) = (records.into_iter().peekable(), 0);
+        let mut records = records.into_iter().peekable();
+        let mut accepted = 0;
         while let Some(&(is_given_up, _)) = records.peek() {
-            let (mut page, mut bytes) = (BackupRecords::default(), 0);
+            let mut page = BackupRecords::default();
+            let mut bytes = 0;
             while let Some((_, record)) = records.next_if(|next| next.0 == is_given_up && bytes < PAGE_BYTES)
             {
                 bytes += record.encoded_len();

@@ -57,7 +57,8 @@ impl TakenPacks {
         if self.ids.len() != self.saved_count {
             let packs = self.ids.iter().map(|id| id.0).collect();
             target.save_restore_state(RestoreState { packs, ..self.state.clone() }).await?;
-            (self.saved_count, self.saved_at) = (self.ids.len(), Instant::now());
+            self.saved_count = self.ids.len();
+            self.saved_at = Instant::now();
         }
         Ok(())
     }

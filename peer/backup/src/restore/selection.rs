@@ -116,7 +116,8 @@ impl<'a> Selection<'a> {
         let standings: Vec<_> = certificates.map(|it| self.revocations.find_standing(it, source)).collect();
         let revoked_before = restored.of_revoked_signers;
         pack.retain(|envelope, transaction| {
-            let (header, standing) = (envelope.header(), &standings[transaction.certificate as usize]);
+            let header = envelope.header();
+            let standing = &standings[transaction.certificate as usize];
             self.note_register(&header.register, restored);
             let is_selected = self.has_register(&header.register)
                 && self.args.until.is_none_or(|until| header.published.as_unix_ms() <= until)

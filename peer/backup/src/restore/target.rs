@@ -38,7 +38,8 @@ impl RestoreTarget for Client {
     }
 
     async fn list_memberships(&self) -> Result<Vec<RegisterId>, Failure> {
-        let (mut ids, mut page) = (Vec::new(), String::new());
+        let mut ids = Vec::new();
+        let mut page = String::new();
         loop {
             let records = self.read_records(Kind::Registers, page).await?;
             ids.extend(merge_definitions(records.registers.iter().filter(|it| it.member)).into_keys());

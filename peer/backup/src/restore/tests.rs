@@ -88,7 +88,8 @@ impl RestoreTarget for RecordingPeer {
         if let Some(refusal) = self.refusal.take().or(self.lacks_register.then_some(unknown)) {
             return Ok(RestoreResult { refusals: vec![refusal], ..RestoreResult::default() });
         }
-        let (sent, mut held) = (numbers.len(), self.held.borrow_mut());
+        let sent = numbers.len();
+        let mut held = self.held.borrow_mut();
         self.received.set(self.received.get() + sent);
         numbers.retain(|number| !held.contains(number));
         held.extend(&numbers);
@@ -211,7 +212,9 @@ impl TestBackup {
 
 #[tokio::test]
 async fn an_interrupted_restore_resumes_and_a_finished_one_checks_everything_again() {
-    let (backup, peer, args) = (TestBackup::create().await, RecordingPeer::default(), RestoreArgs::default());
+    let backup = TestBackup::create().await;
+    let peer = RecordingPeer::default();
+    let args = RestoreArgs::default();
     // No two of these packs fit into one batch.
     backup.write_series("root", (10, 20), &[(0, 2100), (2100, 4200)]).await;
     peer.fails_at.set(Some(2101));
@@ -229,7 +232,8 @@ async fn an_interrupted_restore_resumes_and_a_finished_one_checks_everything_aga
 #[tokio::test]
 async fn packs_that_are_merged_during_a_restore_come_back_in_order_and_lost_ones_fail_it() {
     for is_merged in [true, false] {
-        let (backup, peer) = (TestBackup::create().await, RecordingPeer::default());
+        let backup = TestBackup::create().await;
+        let peer = RecordingPeer::default();
         let mut series = backup.write_series("root", (10, 20), &[(0, 1), (1, 2), (2, 3)]).await;
         let listed = backup.read().await;
         if is_merged {
@@ -269,7 +273,8 @@ async fn a_test_network_that_wrote_beside_production_adds_no_transaction_and_mov
         ("production", RestoreArgs::default(), 3, 1),
         ("production", RestoreArgs { skip_series: skipped, ..RestoreArgs::default() }, 2, 0),
     ] {
-        let (backup, peer) = (TestBackup::create().await, RecordingPeer::default());
+        let backup = TestBackup::create().await;
+        let peer = RecordingPeer::default();
         backup.write_series("production", (10, 40), &[(0, 2)]).await;
         backup.write_series(root, (20, 30), &[(0, 3)]).await;
         let restored = backup.restore(&peer, &args).await.unwrap();
@@ -282,7 +287,8 @@ async fn a_test_network_that_wrote_beside_production_adds_no_transaction_and_mov
 
 #[tokio::test]
 async fn a_series_that_alone_has_a_rotated_root_is_no_copy() {
-    let (backup, peer) = (TestBackup::create().await, RecordingPeer::default());
+    let backup = TestBackup::create().await;
+    let peer = RecordingPeer::default();
     for (root, started, ended, until) in [("old", 10, 40, 2), ("rotated", 20, 30, 3)] {
         let mut series = backup.write_series(root, (started, ended), &[(0, until)]).await;
         let checkpoint = BackupCheckpoint { network_roots: vec!["old".into()], ..series.checkpoint.clone() };
@@ -293,7 +299,8 @@ async fn a_series_that_alone_has_a_rotated_root_is_no_copy() {
 
 #[tokio::test]
 async fn a_network_that_has_taken_over_from_a_running_one_is_restored() {
-    let (backup, peer) = (TestBackup::create().await, RecordingPeer::default());
+    let backup = TestBackup::create().await;
+    let peer = RecordingPeer::default();
     backup.write_series("old", (10, 25), &[(0, 2)]).await;
     backup.write_series("new", (20, 30), &[(0, 3)]).await;
     assert_eq!(backup.restore(&peer, &RestoreArgs::default()).await.unwrap().stored, 3);
@@ -301,7 +308,8 @@ async fn a_network_that_has_taken_over_from_a_running_one_is_restored() {
 
 #[tokio::test]
 async fn expiry_is_a_failure_only_under_an_earlier_retention() {
-    let (backup, peer) = (TestBackup::create().await, RecordingPeer::default());
+    let backup = TestBackup::create().await;
+    let peer = RecordingPeer::default();
     backup.write_series("root", (10, 20), &[(0, 2)]).await;
     for (by_present_retention, expired) in [(true, 2), (false, 0)] {
         peer.refusal.set(Some(RestoreRefusal {
@@ -317,7 +325,9 @@ async fn expiry_is_a_failure_only_under_an_earlier_retention() {
 
 #[tokio::test]
 async fn the_operators_restore_is_complete_once_a_scaled_away_writer_has_its_role_again() {
-    let (backup, peer, args) = (TestBackup::create().await, RecordingPeer::default(), RestoreArgs::default());
+    let backup = TestBackup::create().await;
+    let peer = RecordingPeer::default();
+    let args = RestoreArgs::default();
     backup.write_series("root", (10, 20), &[(0, 2)]).await;
     peer.refusal.set(Some(RestoreRefusal {
         cause: "writer".to_owned(),
@@ -331,10 +341,12 @@ async fn the_operators_restore_is_complete_once_a_scaled_away_writer_has_its_rol
 
 #[test]
 fn a_revoked_signer_is_refused_only_in_a_series_that_went_on_without_the_revocation() {
-    let (certificate, revocation) = (issue_certificate(), format!("revoke {PEER}\n"));
+    let certificate = issue_certificate();
+    let revocation = format!("revoke {PEER}\n");
     let series = |started, ended, revocations: &str| {
         let mut loaded = LoadedSeries::new(SeriesName::new(PEER, started, 0));
-        (loaded.checkpoint.written_unix_ms, loaded.checkpoint.revocations) = (ended, revocations.to_owned());
+        loaded.checkpoint.written_unix_ms = ended;
+        loaded.checkpoint.revocations = revocations.to_owned();
         loaded
     };
     let all = [series(10, 20, ""), series(30, 40, &revocation), series(35, 50, "")];
@@ -352,7 +364,8 @@ fn a_revoked_signer_is_refused_only_in_a_series_that_went_on_without_the_revocat
 
 #[tokio::test]
 async fn a_refused_revoked_signer_is_reported_and_comes_back_with_ignore_revocations() {
-    let (backup, peer) = (TestBackup::create().await, RecordingPeer::default());
+    let backup = TestBackup::create().await;
+    let peer = RecordingPeer::default();
     let mut series = backup.write_series("root", (10, 30), &[(0, 2)]).await;
     let checkpoint =
         BackupCheckpoint { revocations: format!("revoke {PEER}\n"), ..series.checkpoint.clone() };
@@ -368,8 +381,10 @@ async fn a_refused_revoked_signer_is_reported_and_comes_back_with_ignore_revocat
 
 #[test]
 fn a_revocation_that_only_the_peer_has_needs_an_earlier_series_or_both_flags() {
-    let (certificate, now) = (issue_certificate(), Timestamp::now());
-    let (dated, undated) = (format!("revoke {PEER} {now}\n"), format!("revoke {PEER}\n"));
+    let certificate = issue_certificate();
+    let now = Timestamp::now();
+    let dated = format!("revoke {PEER} {now}\n");
+    let undated = format!("revoke {PEER}\n");
     let unproven = SignerStanding::Unproven(PEER.parse().unwrap());
     for (line, ended, revoked_only, expected) in [
         (&dated, 20, false, &SignerStanding::RevokedLater),
@@ -409,8 +424,8 @@ async fn transactions_are_given_up_with_the_lost_definition_of_their_register() 
         ..TransactionHeader::default()
     };
     let backup = TestBackup { header, ..TestBackup::create().await };
-    let (peer, args) =
-        (RecordingPeer { lacks_register: true, ..RecordingPeer::default() }, RestoreArgs::default());
+    let peer = RecordingPeer { lacks_register: true, ..RecordingPeer::default() };
+    let args = RestoreArgs::default();
     let mut loaded = backup.write_series("root", (10, 20), &[(0, 2)]).await;
     assert!(!backup.restore(&peer, &args).await.unwrap().is_complete());
 
@@ -460,7 +475,8 @@ async fn only_what_an_outdated_definition_does_not_allow_is_given_up() {
             reason: "asked".to_owned(),
             ids: vec![[7; 32]],
         };
-        let (signature, certificate) = (Bytes::from_static(&[1; 64]), backup.certificate.clone());
+        let signature = Bytes::from_static(&[1; 64]);
+        let certificate = backup.certificate.clone();
         let entry = BackupJournalEntry {
             registers: vec![register],
             erasures: vec![SignedErasure { erasure: erasure.encode(), signature, certificate }],
@@ -487,7 +503,8 @@ async fn the_progress_of_another_peer_in_a_private_register_goes_only_to_a_membe
         (FOUNDER, vec![FOUNDER, PEER], false, vec![2]),
         (PEER, vec![FOUNDER], false, vec![2]),
     ] {
-        let (backup, (id, register)) = (TestBackup::create().await, define_register(&members));
+        let backup = TestBackup::create().await;
+        let (id, register) = define_register(&members);
         let mut cursor = CursorReplica::default();
         for series in [Series::AllOpen, Series::Private(id)] {
             cursor

@@ -114,8 +114,10 @@ impl Evidence {
             }
             all.push(LoadedSeries::read(repository, series).await?);
         }
-        (self.series, self.remarks) = (all, remarks);
-        (self.location, self.keys) = (repository.to_string(), repository.keys.ids());
+        self.series = all;
+        self.remarks = remarks;
+        self.location = repository.to_string();
+        self.keys = repository.keys.ids();
         Ok(())
     }
 
@@ -340,10 +342,12 @@ impl Evidence {
                 .filter(|pack| !self.checked_packs.contains_key(&path_of(*pack)))
                 .collect();
             let check = async |pack: PackName| {
-                let (read, roots) = (Pack::read(repository, name, pack).await?, Arc::clone(roots));
+                let read = Pack::read(repository, name, pack).await?;
+                let roots = Arc::clone(roots);
                 Ok::<_, Failure>((pack, compute(move || read.map(|read| check_pack(&read, &roots))).await?))
             };
-            let (mut done, total) = (0, packs.len());
+            let mut done = 0;
+            let total = packs.len();
             let mut checks = std::pin::pin!(stream::iter(packs).map(&check).buffered(READS_MAX));
             while let Some((pack, checked)) = checks.try_next().await? {
                 done += 1;

@@ -49,7 +49,9 @@ fn add_object(
 
 /// Returns all series of a location, the oldest first.
 pub(super) async fn list_series(repository: &Repository) -> Result<(Vec<Series>, ListingRemarks), Failure> {
-    let (mut all, mut remarks, mut plain) = (BTreeMap::new(), ListingRemarks::default(), Vec::new());
+    let mut all = BTreeMap::new();
+    let mut remarks = ListingRemarks::default();
+    let mut plain = Vec::new();
     for folder in FOLDERS {
         let listing = repository.location.list(folder).await?;
         remarks.warning = remarks.warning.or(listing.warning);

@@ -235,7 +235,8 @@ impl<'a> SeriesRules<'a> {
     }
 
     fn judge_signatures(&mut self) {
-        let (evidence, loaded) = (self.evidence, self.loaded);
+        let evidence = self.evidence;
+        let loaded = self.loaded;
         let Some(journal_faults) = evidence.journal_faults.get(&loaded.series.name) else { return };
         let is_open = |mark: &u64| !evidence.is_accepted(*mark);
         let mut unchecked = Vec::new();

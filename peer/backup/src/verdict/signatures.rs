@@ -108,7 +108,8 @@ impl Roots {
 
     fn check_declaration(&self, proto: &v1::SignedDeclaration) -> Result<(), SignatureFault> {
         let signed = declaration::from_proto(proto)?;
-        let (content, message) = (&signed.declaration, [DECLARATION_DOMAIN, &signed.signed].concat());
+        let content = &signed.declaration;
+        let message = [DECLARATION_DOMAIN, &signed.signed].concat();
         self.check_signer(
             &content.signer,
             content.issued_unix_ms,
@@ -139,10 +140,11 @@ pub(super) struct CheckedPack {
 
 /// Checks the signature and the body of each transaction.
 pub(super) fn check_pack(pack: &Pack, roots: &Roots) -> CheckedPack {
-    let (signatures, mut chains) = (SignatureCache::default(), BTreeMap::new());
+    let signatures = SignatureCache::default();
+    let mut chains = BTreeMap::new();
     let mut check = |envelope: &Envelope, transaction: &BatchedTransaction| -> Result<(), SignatureFault> {
-        let (header, signer) =
-            (envelope.header(), &roots.find_signer(envelope, transaction, &mut chains)?.uri);
+        let header = envelope.header();
+        let signer = &roots.find_signer(envelope, transaction, &mut chains)?.uri;
         if PeerId::of_uri(signer.as_str()) != header.origin {
             return Err(format!("it is signed by {signer} in another's name").into());
         }
@@ -205,7 +207,8 @@ pub(super) fn check_journal(journal: &Journal, roots: &Roots) -> Vec<(u64, Strin
         }
     }
     for (mark, signed) in journal.erasures.iter().map(|(mark, erasure)| (mark, &erasure.signed)) {
-        let (erasure, message) = (&signed.erasure, [ERASURE_DOMAIN, &signed.signed].concat());
+        let erasure = &signed.erasure;
+        let message = [ERASURE_DOMAIN, &signed.signed].concat();
         if let Err(fault) = roots.check_signer(
             &erasure.signer,
             erasure.issued_unix_ms,

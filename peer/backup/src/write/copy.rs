@@ -67,7 +67,9 @@ pub(super) async fn copy_missing(
 ) -> Result<Option<Copied>, Failure> {
     let Positions { acknowledged, last, head, is_listed } = positions;
     let needs_listing = Cell::new(false);
-    let (mut copied, mut progress, name) = (Copied::default(), Progress::start(), series.name.clone());
+    let mut copied = Copied::default();
+    let mut progress = Progress::start();
+    let name = series.name.clone();
     let signed_again = find_signed_again(series, peer, &roots).await?;
     let gaps = series.gaps((0, last)).into_iter().chain(signed_again).map(|gap| (gap, false));
     for ((after, until), is_new) in gaps.chain((last < head).then_some(((last, head), true))) {
@@ -141,7 +143,9 @@ async fn upload(
     erased: &Arc<ErasedIds>,
     roots: &Arc<Roots>,
 ) -> Result<Vec<PackName>, Failure> {
-    let (keys, series_name, erased) = (repo.keys.clone(), series.clone(), Arc::clone(erased));
+    let keys = repo.keys.clone();
+    let series_name = series.clone();
+    let erased = Arc::clone(erased);
     let roots = Arc::clone(roots);
     let encode = move || {
         let mut pack = Pack::of(batch)?;

@@ -90,7 +90,8 @@ impl Deleter {
         if old.iter().all(|object| object.key().is_none() || object.key() == new.key()) {
             return self.delete(repo, series, old).await;
         }
-        let (location, path) = (&repo.location, series.name.path_of(&new));
+        let location = &repo.location;
+        let path = series.name.path_of(&new);
         let read = read_stored(repo, &series.name, new).await?;
         if let Some(content) = series.note_read(new, read) {
             self.delete(repo, series, old).await?;
@@ -116,7 +117,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let location = Location::open(&Address::Directory(directory.path().to_owned()), None).unwrap();
         location.prepare_for_writing().await.unwrap();
-        let (old_key, new_key) = ("01".repeat(32), "02".repeat(32));
+        let old_key = "01".repeat(32);
+        let new_key = "02".repeat(32);
         let mut repo = Repository { location, keys: Keys::parse(&old_key).unwrap() };
         let mut series = Series::new(SeriesName::new("spiffe://example.org/ledger/a", 1, 0));
         let receipt = BackupReceipt { position: 1, journal_ids: Vec::new() };

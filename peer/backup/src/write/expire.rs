@@ -162,7 +162,8 @@ impl Retention {
         }
         let position = series.last_position();
         let request = DescribeSourceRequest { position, with_held: true, ..DescribeSourceRequest::default() };
-        let (source, now) = (peer.describe_source(request).await?, self.latest_unix_ms());
+        let source = peer.describe_source(request).await?;
+        let now = self.latest_unix_ms();
         let expiry = BackupExpiry { written_unix_ms: now, head: source.head, held: source.held };
         let before = HeldPositions::read(repo, series, last).await?;
         let count =
@@ -194,7 +195,8 @@ impl Retention {
         let due = series.records(RecordKind::Expiry).into_iter().rfind(|it| self.has_passed_since(it.number));
         if due != self.due {
             self.held = HeldPositions::read(repo, series, due).await?;
-            (self.due, self.is_applied) = (due, false);
+            self.due = due;
+            self.is_applied = false;
         }
         Ok(())
     }

@@ -97,7 +97,8 @@ impl LeaseWatch {
         let mut access = LocationAccess::Granted(name.clone());
         // The oldest series comes first. Only those before the first of the writer's own network have precedence.
         for other in evidence.series.iter().filter(|other| !other.checkpoint.uri.is_empty()) {
-            let (checkpoint, other_name) = (&other.checkpoint, &other.series.name);
+            let checkpoint = &other.checkpoint;
+            let other_name = &other.series.name;
             if self.granted.contains(other_name) {
                 break;
             }
@@ -143,7 +144,8 @@ async fn find_series_of_store<'a>(
 ) -> Result<Vec<&'a LoadedSeries>, Failure> {
     let mut found = Vec::new();
     for loaded in &evidence.series {
-        let (name, position) = (&loaded.series.name, last_position(loaded));
+        let name = &loaded.series.name;
+        let position = last_position(loaded);
         let is_foreign =
             identity.relate(&loaded.checkpoint, &loaded.journal.roots) == NetworkRelation::Foreign;
         // Every store knows position 0.

@@ -273,7 +273,8 @@ impl Writer {
             }
             Ok(_) => self.options.every.map_or(Duration::MAX, |every| every.clamp(TIDYING_MIN, TIDYING_MAX)),
         };
-        let (own, seen_before) = (&open.own().series.name.clone(), self.find_erasure_cutoff());
+        let own = &open.own().series.name.clone();
+        let seen_before = self.find_erasure_cutoff();
         let run = UpkeepRun { own, seen_before, is_listed: open.is_listed, tidying_max };
         let upkeep = Box::pin(self.upkeep.run(repo, &mut open.evidence, &mut self.retention, run)).await;
         open.evidence.read_locks(repo, self.retention.latest_unix_ms()).await;
@@ -351,7 +352,8 @@ impl Writer {
             open.own_mut().append(repo, redated, now_unix_ms).await?;
         }
 
-        let (evidence, own) = (&open.evidence, open.own());
+        let evidence = &open.evidence;
+        let own = open.own();
         let identity = NetworkIdentity::new(&source, self.options.network_instance.as_deref())
             .with_history(&own.checkpoint);
         let behind_for_ms = source.behind_for_ms.unwrap_or(0);
@@ -393,7 +395,8 @@ fn count_pack_bytes(evidence: &Evidence) -> u64 {
 
 /// A warning for each series that another network has begun after the writer's own.
 fn find_intruders(open: &OpenSeries, identity: &NetworkIdentity) -> Vec<BackupFinding> {
-    let (all, args) = (&open.evidence.series, RestoreArgs::default());
+    let all = &open.evidence.series;
+    let args = RestoreArgs::default();
     all.iter()
         .filter(|other| other.series.name > open.own().series.name)
         .filter(|other| identity.relate(&other.checkpoint, &other.journal.roots) == NetworkRelation::Foreign)
@@ -408,6 +411,7 @@ fn describe_content(open: &OpenSeries, report: &mut BackupReport) {
         let registers = open.own().journal.registers.values();
         registers.filter(|it| it.member == is_member).map(|it| it.name.clone()).collect()
     };
-    (report.registers, report.lacking_registers) = (names(true), names(false));
+    report.registers = names(true);
+    report.lacking_registers = names(false);
     report.transactions = open.own().series.count_transactions();
 }

@@ -73,7 +73,8 @@ impl OpenSeries {
 
     /// Whether the peer has the same store, the keys are the same, and the location still has the latest checkpoint.
     pub(super) async fn is_current(&self, repo: &Repository, peer: &impl Peer) -> Result<bool, Failure> {
-        let (series, source) = (&self.own().series, describe(peer, last_position(self.own())).await?);
+        let series = &self.own().series;
+        let source = describe(peer, last_position(self.own())).await?;
         let Some(latest) = series.records(RecordKind::Checkpoint).pop().map(ObjectName::Record) else {
             return Ok(false);
         };

@@ -78,8 +78,8 @@ impl PackReplacer<'_> {
     pub(super) async fn delete_leftovers(&mut self, offset: usize) -> Result<(), Failure> {
         let mut live = self.rules.find_live_packs(self.series);
         live.retain(|pack| !pack.leftovers.is_empty());
-        let (first, refusals_max) =
-            (offset % live.len().max(1), self.deleter.count_refusals() + REFUSALS_MAX);
+        let first = offset % live.len().max(1);
+        let refusals_max = self.deleter.count_refusals() + REFUSALS_MAX;
         live.rotate_left(first);
         for LivePack { mut name, leftovers } in live {
             let mut tried = 0;
@@ -122,7 +122,8 @@ impl PackReplacer<'_> {
         let after = old.iter().map(|pack| pack.after).min().unwrap_or_default();
         let until = old.iter().map(|pack| pack.until).max().unwrap_or_default();
         let is_partial = old.iter().any(|pack| pack.is_partial);
-        let (repo, series_name) = (self.repo, self.series.name.clone());
+        let repo = self.repo;
+        let series_name = self.series.name.clone();
         let keys = repo.keys.clone();
         let encode = move || {
             let mut pack = Pack::of(union.into_batch(after, until))?;
@@ -147,7 +148,9 @@ impl PackReplacer<'_> {
 
     /// Reads what is neither erased nor expired in these packs.
     async fn read_union(&mut self, packs: &[PackName]) -> Result<Option<PackUnion>, Failure> {
-        let (repo, name, held) = (self.repo, &self.series.name.clone(), self.rules.held);
+        let repo = self.repo;
+        let name = &self.series.name.clone();
+        let held = self.rules.held;
         let bytes_max = packs.iter().map(|pack| pack.checksum.bytes).fold(PACK_BYTES_MAX, u64::max);
         let needed = packs.iter().copied().filter(|pack| pack.is_partial || !held.is_emptied(pack));
         let read = async |pack| Ok::<_, Failure>((pack, Pack::read(repo, name, pack).await?));

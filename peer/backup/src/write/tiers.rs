@@ -24,7 +24,8 @@ pub(super) struct PackSize {
 
 /// The indices of the packs that each merge joins. The packs must be sorted. No merge spans a gap, which would hide it.
 pub(super) fn plan_merges(packs: &[PackSize]) -> Vec<Range<usize>> {
-    let (mut merges, mut start) = (Vec::new(), 0);
+    let mut merges = Vec::new();
+    let mut start = 0;
     while start < packs.len() {
         let end = start + count_fitting(&packs[start..]).max(1);
         if end == packs.len() {
@@ -39,7 +40,9 @@ pub(super) fn plan_merges(packs: &[PackSize]) -> Vec<Range<usize>> {
 
 /// How many of the first packs fit into one.
 fn count_fitting(packs: &[PackSize]) -> usize {
-    let (mut until, mut transactions, mut bytes) = (packs[0].after, 0, 0_u64);
+    let mut until = packs[0].after;
+    let mut transactions = 0;
+    let mut bytes = 0_u64;
     let fits = |pack: &&PackSize| {
         let is_neighbour = pack.after <= until;
         until = until.max(pack.until);
@@ -65,7 +68,8 @@ mod tests {
 
     #[test]
     fn ten_thousand_small_runs_leave_few_packs_and_write_each_transaction_a_few_times() {
-        let (mut packs, mut rewritten) = (Vec::new(), 0);
+        let mut packs = Vec::new();
+        let mut rewritten = 0;
         for run in 0..10_000 {
             packs.push(pack(run, run + 1));
             for merge in plan_merges(&packs).into_iter().rev() {

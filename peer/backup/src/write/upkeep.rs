@@ -57,20 +57,24 @@ impl Upkeep {
         retention: &mut Retention,
         run: UpkeepRun<'_>,
     ) -> Result<bool, Failure> {
-        let (clock, deleter, started) = (&self.clock, &mut self.deleter, self.clock.now_unix_ms());
+        let clock = &self.clock;
+        let deleter = &mut self.deleter;
+        let started = self.clock.now_unix_ms();
         deleter.begin_run(started);
         let has_time = || clock.is_near(started, run.tidying_max);
         let mut with_erased: BTreeMap<SeriesName, BTreeSet<ObjectName>> = BTreeMap::new();
         for (series, object) in evidence.search_erased(repo, run.seen_before).await? {
             with_erased.entry(series).or_default().insert(object);
         }
-        let (erased, all_held) = (&evidence.due_ids(run.seen_before), HeldPositions::default());
+        let erased = &evidence.due_ids(run.seen_before);
+        let all_held = HeldPositions::default();
         let mut needed = BTreeMap::new();
         for index in 0..evidence.series.len() {
             let name = evidence.series[index].series.name.clone();
-            let (is_own, is_expired) = (name == *run.own, evidence.is_expired(&name));
-            let (loaded, objects) =
-                (&mut evidence.series[index], with_erased.remove(&name).unwrap_or_default());
+            let is_own = name == *run.own;
+            let is_expired = evidence.is_expired(&name);
+            let loaded = &mut evidence.series[index];
+            let objects = with_erased.remove(&name).unwrap_or_default();
             if is_expired {
                 let all = loaded.deletion_order();
                 deleter.delete(repo, &mut loaded.series, objects).await?;
@@ -133,11 +137,13 @@ impl Upkeep {
             parse_path(path)
                 .is_some_and(|(series, object)| needed.get(&series).is_some_and(|all| all.contains(&object)))
         };
-        let (now, mut warning) = (self.clock.now_unix_ms(), None);
+        let now = self.clock.now_unix_ms();
+        let mut warning = None;
         for folder in FOLDERS {
             warning = repo.location.extend_locks(folder, now, is_needed).await?.or(warning);
         }
-        (self.locks_checked_unix_ms, self.lock_warning) = (Some(now), warning);
+        self.locks_checked_unix_ms = Some(now);
+        self.lock_warning = warning;
         Ok(())
     }
 

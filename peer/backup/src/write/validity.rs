@@ -16,7 +16,8 @@ pub(super) fn split_by_validity(pack: Pack, roots: &Roots) -> Vec<Pack> {
     if waiting.is_empty() {
         return vec![pack];
     }
-    let (mut parts, mut done) = (Vec::new(), pack.batch.after);
+    let mut parts = Vec::new();
+    let mut done = pack.batch.after;
     for (after, until) in waiting {
         let mut part = pack.cut(after, until);
         part.is_partial = true;

@@ -171,7 +171,8 @@ enum ConfigCommand {
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
-    let (mut out, mut err) = (sorcha_cli::terminal::stdout(), sorcha_cli::terminal::stderr());
+    let mut out = sorcha_cli::terminal::stdout();
+    let mut err = sorcha_cli::terminal::stderr();
     let console = &mut Console::standard("sorcha-bridge", &mut out, &mut err);
     ExitCode::from(console.execute(std::env::args_os(), dispatch))
 }

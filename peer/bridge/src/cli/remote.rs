@@ -94,8 +94,10 @@ impl BridgeAddress {
         path: &str,
         command: Option<(HeaderValue, bytes::Bytes)>,
     ) -> Result<T, Failure> {
-        let (address, (authorization, body)) = (self.resolve()?, command.unzip());
-        let (url, body) = (format!("http://{address}{path}"), body.map(|body| (JSON, body)));
+        let address = self.resolve()?;
+        let (authorization, body) = command.unzip();
+        let url = format!("http://{address}{path}");
+        let body = body.map(|body| (JSON, body));
         let answer =
             HttpClient::new().send(method, &url, authorization.as_ref(), body).await.map_err(|error| {
                 match error {
@@ -149,7 +151,8 @@ impl Target {
     }
 
     pub(super) async fn save(&self, console: &mut Console<'_>) -> Result<(), Failure> {
-        let (mut request, mut count) = (SaveRequest::default(), 0);
+        let mut request = SaveRequest::default();
+        let mut count = 0;
         loop {
             let SavedPage { dockets, next } = self.post("save", &request).await?;
             // Line breaks can stand only between the tokens of JSON.
@@ -157,7 +160,8 @@ impl Target {
                 let line = docket.get().replace(['\r', '\n'], "") + "\n";
                 sorcha_cli::body::print(console, line.as_bytes())?;
             }
-            (request.next, count) = (next, count + dockets.len());
+            request.next = next;
+            count = count + dockets.len();
             if next.is_none() {
                 console.out.flush()?;
                 self.post::<SavedPage>("save", &SaveRequest { next: None, written: true }).await?;

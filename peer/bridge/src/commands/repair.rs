@@ -50,15 +50,16 @@ pub(crate) async fn recover(
     id: &str,
     request: RecoverRequest,
 ) -> Result<String, Refusal> {
-    let (bridge, (_changing, view)) = (&supervisor.bridge, begin(supervisor).await?);
+    let bridge = &supervisor.bridge;
+    let (_changing, view) = begin(supervisor).await?;
     let register = find(bridge, id, Role::Home)?;
     let is_held = *register.gate.borrow() == Gate::Held;
     let is_forked = register.observed.lock().fork.is_some();
     let (repair, message) = match request.from.map(|from| peer_uri(from.trim(), &view.uri)) {
         Some(_) if request.keep => return Err(Refusal::invalid("give --from or --keep, not both")),
         Some(from) => {
-            let (name, status) =
-                (sorcha_text::excerpt(peer_name(&from, &view.uri)), bridge.status(&register));
+            let name = sorcha_text::excerpt(peer_name(&from, &view.uri));
+            let status = bridge.status(&register);
             let height = bridge.services.register(id).await?.map_or(0, |record| record.height);
             let Some(copy) = status.copies.iter().find(|copy| copy.peer == from) else {
                 let advice = "`sorcha-bridge status` lists the copies. If that copy's bridge is too old to report its progress, upgrade it first";
@@ -105,7 +106,8 @@ pub(crate) async fn recover(
 
 /// How many of this installation's first dockets the other side is known to have too.
 fn common_height(bridge: &Bridge, register: &SharedRegister) -> u64 {
-    let (assignment, status) = (&register.assignment, bridge.status(register));
+    let assignment = &register.assignment;
+    let status = bridge.status(register);
     let observed = register.observed.lock().clone();
     if assignment.role == Role::Home {
         let forks = status.copies.iter().filter_map(|copy| copy.fork).chain(observed.fork);
@@ -139,11 +141,14 @@ pub(crate) async fn save(bridge: &Bridge, id: &str, request: SaveRequest) -> Res
         return Ok(SavedPage { dockets: Vec::new(), next: None });
     }
     let record = read_record(bridge, id).await?;
-    let (mut dockets, mut bytes) = (Vec::new(), 0);
+    let mut dockets = Vec::new();
+    let mut bytes = 0;
     let first = request.next.unwrap_or_else(|| common_height(bridge, &register));
     if request.next.is_none() {
         let mut observed = register.observed.lock();
-        (observed.saved_from, observed.sent_record, observed.saved_record) = (first, None, None);
+        observed.saved_from = first;
+        observed.sent_record = None;
+        observed.saved_record = None;
     }
     for number in first..record.height {
         if bytes > PAGE_BYTES {
@@ -166,8 +171,10 @@ pub(super) async fn read_record(bridge: &Bridge, id: &str) -> Result<Register, R
 
 /// Fails unless deleting a copy loses nothing: its home has all of it, or the rest was saved. Returns its record.
 pub(crate) async fn check_deletable(bridge: &Bridge, id: &str) -> Result<Register, Refusal> {
-    let (register, record) = (find(bridge, id, Role::Replica)?, read_record(bridge, id).await?);
-    let (common, observed) = (common_height(bridge, &register), register.observed.lock().clone());
+    let register = find(bridge, id, Role::Replica)?;
+    let record = read_record(bridge, id).await?;
+    let common = common_height(bridge, &register);
+    let observed = register.observed.lock().clone();
     if record.height <= common || observed.is_saved(&record, common) {
         return Ok(record);
     }
@@ -188,7 +195,8 @@ pub(crate) async fn delete_copy(bridge: &Bridge, record: &Register) -> Result<()
 
 /// Returns what the user is told.
 pub(crate) async fn recopy(supervisor: &Supervisor, id: &str) -> Result<String, Refusal> {
-    let (bridge, _changing) = (&supervisor.bridge, begin(supervisor).await?.0);
+    let bridge = &supervisor.bridge;
+    let _changing = begin(supervisor).await?.0;
     let register = find(bridge, id, Role::Replica)?;
     let Some(channel) = register.assignment.channel() else {
         return Err(Refusal::conflict(format!(

@@ -41,7 +41,8 @@ pub(crate) async fn share(
     if request.public == (request.with.len() + request.readers.len() > 0) {
         return Err(Refusal::invalid("name the members with --with and --readers, or else give --public"));
     }
-    let (bridge, (_changing, view)) = (&supervisor.bridge, begin(supervisor).await?);
+    let bridge = &supervisor.bridge;
+    let (_changing, view) = begin(supervisor).await?;
     check_shareable(bridge, id).await?;
     let channel = bridge.register(id).and_then(|register| register.assignment.channel().cloned());
     let message = if request.public {
@@ -112,7 +113,8 @@ async fn add_members(
     let resolve = |peers: &[String]| {
         peers.iter().map(|peer| resolve_member(view, peer)).collect::<Result<BTreeSet<_>, _>>()
     };
-    let (writers, readers) = (resolve(&request.with)?, resolve(&request.readers)?);
+    let writers = resolve(&request.with)?;
+    let readers = resolve(&request.readers)?;
     if let Some(both) = writers.intersection(&readers).next() {
         return Err(Refusal::invalid(format!(
             "{} is in --with and in --readers: give it one role",
@@ -151,7 +153,8 @@ pub(crate) async fn unshare(
     id: &str,
     request: UnshareRequest,
 ) -> Result<String, Refusal> {
-    let (bridge, (_changing, view)) = (&supervisor.bridge, begin(supervisor).await?);
+    let bridge = &supervisor.bridge;
+    let (_changing, view) = begin(supervisor).await?;
     let register = find(bridge, id, Role::Home)?;
     check_not_stated(bridge, id)?;
     let private = Channel::private(id, &view.uri);

@@ -30,7 +30,8 @@ pub(crate) async fn subscribe(
 ) -> Result<String, Refusal> {
     let organisation =
         request.organisation.as_deref().map(parse_organisation).transpose().map_err(Refusal::invalid)?;
-    let (bridge, (_changing, view)) = (&supervisor.bridge, begin(supervisor).await?);
+    let bridge = &supervisor.bridge;
+    let (_changing, view) = begin(supervisor).await?;
     let present = bridge.register(id).map(|register| register.assignment.clone());
     if present.as_ref().is_some_and(|present| present.role == Role::Home) {
         check_step_down(bridge, &view, id, request.from.as_deref())?;
@@ -121,7 +122,8 @@ fn is_listed_as_public(bridge: &Bridge, id: &str) -> bool {
 
 /// Stops copying. Returns whether the register was copied until now.
 pub(crate) async fn unsubscribe(supervisor: &Supervisor, id: &str) -> Result<bool, Refusal> {
-    let (bridge, (_changing, view)) = (&supervisor.bridge, begin(supervisor).await?);
+    let bridge = &supervisor.bridge;
+    let (_changing, view) = begin(supervisor).await?;
     let Assignment { home, activity, .. } = find(bridge, id, Role::Replica)?.assignment.clone();
     let private = Channel::private(id, &home);
     let (channel, home) = match (activity, view.shares.get(&private).map(|share| share.is_member)) {

@@ -70,7 +70,8 @@ pub(crate) fn resolve_register(bridge: &Bridge, text: &str) -> Result<String, Re
 
 /// The SPIFFE URI of a peer that is to become a member. A bare name never stands for a partner's peer, which would get the history at once.
 pub(super) fn resolve_member(view: &PeerView, text: &str) -> Result<String, Refusal> {
-    let (text, shown) = (text.trim(), excerpt(text));
+    let shown = excerpt(text);
+    let text = text.trim();
     let uri = peer_uri(text, &view.uri);
     if text.is_empty() || text.contains(['*', ' ']) {
         return Err(Refusal::invalid(format!(

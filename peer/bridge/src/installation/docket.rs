@@ -303,7 +303,8 @@ mod tests {
 
     fn transaction(number: u32, time: &str) -> (String, Box<RawValue>) {
         let payload = format!(r#"{{"type":"action","n":{number}}}"#);
-        let (id, data) = (sha256(&payload), URL_SAFE_NO_PAD.encode(&payload));
+        let id = sha256(&payload);
+        let data = URL_SAFE_NO_PAD.encode(&payload);
         let text = format!(
             r#"{{"txId":"{id}","registerId":"{REGISTER}","timeStamp":"{time}","payloads":[{{"hash":"{id}","data":"{data}"}}],"later":1}}"#
         );

@@ -198,7 +198,8 @@ mod tests {
             }
             Ok(())
         });
-        let (client, mut times) = (HttpClient::new(), Vec::new());
+        let client = HttpClient::new();
+        let mut times = Vec::new();
         for _ in 0..21 {
             let began = Instant::now();
             let answer = client.send(Method::GET, &url, None, None).await.expect("an answer");

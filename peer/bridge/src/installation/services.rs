@@ -96,7 +96,8 @@ impl SorchaServices {
 
     /// The records of all registers. [`Self::warnings`] names those that cannot be read.
     pub(crate) async fn registers(&self) -> Result<Vec<Register>, ServiceError> {
-        let (mut records, mut unreadable) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut unreadable = Vec::new();
         for record in self.list_records().await? {
             match Register::deserialize(&record) {
                 Ok(record) => records.push(record),

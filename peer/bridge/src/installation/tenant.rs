@@ -94,14 +94,16 @@ impl TokenClient {
             access_token: String,
             expires_in: u32,
         }
-        let (mut path, mut answer) = (TOKEN_PATH, self.post_credentials(TOKEN_PATH).await?);
+        let mut path = TOKEN_PATH;
+        let mut answer = self.post_credentials(TOKEN_PATH).await?;
         if matches!(answer.status, StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND) {
             let later = self.post_credentials(LATER_TOKEN_PATH).await?;
             if later.status.is_success() {
                 self.version.mark_later("it issues tokens at another route");
             }
             if later.status != StatusCode::NOT_FOUND {
-                (path, answer) = (LATER_TOKEN_PATH, later);
+                path = LATER_TOKEN_PATH;
+                answer = later;
             }
         }
         if answer.status == StatusCode::UNAUTHORIZED {

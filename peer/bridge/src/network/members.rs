@@ -20,7 +20,8 @@ pub(crate) async fn set_members(
     writers: &BTreeSet<String>,
     readers: &BTreeSet<String>,
 ) -> Result<(), PeerError> {
-    let (channel, all) = (Channel::private(register, own_uri), writers | readers);
+    let channel = Channel::private(register, own_uri);
+    let all = writers | readers;
     // The dockets come last, because a member takes their register for the offer.
     let registers =
         [(Topic::Submissions, writers, true), (Topic::Notes, &all, true), (Topic::Dockets, &all, false)];
@@ -37,7 +38,8 @@ async fn set_members_of(
     members: &BTreeSet<String>,
     may_write: bool,
 ) -> Result<(), PeerError> {
-    let (mut node, short_name) = (client.node(), name.rsplit('/').next().unwrap_or_default().to_owned());
+    let mut node = client.node();
+    let short_name = name.rsplit('/').next().unwrap_or_default().to_owned();
     let listed = node.list_registers(ListRegistersRequest { short_name }).await?.into_inner().registers;
     let Some(register) = listed.into_iter().find(|register| register.name == name) else {
         let writers = members.iter().filter(|_| may_write).cloned().chain([own_uri.to_owned()]).collect();
@@ -53,7 +55,8 @@ async fn set_members_of(
         )));
     }
     let present: BTreeSet<String> = register.members.into_iter().filter(|member| member != own_uri).collect();
-    let (added, removed) = (Vec::from_iter(members - &present), Vec::from_iter(&present - members));
+    let added = Vec::from_iter(members - &present);
+    let removed = Vec::from_iter(&present - members);
     if !removed.is_empty() {
         // Forced, because a member that is away must be removable. What it has submitted since is void.
         let request = RemoveFromRegisterRequest {

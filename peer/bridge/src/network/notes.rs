@@ -63,7 +63,8 @@ impl NoteEntry {
     }
 
     pub(crate) fn received(channel: Channel, header: &Transaction, note: Note) -> Self {
-        let (published_unix_ms, received_unix_ms) = (header.published_unix_ms, header.received_unix_ms);
+        let published_unix_ms = header.published_unix_ms;
+        let received_unix_ms = header.received_unix_ms;
         Self { channel, origin: header.origin.clone(), note, published_unix_ms, received_unix_ms }
     }
 }
@@ -82,7 +83,8 @@ pub(crate) struct Notes {
 impl Notes {
     /// Keeps a note unless a later one is known. Returns whether it is new.
     pub(crate) fn insert(&mut self, entry: NoteEntry, own_uri: &str) -> bool {
-        let (kind, is_own) = (NoteKind::of(&entry.note.content), entry.origin == own_uri);
+        let kind = NoteKind::of(&entry.note.content);
+        let is_own = entry.origin == own_uri;
         let is_entitled = match kind {
             NoteKind::Choice => is_own,
             NoteKind::Head => entry.channel.private_home.as_ref().is_none_or(|home| *home == entry.origin),

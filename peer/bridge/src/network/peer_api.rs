@@ -114,7 +114,8 @@ impl PeerApi {
         parts.extend(body.chunks(PART_BYTES).map(|chunk| Part::Body(body.slice_ref(chunk))));
         parts.push(Part::End(SubmitEnd {}));
         let parts: Vec<SubmitPart> = parts.into_iter().map(|part| SubmitPart { part: Some(part) }).collect();
-        let (mut node, began) = (self.client().await?.node(), Instant::now());
+        let mut node = self.client().await?.node();
+        let began = Instant::now();
         loop {
             let parts = stream::iter(parts.clone());
             let answer = async {

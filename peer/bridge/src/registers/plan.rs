@@ -138,7 +138,8 @@ impl Planner<'_> {
     fn assign(&self, id: &str) -> Option<Assignment> {
         let own = &self.view.uri;
         let at_home = |activity| Some(Assignment::new(id, Role::Home, own, activity));
-        let (private, choice) = (Channel::private(id, own), self.notes.choice(id));
+        let private = Channel::private(id, own);
+        let choice = self.notes.choice(id);
         let is_marked_private = self.is_marked_private(id);
         let was_private = self.view.shares.contains_key(&private) || is_marked_private;
         if self.settings.members().any(|member| member.id == id) {
@@ -222,13 +223,15 @@ impl Planner<'_> {
 
     /// `is_public`: the open labels are used also without an offer, which a home of release aae4963 never makes.
     fn assign_replica(&self, id: &str, home: &str, is_public: bool) -> Assignment {
-        let (open, private) = (Channel::open(id), Channel::private(id, home));
-        let (open_offer, private_offer) = (self.offering(&open, home), self.offering(&private, home));
+        let open = Channel::open(id);
+        let private = Channel::private(id, home);
+        let open_offer = self.offering(&open, home);
+        let private_offer = self.offering(&private, home);
         let share = self.view.shares.get(&private);
-        let (is_member, is_removed) =
-            (share.is_some_and(|it| it.is_member), share.is_some_and(|it| !it.is_member));
-        let (name, choice) =
-            (peer_name(home, &self.view.uri), self.notes.choice(id).map(|(_, choice)| choice));
+        let is_member = share.is_some_and(|it| it.is_member);
+        let is_removed = share.is_some_and(|it| !it.is_member);
+        let name = peer_name(home, &self.view.uri);
+        let choice = self.notes.choice(id).map(|(_, choice)| choice);
         let is_unsubscribed = matches!(choice, Some(Choice::Unsubscribe { home: left }) if left == home)
             || is_removed && self.choice_time(&pseudonym(id)) > self.choice_time(id);
         let activity = if is_unsubscribed {

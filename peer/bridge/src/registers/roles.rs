@@ -47,7 +47,8 @@ impl KnownRoles {
 
     /// Replaces the file atomically. It blocks.
     pub(crate) fn store(&self, path: &Path) -> io::Result<()> {
-        let (directory, temporary) = (path.parent().unwrap_or(path), path.with_extension("new"));
+        let directory = path.parent().unwrap_or(path);
+        let temporary = path.with_extension("new");
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let written = fs::File::create(&temporary).and_then(|mut file| {
             file.write_all(&serde_json::to_vec(self)?)?;

@@ -173,7 +173,8 @@ impl SharedRegister {
 
     /// Shows the error of a part of the bridge until [`Self::clear_error`], and logs it unless it is repeated.
     pub(crate) fn set_error(&self, part: &'static str, error: &impl std::fmt::Display) {
-        let (mut observed, error) = (self.observed.lock(), error.to_string());
+        let mut observed = self.observed.lock();
+        let error = error.to_string();
         if observed.errors.get(part) != Some(&error) {
             tracing::warn!(register = self.id(), "{}", sorcha_cli::escape::text(&error));
         }

@@ -114,7 +114,8 @@ pub(crate) struct RegisterStatus {
 impl RegisterStatus {
     /// Adds a problem that makes the register `failed`.
     fn fail(&mut self, finding: Finding) {
-        (self.state, self.error) = (State::Failed, finding.line());
+        self.state = State::Failed;
+        self.error = finding.line();
         self.problems.push(finding.problem);
     }
 
@@ -162,7 +163,8 @@ pub(crate) struct StatusInputs<'a> {
 
 impl StatusInputs<'_> {
     pub(crate) fn describe(&self, register: &SharedRegister) -> RegisterStatus {
-        let (assignment, observed) = (&register.assignment, register.observed.lock().clone());
+        let assignment = &register.assignment;
+        let observed = register.observed.lock().clone();
         let share = assignment.channel().and_then(|channel| self.view.shares.get(channel));
         let behind = observed.head.unwrap_or_default().saturating_sub(observed.next);
         let error = self.service_error.as_ref().or(observed.errors.values().next());
@@ -202,7 +204,8 @@ impl StatusInputs<'_> {
                 None => status.error.clone_from(reason),
             },
             (Activity::Unsubscribed, _) => {
-                (status.state, status.error) = (State::Unsubscribed, String::new());
+                status.state = State::Unsubscribed;
+                status.error = String::new();
             }
         }
         if let Some(write) = &observed.direct_write
@@ -315,7 +318,8 @@ impl StatusInputs<'_> {
 
     /// Both homes compare the same two times, so they never both advise stepping down.
     fn succession(&self, channel: &Channel, rival: &Rival) -> Succession {
-        let (id, own_uri) = (&channel.register, &self.view.uri);
+        let id = &channel.register;
+        let own_uri = &self.view.uri;
         if !rival.channels.iter().any(|channel| is_acquainted(self.notes, channel, own_uri, &rival.peer)) {
             return Succession::Unknown;
         }
@@ -342,8 +346,10 @@ impl StatusInputs<'_> {
     }
 
     fn describe_replica(&self, channel: &Channel, observed: &Observations, status: &mut RegisterStatus) {
-        let (id, home) = (&channel.register, status.home.clone());
-        let (name, note) = (self.name(&home), self.notes.head(channel, &home).map(|(_, head)| head));
+        let id = &channel.register;
+        let home = status.home.clone();
+        let name = self.name(&home);
+        let note = self.notes.head(channel, &home).map(|(_, head)| head);
         // The note counts also while the task that writes dockets hangs.
         let home_height = observed.head.max(note.map(|head| head.height)).unwrap_or(observed.next);
         let chain = Chain { height: observed.next, fork: observed.fork, cause: observed.cause };

@@ -139,7 +139,8 @@ impl Submissions {
             Stage::Accepted => SubmissionState::Accepted,
             Stage::Refused => SubmissionState::Refused,
         };
-        (submission.since_unix_ms, submission.status.reason) = (now, outcome.reason);
+        submission.since_unix_ms = now;
+        submission.status.reason = outcome.reason;
     }
 
     /// Marks a submission as refused for a reason that the home has not given.
@@ -151,7 +152,8 @@ impl Submissions {
     pub(crate) fn refuse_all(&mut self, reason: &str) {
         for Submission { status, .. } in self.by_id.values_mut() {
             if status.state != SubmissionState::Refused || status.reason == NOT_COPIED {
-                (status.state, status.reason) = (SubmissionState::Refused, reason.to_owned());
+                status.state = SubmissionState::Refused;
+                status.reason = reason.to_owned();
             }
         }
     }
@@ -235,7 +237,8 @@ mod tests {
 
     #[test]
     fn the_latest_outcome_counts_in_any_order_of_arrival() {
-        let (mut submissions, mut earlier) = (Submissions::default(), Submissions::default());
+        let mut submissions = Submissions::default();
+        let mut earlier = Submissions::default();
         assert!(submissions.add("a", 1_000) && earlier.add("a", 1_000));
         earlier.apply(outcome("a", Stage::Refused, "expired"), (2_000, 8), 5_000);
         earlier.apply(outcome("a", Stage::Accepted, ""), (2_000, 7), 6_000);

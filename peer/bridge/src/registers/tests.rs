@@ -44,7 +44,8 @@ impl Inputs {
 
     fn insert_note(&mut self, channel: Channel, origin: &str, content: NoteContent, is_ended: bool) {
         self.now_unix_ms += 1;
-        let (unix_ms, origin) = (self.now_unix_ms, origin.to_owned());
+        let unix_ms = self.now_unix_ms;
+        let origin = origin.to_owned();
         let note = Note { register: channel.register.clone(), unix_ms, is_ended, content };
         let entry =
             NoteEntry { channel, origin, note, published_unix_ms: unix_ms, received_unix_ms: unix_ms };
@@ -143,7 +144,8 @@ fn public_from(home: &str) -> Inputs {
 
 #[test]
 fn a_register_that_was_made_private_becomes_public_only_by_a_later_command() {
-    let (mut home, public) = (public_from("paris"), Activity::Active(Channel::open(ID)));
+    let mut home = public_from("paris");
+    let public = Activity::Active(Channel::open(ID));
     assert_eq!((home.plan()[0].role, &home.activity()), (Role::Home, &public));
     home.choose(Channel::open(ID), Choice::Share);
     home.choose(Channel::open(&pseudonym(ID)), Choice::Unshare);
@@ -333,7 +335,8 @@ fn a_home_that_was_replaced_goes_on_sealing_and_is_advised_to_become_a_copy() {
 
 #[test]
 fn a_private_home_answers_a_public_offer_only_from_its_former_home() {
-    let (mut home, open) = (Inputs::new(Sharing::default()), Channel::open(ID));
+    let mut home = Inputs::new(Sharing::default());
+    let open = Channel::open(ID);
     home.choose(open.clone(), Choice::Share);
     home.insert_note(open.clone(), OWN, NoteContent::Head(head(3)), true);
     assert!(!is_acquainted(&home.notes, &open, OWN, OTHER));
@@ -348,8 +351,8 @@ fn a_copy_whose_subscription_is_lost_stays_a_copy_until_a_setting_makes_it_the_h
     let plan = copy.plan();
     copy.roles.update(OWN, &plan, Some(&copy.records));
     copy.roles.update(OWN, &[], Some(&copy.records));
-    (copy.settings, copy.notes.is_complete) =
-        (Sharing { is_advertised_shared: true, ..Sharing::default() }, true);
+    copy.settings = Sharing { is_advertised_shared: true, ..Sharing::default() };
+    copy.notes.is_complete = true;
     assert!(copy.plan().is_empty());
     assert_eq!(copy.roles.role(ID, &copy.settings), Some(Role::Replica));
     assert_eq!(copy.roles.role(ID, &public_from("paris").settings), Some(Role::Home));

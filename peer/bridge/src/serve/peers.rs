@@ -71,8 +71,10 @@ fn describe_peer(bridge: &Bridge, offers: &[Offer], peer: &PeerInfo) -> Value {
         json!({ "registerId": offer.id, "syncState": "Active", "latestVersion": offer.dockets, "isPublic": is_public })
     };
     let registers: Vec<Value> = offers.iter().filter(|offer| offer.home == peer.uri).map(register).collect();
-    let ((address, port), (score, rating)) = (host_and_port(&peer.address), quality(peer));
-    let (ban, counts) = (describe_ban(bridge, peer), bridge.link_counters.lock().of(peer));
+    let (address, port) = host_and_port(&peer.address);
+    let (score, rating) = quality(peer);
+    let ban = describe_ban(bridge, peer);
+    let counts = bridge.link_counters.lock().of(peer);
     json!({
         "peerId": peer.name,
         "address": address,
@@ -168,7 +170,8 @@ async fn peer_statistics(State(bridge): Shared) -> Json<Value> {
 
 async fn peer_quality(State(bridge): Shared) -> Json<Vec<Value>> {
     let entry = |peer: &PeerInfo| {
-        let (latency, (score, rating)) = (milliseconds(peer), quality(peer));
+        let latency = milliseconds(peer);
+        let (score, rating) = quality(peer);
         let counts = bridge.link_counters.lock().of(peer);
         json!({
             "peerId": peer.name,

@@ -91,7 +91,8 @@ async fn available_registers(State(supervisor): Shared) -> Json<Vec<Value>> {
             "fullReplicaPeerCount": peers,
         })
     };
-    let (offers, statuses) = (supervisor.bridge.offers(), supervisor.bridge.statuses());
+    let offers = supervisor.bridge.offers();
+    let statuses = supervisor.bridge.statuses();
     let offered = offers.chunk_by(|one, next| one.id == next.id).map(|claims| {
         let Offer { id, name, description, dockets, sharing, .. } =
             claims.iter().find(|it| it.subscribed).unwrap_or(&claims[0]);
@@ -155,7 +156,8 @@ async fn subscribe(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
-    let (bridge, id) = (&supervisor.bridge, id.to_ascii_lowercase());
+    let bridge = &supervisor.bridge;
+    let id = id.to_ascii_lowercase();
     let caller = demand(bridge, &headers, Right::SignedIn).await?;
     let mode = fields_of(&body)
         .get("mode")
@@ -181,7 +183,8 @@ async fn unsubscribe(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Result<Json<Value>, Refusal> {
-    let (bridge, id) = (&supervisor.bridge, id.to_ascii_lowercase());
+    let bridge = &supervisor.bridge;
+    let id = id.to_ascii_lowercase();
     let caller = demand(bridge, &headers, Right::SignedIn).await?;
     // A later Sorcha calls this before it deletes a copy, and ignores a refusal. `recopy` must keep the subscription.
     if bridge.services.is_deleting(&id) {
@@ -234,7 +237,8 @@ async fn purge(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Json<Value>, Refusal> {
-    let (bridge, id) = (&supervisor.bridge, id.to_ascii_lowercase());
+    let bridge = &supervisor.bridge;
+    let id = id.to_ascii_lowercase();
     let record = check_purge(bridge, &demand(bridge, &headers, Right::SignedIn).await?, &id).await?;
     delete_copy(bridge, &record).await?;
     // The Register Service does not count a register's transactions without loading all of them.

@@ -83,7 +83,8 @@ async fn find_route(bridge: &Bridge, submitted: &Submitted) -> Result<Option<Rou
     let Some(register) = bridge.register(&id).filter(|_| *bridge.is_planned.borrow()) else {
         return check_unlisted(bridge, &id, submitted).await.map(|()| None);
     };
-    let (assignment, view) = (&register.assignment, bridge.view());
+    let assignment = &register.assignment;
+    let view = bridge.view();
     if submitted.is_genesis()
         && (assignment.role == Role::Replica || register.awaits_genesis.load(Ordering::Relaxed))
     {
@@ -172,7 +173,8 @@ async fn report_new_home(
 ) -> Result<(), PeerError> {
     let home = &register.assignment.home;
     let is_outdated = {
-        let (view, notes) = (bridge.view(), bridge.notes.borrow());
+        let view = bridge.view();
+        let notes = bridge.notes.borrow();
         notes.home_of(channel, &view.uri).is_some_and(|noted| noted != home)
             || notes.has_left(channel, &view.uri)
     };
@@ -194,15 +196,16 @@ async fn send_home(
 ) -> Result<(), Refusal> {
     let id = &submitted.transaction_id;
     let (refused_attempt, is_new) = {
-        let (mut submissions, now) = (register.submissions.lock(), now_unix_ms());
+        let mut submissions = register.submissions.lock();
+        let now = now_unix_ms();
         // Record the submission before it is sent, since the home may answer at once.
         (submissions.refused_attempt(id, now), submissions.add(id, now))
     };
     // Sorcha uses the hash of the payload as the id of an action, so a refused transaction has the same id when it is submitted again.
     // The time of the refused attempt makes the idempotency key differ.
     let attempt = refused_attempt.map(|unix_ms| unix_ms.to_string()).unwrap_or_default();
-    let (label, key) =
-        (channel.label(Topic::Submissions), key_of(&["submission", register.id(), id, &attempt]));
+    let label = channel.label(Topic::Submissions);
+    let key = key_of(&["submission", register.id(), id, &attempt]);
     let publish = async {
         report_new_home(bridge, register, channel).await?;
         let is_duplicate =
@@ -249,7 +252,8 @@ fn accepted(submitted: &Submitted) -> Response {
 
 /// In the forms of a validator's refusal and failure.
 fn refused(refusal: Refusal) -> Response {
-    let (status, message) = (refusal.status, &refusal.message);
+    let status = refusal.status;
+    let message = &refusal.message;
     let body = match status {
         StatusCode::UNAUTHORIZED => return refusal.into_response(),
         _ if status.is_client_error() => {

@@ -87,7 +87,8 @@ impl RegisterContext {
         if is_plain_id(id) {
             return Ok(self.bridge.services.sealed_in(self.id(), id).await?);
         }
-        let (labels, origins) = (vec![self.channel.label(Topic::Dockets)], vec![self.home().to_owned()]);
+        let labels = vec![self.channel.label(Topic::Dockets)];
+        let origins = vec![self.home().to_owned()];
         let mut messages = self.bridge.peer.read_since(now_unix_ms() - within_ms, labels, origins).await?;
         while let Some(message) = messages.next().await? {
             let docket = message.parse().map(|message: DocketMessage| message.docket);
@@ -120,7 +121,8 @@ impl RegisterContext {
         stream::iter(numbers).map(read).buffered(READ_AHEAD).map(move |(number, docket)| {
             let mut docket = docket?.ok_or(TaskError::NoDocket(number))?;
             let root = docket.verify(self.id(), previous_hash.as_deref()).map_err(TaskError::Damaged)?;
-            (docket.is_partly_verified, previous_hash) = (root.is_none(), Some(docket.hash.clone()));
+            docket.is_partly_verified = root.is_none();
+            previous_hash = Some(docket.hash.clone());
             if docket.merkle_root.is_empty() {
                 docket.merkle_root = root.unwrap_or_default();
             }

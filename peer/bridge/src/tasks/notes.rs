@@ -51,7 +51,8 @@ fn private_channels(view: &PeerView) -> BTreeMap<String, Channel> {
 
 /// Keeps the table of notes up to date.
 pub(super) async fn read_notes(bridge: Arc<Bridge>) {
-    let (mut views, mut backoff) = (bridge.view.subscribe(), Backoff::new(&bridge));
+    let mut views = bridge.view.subscribe();
+    let mut backoff = Backoff::new(&bridge);
     let mut reader = NoteReader { bridge: &bridge, loaded: BTreeSet::new(), read_until_unix_ms: 0 };
     // The sender is in `bridge`, so the waits do not fail.
     while views.wait_for(|view| !view.uri.is_empty()).await.is_ok() {
@@ -81,7 +82,9 @@ struct NoteReader<'a> {
 
 impl NoteReader<'_> {
     async fn follow(&mut self, view: &PeerView) -> Result<Infallible, PeerError> {
-        let (bridge, channels, now) = (self.bridge, private_channels(view), now_unix_ms());
+        let bridge = self.bridge;
+        let channels = private_channels(view);
+        let now = now_unix_ms();
         let latest_unix_ms = AtomicU64::new(0);
         let insert = |message: Message| {
             latest_unix_ms.fetch_max(message.header.received_unix_ms, Ordering::Relaxed);
@@ -116,7 +119,8 @@ impl NoteReader<'_> {
         // Before any new note, which would make the next start take the bridge for one that has run.
         publish_due_notes(bridge).await;
         bridge.notes.send_modify(|notes| {
-            (notes.is_loaded, notes.is_complete) = (true, notes.is_complete || view.is_caught_up);
+            notes.is_loaded = true;
+            notes.is_complete = notes.is_complete || view.is_caught_up;
         });
         let next = async |mut subscription: Subscription| Some((subscription.next().await, subscription));
         let mut messages =
@@ -136,13 +140,15 @@ fn insert_note(bridge: &Bridge, channels: &BTreeMap<String, Channel>, message: &
     let Some(note) = is_small.then(|| message.parse::<Note>()).flatten() else { return };
     let channel =
         channels.get(&message.header.register).cloned().unwrap_or_else(|| Channel::open(&note.register));
-    let (entry, view) = (NoteEntry::received(channel, &message.header, note), bridge.view());
+    let entry = NoteEntry::received(channel, &message.header, note);
+    let view = bridge.view();
     bridge.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
 }
 
 /// Reads the open notes that arrived shortly before a message of the same origin, which the table may not have yet.
 pub(super) async fn read_notes_before(bridge: &Bridge, message: &Message) -> Result<(), PeerError> {
-    let (since, labels) = (message.header.received_unix_ms - OVERLAP_MS, [OPEN_NOTES.to_owned()]);
+    let since = message.header.received_unix_ms - OVERLAP_MS;
+    let labels = [OPEN_NOTES.to_owned()];
     let insert = |note| insert_note(bridge, &BTreeMap::new(), &note);
     read_stored(bridge, since, &labels, Some(&message.header.origin), &insert).await.map(drop)
 }
@@ -178,7 +184,8 @@ pub(super) async fn refresh_notes(bridge: Arc<Bridge>) {
 
 /// Publishes this bridge's notes again before retention removes them, or readers no longer look so far back.
 async fn publish_due_notes(bridge: &Bridge) {
-    let (view, now) = (bridge.view(), now_unix_ms());
+    let view = bridge.view();
+    let now = now_unix_ms();
     let is_due = |entry: &&NoteEntry| {
         let retained_ms =
             if entry.channel.is_private() { u64::MAX } else { now.saturating_sub(view.floor_unix_ms) };
@@ -216,7 +223,8 @@ pub(super) async fn read_heartbeats(bridge: Arc<Bridge>) {
 
 /// Sends one heartbeat for all registers of this home. It sends none that could not leave, or while it cannot see new dockets.
 pub(super) async fn send_heartbeats(bridge: Arc<Bridge>) {
-    let (interval, mut views) = (bridge.config.heartbeat, bridge.view.subscribe());
+    let interval = bridge.config.heartbeat;
+    let mut views = bridge.view.subscribe();
     let heartbeat = to_json(&Heartbeat { interval_ms: interval.as_millis() as u64 });
     loop {
         let is_home = bridge.registers.read().iter().any(|register| {

@@ -38,7 +38,8 @@ impl Supervisor {
     }
 
     pub(super) async fn run(self: Arc<Self>) {
-        let (mut views, mut notes) = (self.bridge.view.subscribe(), self.bridge.notes.subscribe());
+        let mut views = self.bridge.view.subscribe();
+        let mut notes = self.bridge.notes.subscribe();
         drop(notes.wait_for(|notes| notes.is_loaded).await);
         loop {
             let changing = self.changing.lock().await;
@@ -52,7 +53,8 @@ impl Supervisor {
 
     /// Starts and stops tasks as the plan says now. The caller holds `changing`.
     pub(crate) async fn reconcile(&self) {
-        let (bridge, mut tasks) = (&self.bridge, self.tasks.lock().await);
+        let bridge = &self.bridge;
+        let mut tasks = self.tasks.lock().await;
         let is_complete = bridge.notes.borrow().is_complete;
         let plan = bridge.plan();
         // Before any task can create a copy.
@@ -95,7 +97,8 @@ impl Supervisor {
 
     /// Remembers the roles of a plan for the next start. The error is a warning for the user.
     async fn store_roles(&self, plan: &[Assignment], is_complete: bool) -> Result<(), String> {
-        let (bridge, view) = (&self.bridge, self.bridge.view());
+        let bridge = &self.bridge;
+        let view = self.bridge.view();
         let mut roles = bridge.roles.lock().clone();
         roles.update(&view.uri, plan, bridge.records.borrow().by_id.as_ref());
         roles.is_complete |= is_complete;
@@ -114,7 +117,8 @@ impl Supervisor {
     }
 
     async fn mark_private_registers(&self) {
-        let (bridge, registers) = (&self.bridge, self.bridge.registers.read().clone());
+        let bridge = &self.bridge;
+        let registers = self.bridge.registers.read().clone();
         let is_private = |it: &Assignment| {
             it.role == Role::Home && it.channel().is_some_and(Channel::is_private)
                 || bridge.config.sharing.members().any(|member| member.id == it.id)
@@ -146,7 +150,8 @@ impl Supervisor {
 
     /// Withdraws this bridge's offers and reports for what it no longer shares or copies.
     async fn end_notes(&self) {
-        let (bridge, view) = (&self.bridge, self.bridge.view());
+        let bridge = &self.bridge;
+        let view = self.bridge.view();
         if !view.is_settled || bridge.records.borrow().by_id.is_none() {
             return;
         }
@@ -169,7 +174,8 @@ impl Supervisor {
         for NoteEntry { channel, mut note, .. } in outdated {
             // The note is published again and again, also for a register that has become private.
             if let NoteContent::Head(head) = &mut note.content {
-                (head.name, head.description) = (String::new(), None);
+                head.name = String::new();
+                head.description = None;
             }
             // It keeps its time, up to which the dockets were searched.
             let ended = Note { is_ended: true, unix_ms: note.unix_ms + 1, ..note };
@@ -181,7 +187,8 @@ impl Supervisor {
 
     /// Gives the registers of `share.with` and `share.readers` these members.
     async fn apply_stated_members(&self) {
-        let (settings, view) = (&self.bridge.config.sharing, self.bridge.view());
+        let settings = &self.bridge.config.sharing;
+        let view = self.bridge.view();
         // A peer with a new disk would create its private registers a second time.
         if !view.is_caught_up {
             return;
@@ -194,8 +201,8 @@ impl Supervisor {
                     .filter(|uri| *uri != view.uri)
                     .collect()
             };
-            let (writers, share) =
-                (uris(&settings.writers), view.shares.get(&Channel::private(id, &view.uri)));
+            let writers = uris(&settings.writers);
+            let share = view.shares.get(&Channel::private(id, &view.uri));
             let readers = &uris(&settings.readers) - &writers;
             let Some(register) = self.bridge.register(id) else { continue };
             let unknown = writers.iter().chain(&readers).find(|uri| view.peer(uri).is_none());

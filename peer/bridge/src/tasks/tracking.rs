@@ -65,7 +65,9 @@ pub(super) fn carry_over(before: &SharedRegister, register: &SharedRegister) {
 /// Remembers what was submitted here before the task started, and is not sealed.
 pub(super) async fn read_back(context: &RegisterContext) -> Result<(), TaskError> {
     let RegisterContext { bridge, register, channel } = context;
-    let (view, since, mut earlier) = (bridge.view(), now_unix_ms() - READ_BACK_MS, Submissions::default());
+    let view = bridge.view();
+    let since = now_unix_ms() - READ_BACK_MS;
+    let mut earlier = Submissions::default();
     let mut abandoned = view.channels_of(context.id());
     let is_following = is_following(&register.assignment);
     if is_following {
@@ -100,16 +102,16 @@ async fn read_with_outcomes(
     since: u64,
     earlier: &mut Submissions,
 ) -> Result<(), PeerError> {
-    let (RegisterContext { bridge, channel, .. }, view) = (context, context.bridge.view());
-    let (labels, origins) = (
-        channel.labels(&[Topic::Submissions, Topic::Outcomes]),
-        vec![view.uri.clone(), context.home().to_owned()],
-    );
+    let RegisterContext { bridge, channel, .. } = context;
+    let view = context.bridge.view();
+    let labels = channel.labels(&[Topic::Submissions, Topic::Outcomes]);
+    let origins = vec![view.uri.clone(), context.home().to_owned()];
     let mut messages = bridge.peer.read_since(since, labels, origins).await?;
     // Catching up may bring an outcome before its submission.
     let mut early_outcomes: HashMap<String, Vec<_>> = HashMap::new();
     while let Some(message) = messages.next().await? {
-        let (header, body) = (&message.header, &message.body);
+        let header = &message.header;
+        let body = &message.body;
         if header.origin == context.home() {
             let Some(outcome) = message.parse::<Outcome>() else { continue };
             if earlier.contains(&outcome.transaction_id) {
@@ -132,7 +134,8 @@ async fn read_with_outcomes(
 
 /// A peer that was restored gets earlier submissions back from other peers only after the task has started.
 pub(super) async fn read_back_once_caught_up(context: RegisterContext) {
-    let (mut views, mut backoff) = (context.bridge.view.subscribe(), Backoff::new(&context.bridge));
+    let mut views = context.bridge.view.subscribe();
+    let mut backoff = Backoff::new(&context.bridge);
     // A new home may have no peer left to catch up with. A replica's own task makes this first attempt before it follows its home.
     while !is_following(&context.register.assignment) && read_back(&context).await.is_err() {
         backoff.wait().await;
@@ -157,8 +160,8 @@ async fn refuse_all_on(
     since_unix_ms: u64,
     submissions: &mut Submissions,
 ) -> Result<(), PeerError> {
-    let (labels, origins) =
-        (vec![channel.label(Topic::Submissions)], vec![context.bridge.view().uri.clone()]);
+    let labels = vec![channel.label(Topic::Submissions)];
+    let origins = vec![context.bridge.view().uri.clone()];
     let mut messages = context.bridge.peer.read_since(since_unix_ms, labels, origins).await?;
     while let Some(message) = messages.next().await? {
         let Some(Submitted { transaction_id: id, .. }) = Submitted::parse(&message.body) else { continue };

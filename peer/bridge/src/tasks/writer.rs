@@ -48,7 +48,8 @@ pub(super) struct DocketWriter {
 impl DocketWriter {
     /// Finds out what the Register Service holds.
     pub(super) async fn open(context: &RegisterContext) -> Result<Self, TaskError> {
-        let (id, services) = (context.id(), &context.bridge.services);
+        let id = context.id();
+        let services = &context.bridge.services;
         let _writing = context.register.writing.lock().await;
         let height = context.record().await?.map(|record| record.height);
         let mut next = height.unwrap_or_default();
@@ -65,7 +66,8 @@ impl DocketWriter {
         // A restore during a write leaves that one docket above a gap.
         let mut height_over_gap = None;
         if next > 1 && services.docket_hash(id, next - 2).await?.is_none() {
-            (height_over_gap, next) = (Some(next), next - 2);
+            height_over_gap = Some(next);
+            next = next - 2;
             while next > 0 && services.docket_hash(id, next - 1).await?.is_none() {
                 next -= 1;
             }
@@ -119,7 +121,8 @@ impl DocketWriter {
     }
 
     async fn create_record(&mut self, at_home: Register) -> Result<(), TaskError> {
-        let (register, services) = (&self.context.register, &self.context.bridge.services);
+        let register = &self.context.register;
+        let services = &self.context.bridge.services;
         let tenant_id = register.assignment.organisation.clone().unwrap_or(at_home.tenant_id);
         // The register may have been renamed since this docket was published, so prefer the name that the home announced last.
         let noted = self
@@ -142,7 +145,8 @@ impl DocketWriter {
 
     /// Creates a register as a user would, while the bridge intercepts the register's genesis transaction.
     async fn create_without_genesis(&self, record: &Register) -> Result<(), TaskError> {
-        let (register, services) = (&self.context.register, &self.context.bridge.services);
+        let register = &self.context.register;
+        let services = &self.context.bridge.services;
         register.awaits_genesis.store(true, Ordering::Relaxed);
         let created = services.create_register(record).await;
         let has_missed_genesis = register.awaits_genesis.swap(false, Ordering::Relaxed);
@@ -157,8 +161,9 @@ impl DocketWriter {
     }
 
     async fn write(&mut self, docket: &Docket) -> Result<Option<Rejection>, TaskError> {
-        let (register, services, number) =
-            (&self.context.register, &self.context.bridge.services, docket.number);
+        let register = &self.context.register;
+        let services = &self.context.bridge.services;
+        let number = docket.number;
         let root = match docket.verify(register.id(), None) {
             Ok(root) => root,
             Err(error) => return Ok(Some(Rejection::Invalid(error))),
@@ -203,7 +208,8 @@ impl DocketWriter {
         docket.transaction_ids.iter().for_each(|id| submissions.remove(id));
         drop(submissions);
         register.add_docket(docket.number, docket.transaction_ids.len(), is_partly_verified);
-        (self.next, self.previous_hash) = (docket.number + 1, docket.hash.clone());
+        self.next = docket.number + 1;
+        self.previous_hash = docket.hash.clone();
         // Otherwise a restore to the state before this docket would look like no change.
         if let Some(record) = &mut register.observed.lock().record {
             record.height = self.next;

@@ -111,7 +111,8 @@ impl DialBackResults {
     /// Drops all results, because the path between this peer and others has changed.
     pub fn restart(&mut self, now: Time) {
         self.results.clear();
-        (self.requests, self.next_request) = (0, now);
+        self.requests = 0;
+        self.next_request = now;
     }
 
     /// When to ask the next peer.

@@ -393,7 +393,8 @@ mod tests {
     /// A log of three origins that restart once each. Some numbers never arrive, and some arrive up to 40 positions early or late.
     fn random_log(rng: &mut ChaCha8Rng) -> Vec<Header> {
         const COUNT: u64 = 3 * READ_AHEAD_MAX;
-        let (template, share) = (envelope(1, 0).header().clone(), [0.002, 0.05, 0.5][rng.random_range(0..3)]);
+        let template = envelope(1, 0).header().clone();
+        let share = [0.002, 0.05, 0.5][rng.random_range(0..3)];
         let hole_share = [0.0, 0.002][rng.random_range(0..2)];
         // Incarnation, last sequence, and the place in the log at which it restarts.
         let mut origins = [0; 3].map(|_| (1, 0, rng.random_range(1000..COUNT)));
@@ -402,7 +403,8 @@ mod tests {
             let origin = rng.random_range(0..origins.len());
             let (incarnation, sequence, restart) = &mut origins[origin];
             if *incarnation == 1 && place >= *restart {
-                (*incarnation, *sequence) = (2, 0);
+                *incarnation = 2;
+                *sequence = 0;
             }
             // Without a number before it, a hole is no gap, and a transaction that is overtaken is late.
             let is_steady = *sequence > 50 && !(restart.saturating_sub(100)..*restart).contains(&place);
@@ -424,11 +426,13 @@ mod tests {
 
     /// What a subscriber of [`WANTED`] gets of each origin. Wherever the feed allows a stretch, `stretch_length` says how long; 0: none.
     fn subscribe(log: &[Header], mut stretch_length: impl FnMut() -> u64) -> BTreeMap<PeerId, Vec<FeedItem>> {
-        let (head, mut now) = (log.len() as u64, Now { time: Time::from_micros(5), wall: RECEIVED });
+        let head = log.len() as u64;
+        let mut now = Now { time: Time::from_micros(5), wall: RECEIVED };
         let arrival =
             |position: u64| Arrival { position, header: &log[position as usize - 1], received: RECEIVED };
         let is_wanted = |position: &u64| arrival(*position).header.register == WANTED;
-        let (mut feed, mut items) = (Feed::new(CursorState::default(), head), Vec::new());
+        let mut feed = Feed::new(CursorState::default(), head);
+        let mut items = Vec::new();
         feed.read_start_window((1..=feed.start_window().after as u64).map(arrival), RECEIVED);
         loop {
             match feed.next_step(head, now.time) {

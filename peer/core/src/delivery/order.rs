@@ -164,7 +164,8 @@ impl StreamQueue {
     ) -> Option<FeedItem> {
         let next = (self.incarnation, self.next);
         let (incarnation, sequence) = at_hand.filter(|number| *number >= next).min()?;
-        (self.incarnation, self.next) = (incarnation, sequence);
+        self.incarnation = incarnation;
+        self.next = sequence;
         let is_gap = self.learned_at > 0 && incarnation == next.0 && sequence > next.1;
         is_gap.then(|| FeedItem::Gap {
             origin,
@@ -232,7 +233,8 @@ impl StreamOrder {
         };
         let queue = self.queue(stream, &header.register);
         if (incarnation, sequence) >= (queue.incarnation, queue.next) {
-            (queue.incarnation, queue.next) = (incarnation, sequence.saturating_add(1));
+            queue.incarnation = incarnation;
+            queue.next = sequence.saturating_add(1);
             queue.learned_at = position;
             self.waiting -= queue.release(&mut items);
         }
@@ -263,8 +265,9 @@ impl StreamOrder {
         if let Some(last) = (!self.streams.contains_key(&stream)).then(|| last(stream.1)).flatten() {
             let learned_at = self.removed_to + 1;
             let queue = self.queue(stream, &header.register);
-            (queue.incarnation, queue.next, queue.learned_at) =
-                (incarnation, last.saturating_add(1), learned_at);
+            queue.incarnation = incarnation;
+            queue.next = last.saturating_add(1);
+            queue.learned_at = learned_at;
         }
     }
 
@@ -342,7 +345,9 @@ impl StreamOrder {
         following: impl Iterator<Item = &'a Header>,
     ) -> Vec<FeedItem> {
         let mut items = Vec::new();
-        let (origin, removed_to, is_by_register) = (header.origin, self.removed_to, self.is_by_register);
+        let origin = header.origin;
+        let removed_to = self.removed_to;
+        let is_by_register = self.is_by_register;
         let Some((stream, number)) = locate(header, is_by_register) else {
             return vec![FeedItem::Transaction { position, late: false }];
         };
@@ -400,8 +405,10 @@ impl StreamOrder {
         (from, to): (u64, u64),
         now: Time,
     ) -> Vec<FeedItem> {
-        let (mut items, removed_to) = (Vec::new(), self.removed_to);
-        let (stream, number) = ((run.origin, Series::AllOpen), (run.incarnation, run.from));
+        let mut items = Vec::new();
+        let removed_to = self.removed_to;
+        let stream = (run.origin, Series::AllOpen);
+        let number = (run.incarnation, run.from);
         let upcoming = self.upcoming.get(&stream).copied();
         let queue = self.queue(stream, "");
         if (run.incarnation, run.to) < (queue.incarnation, queue.next) || queue.waiting.contains_key(&number)
@@ -506,7 +513,8 @@ impl StreamOrder {
                 register: queue.register.clone(),
             });
         }
-        (queue.incarnation, queue.next) = (incarnation, sequence);
+        queue.incarnation = incarnation;
+        queue.next = sequence;
         self.waiting -= queue.release(items);
     }
 }

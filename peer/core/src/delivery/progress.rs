@@ -148,7 +148,8 @@ pub fn parse_resume_token(text: &str) -> Option<CursorState> {
     let mut state = CursorState { position: position.parse().ok()?, ahead: Vec::new() };
     for run in rest.into_iter().flat_map(|rest| rest.split(',')) {
         let (from, to) = run.split_once('-')?;
-        let (from, to): (u64, u64) = (from.parse().ok()?, to.parse().ok()?);
+        let from: u64 = from.parse().ok()?;
+        let to: u64 = to.parse().ok()?;
         if from > to || state.ahead.len() >= RUNS_MAX {
             return None;
         }

@@ -34,7 +34,8 @@ pub(crate) struct Neighbour {
 
 impl Neighbour {
     pub(super) fn of(session: &Session, ctx: &Context) -> Self {
-        let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+        let now = ctx.now.time;
+        let interval = ctx.config.heartbeat_interval;
         Self {
             peer: session.peer.id,
             link: session.link,
@@ -49,7 +50,8 @@ impl Neighbour {
 
     #[cfg(test)]
     pub(super) fn answering(peer: PeerId, link: LinkId, rows: u32) -> Self {
-        let (site, round_trip) = (SiteId::default(), Duration::ZERO);
+        let site = SiteId::default();
+        let round_trip = Duration::ZERO;
         Self { peer, link, rows, live: true, reachable: true, is_exposed: true, site, round_trip }
     }
 }

@@ -39,7 +39,8 @@ impl Drain {
     pub(crate) fn ask(&mut self, leaving: impl IntoIterator<Item = PeerId>, leave: bool) {
         let leaving: BTreeSet<PeerId> = leaving.into_iter().take(LEAVING_MAX).collect();
         if !leaving.is_subset(&self.leaving) {
-            (self.unproven, self.private) = (None, None);
+            self.unproven = None;
+            self.private = None;
             self.opened = None;
             self.is_reported = false;
         }
@@ -137,7 +138,8 @@ mod tests {
 
     #[test]
     fn only_staying_peers_and_rounds_of_its_own_time_count() {
-        let (stays, leaves) = (PeerId::of_uri("stays"), PeerId::of_uri("leaves"));
+        let stays = PeerId::of_uri("stays");
+        let leaves = PeerId::of_uri("leaves");
         let ids = [1, 2].map(|byte| TxId::from_bytes([byte; 32]));
         let mut drain = Drain::default();
         drain.ask([leaves], false);

@@ -91,7 +91,8 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
             && asked.len() <= MEMBERS_ASKED_MAX
             && let Some(session) = choose_link(|session, ctx| takes_over(session, id, drain, ctx), links, ctx)
         {
-            let (link, peer) = (session.link, session.peer.id);
+            let link = session.link;
+            let peer = session.peer.id;
             let questions = private.questions(&peer, |id| session.may_know(Some(*id), ctx));
             asked.push(HandOver { link, peer, is_private: true, wants_round, questions });
         }

@@ -210,7 +210,8 @@ impl Holders {
         wait: Duration,
         now: Time,
     ) -> Option<HoldersAnswer> {
-        let (full, untracked) = (self.waits.len() >= WAITS_MAX, Entry::default());
+        let full = self.waits.len() >= WAITS_MAX;
+        let untracked = Entry::default();
         let known = self.known.get(&id).unwrap_or(&untracked);
         if known.missing(wanted) == 0 || wait.is_zero() || full {
             return Some((token, known.count(wanted)));
@@ -222,7 +223,8 @@ impl Holders {
         // The question that went ahead was for any holder.
         let is_asked = std::mem::take(&mut entry.is_asked_ahead) && matches!(wanted, WantedHolders::Count(_));
         if !is_asked && entry.waits.is_empty() {
-            (entry.ask_at, entry.asked) = (first_ask_at, 0);
+            entry.ask_at = first_ask_at;
+            entry.asked = 0;
         }
         entry.waits.push(token);
         let ask_at = entry.ask_at;
@@ -356,7 +358,8 @@ impl Holders {
 
     /// When the next query or timeout is due.
     pub(crate) fn next(&self) -> Option<Time> {
-        let (end, ask) = (self.ends.first(), self.asks.first());
+        let end = self.ends.first();
+        let ask = self.asks.first();
         end.map(|(at, _)| *at).into_iter().chain(ask.map(|(at, _)| *at)).min()
     }
 }
@@ -481,7 +484,8 @@ mod tests {
         for token in 0..many {
             assert_eq!(holders.wait(token, id(token), Count(1), 60 * SECOND, at(0)), None);
         }
-        let (empty, near) = (SubmissionQueue::default(), Duration::ZERO);
+        let empty = SubmissionQueue::default();
+        let near = Duration::ZERO;
         assert_eq!(holders.overload(empty, near, at(90)), None, "the other peers may be absent");
         holders.confirmed(holder(1), &id(0), at(100));
         assert_eq!(holders.overload(empty, near, at(100)), None, "it was quick");

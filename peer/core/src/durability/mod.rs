@@ -492,7 +492,8 @@ impl Durability {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let (now, wall) = (ctx.now.time, ctx.now.wall);
+        let now = ctx.now.time;
+        let wall = ctx.now.wall;
         let open_floor = retention::coming_floor(wall, ctx);
         let floors = |private| floor_at(private, open_floor, wall, ctx).filter(|floor| *floor <= wall);
         let is_too_old = |id: &TxId| self.outbox.is_below(id, floors);
@@ -500,7 +501,8 @@ impl Durability {
         if links.clocks(now).is_too_far_ahead(wall) == Some(false) {
             self.compare_soon(ctx);
         } else if let Some(session) = links.active_link_to_mut(peer) {
-            let (link, ping) = (session.link, session.ping(members, now));
+            let link = session.link;
+            let ping = session.ping(members, now);
             links.send(link, SendPriority::Control, ping, ctx);
         }
     }

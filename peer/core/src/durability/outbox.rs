@@ -215,7 +215,8 @@ impl Outbox {
         let has_room = self.beyond > 0 && self.followed.len() <= TRACKED_LOW_WATERMARK;
         let wants = (has_room || self.is_outdated) && !self.is_listing;
         if wants {
-            (self.is_listing, self.is_relisting) = (true, std::mem::take(&mut self.is_outdated));
+            self.is_listing = true;
+            self.is_relisting = std::mem::take(&mut self.is_outdated);
             for stage in self.stopped.values_mut().filter(|stage| **stage == StopStage::Saved) {
                 *stage = StopStage::Listing;
             }
@@ -383,14 +384,16 @@ impl Outbox {
 
     /// Records which peers were asked about which ids.
     pub(crate) fn asked(&mut self, questions: BTreeMap<PeerId, Vec<TxId>>, now: Time) {
-        (self.asked, self.questions) = (Some(now), questions);
+        self.asked = Some(now);
+        self.questions = questions;
     }
 
     /// Counts a denial for each id that `peer` was asked about and did not report in `held`. If it holds at least half of them, the next
     /// query need not wait. Otherwise it is probably still fetching them, and queries would only slow that down.
     pub(crate) fn denied(&mut self, peer: &PeerId, held: &[TxId]) {
         let Some(mut ids) = self.questions.remove(peer) else { return };
-        let (asked, held): (usize, BTreeSet<&TxId>) = (ids.len(), held.iter().collect());
+        let asked: usize = ids.len();
+        let held: BTreeSet<&TxId> = held.iter().collect();
         ids.retain(|id| !held.contains(id));
         self.was_all_denied = ids.len() == asked;
         if 2 * ids.len() <= asked {
@@ -445,7 +448,9 @@ impl Outbox {
         followed.is_renewed = false;
         if let Some(published) = published {
             followed.denied_earlier = followed.denied_earlier.saturating_add(followed.denied);
-            (followed.published, followed.denied, followed.is_untrusted) = (published, 0, false);
+            followed.published = published;
+            followed.denied = 0;
+            followed.is_untrusted = false;
             followed.renewals += 1;
         }
         if followed.is_held {

@@ -110,7 +110,8 @@ mod tests {
     impl Queue {
         /// Offers submissions for some time. Returns how many were accepted, and the longest wait.
         fn offer(&mut self, per_ms: usize, ms: usize) -> (usize, Duration) {
-            let (mut accepted, mut longest) = (0, Duration::ZERO);
+            let mut accepted = 0;
+            let mut longest = Duration::ZERO;
             for _ in 0..ms {
                 self.now = self.now + Duration::from_millis(1);
                 let confirmed = if self.is_paused { 0 } else { CONFIRMED_PER_MS.min(self.waits.len()) };

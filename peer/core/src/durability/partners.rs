@@ -22,7 +22,8 @@ pub(super) fn choose_link<'a>(
     links: &'a Links,
     ctx: &mut Context,
 ) -> Option<&'a Session> {
-    let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+    let now = ctx.now.time;
+    let interval = ctx.config.heartbeat_interval;
     let standing = links.active().filter(|session| counts(session, ctx));
     let (answers, silent): (Vec<_>, Vec<_>) =
         standing.partition(|session| !session.is_suspect(now, interval));

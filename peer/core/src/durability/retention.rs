@@ -69,10 +69,8 @@ impl Retention {
         let age = ctx.config.retention_age;
         let is_trusted = ctx.clock.is_steady_for(stable_time_needed(ctx));
         let floor_of = |(id, register): (&RegisterId, &Register)| {
-            let (age, floor) = (
-                register.retention_age_ms.map_or(Duration::MAX, Duration::from_millis),
-                register.floor(wall),
-            );
+            let age = register.retention_age_ms.map_or(Duration::MAX, Duration::from_millis);
+            let floor = register.floor(wall);
             // A floor above that of the age is what had expired under an earlier retention. A clock that is ahead does not add to it.
             let is_due = floor > before(wall, age)
                 || register.retention_age_ms.is_some() && ctx.clock.is_steady_for(age);
@@ -115,7 +113,8 @@ impl Retention {
     pub(crate) fn expired_accepted(&mut self, op: OpId, result: Result<(), StoreFault>, ctx: &mut Context) {
         let Some((token, at)) = self.acceptances.end(op) else { return };
         if result.is_ok() {
-            (ctx.store.floor, self.suspended) = (WallTime::default(), None);
+            ctx.store.floor = WallTime::default();
+            self.suspended = None;
             ctx.store.inherited_floor = WallTime::default();
             ctx.store.open_changes += 1;
             ctx.registers.accept_expired(at);

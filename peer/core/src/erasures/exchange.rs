@@ -99,7 +99,8 @@ pub(super) fn answer_summaries(
     summaries.shuffle(&mut ctx.rng);
     let mut answered = 0;
     for theirs in summaries {
-        let (list, entries) = (list_differing(&theirs, ctx), confirmations_of(theirs.register, ctx));
+        let list = list_differing(&theirs, ctx);
+        let entries = confirmations_of(theirs.register, ctx);
         let differs = !entries.is_empty() && digest_confirmations(&entries) != theirs.confirmations;
         let confirmations = differs
             .then_some(ErasureMessage::Confirmations(Confirmations { register: theirs.register, entries }));

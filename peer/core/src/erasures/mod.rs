@@ -203,7 +203,8 @@ impl Erasures {
     }
 
     fn save(&mut self, erasure: Arc<SignedErasure>, token: Option<u64>, ctx: &mut Context) {
-        let (register, mark) = (erasure.erasure.register, erasure.mark());
+        let register = erasure.erasure.register;
+        let mark = erasure.mark();
         let op = self.operations.begin(ErasureOperation::Save { register, mark, token }, ctx);
         ctx.output(Output::SaveErasure { op, erasure });
     }

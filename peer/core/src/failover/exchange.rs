@@ -115,7 +115,8 @@ impl Remote {
 
     /// Adds what the remote keeper lacks to a message. Returns what it will then have.
     fn add_updates(&self, replicas: &Replicas, message: &mut ExchangeMessage) -> Replicas {
-        let (mut room, mut known_after) = (MESSAGE_BYTES_MAX, Replicas::new());
+        let mut room = MESSAGE_BYTES_MAX;
+        let mut known_after = Replicas::new();
         message.is_complete = true;
         // Each message begins at another cursor, so that a busy one does not keep the later ones waiting.
         let first = message.number as usize % replicas.len().max(1);
@@ -196,7 +197,8 @@ impl CursorExchange {
     pub fn set_shared(&mut self, keeper: &PeerId, shared: BTreeSet<RegisterId>) {
         let Some(remote) = self.remotes.get_mut(keeper) else { return };
         if !shared.is_subset(&remote.shared) {
-            (remote.known, remote.in_flight) = (Replicas::new(), Vec::new());
+            remote.known = Replicas::new();
+            remote.in_flight = Vec::new();
         }
         remote.shared = shared;
     }
@@ -289,7 +291,8 @@ impl CursorExchange {
             };
         }
         if remote.heard.is_none_or(|(_, number)| number < message.number) {
-            (remote.heard, remote.phase) = (Some((now, message.number)), message.phase);
+            remote.heard = Some((now, message.number));
+            remote.phase = message.phase;
         }
         if message.receiver_incarnation != self.incarnation {
             return;
@@ -310,7 +313,8 @@ impl CursorExchange {
         };
         remote.has_sent_all |= message.is_complete;
         if !message.updates.is_empty() {
-            (remote.stored, remote.is_owed_answer) = (remote.stored.max(message.number), true);
+            remote.stored = remote.stored.max(message.number);
+            remote.is_owed_answer = true;
         }
     }
 
@@ -347,7 +351,8 @@ impl CursorExchange {
         if !std::mem::take(&mut remote.is_owed_answer) && !is_due && message.updates.is_empty() {
             return None;
         }
-        (remote.sent, self.last_number) = (Some((now, message.phase)), message.number);
+        remote.sent = Some((now, message.phase));
+        self.last_number = message.number;
         Some(message)
     }
 

@@ -246,7 +246,8 @@ mod tests {
     #[test]
     fn a_cursor_that_was_created_twice_has_a_gap_only_if_the_filters_differ() {
         for (second, has_missed) in [("orders", false), ("refunds", true)] {
-            let (mut one, mut other) = (history(1, &["orders"]), history(2, &[second]));
+            let mut one = history(1, &["orders"]);
+            let mut other = history(2, &[second]);
             one.merge(&other);
             other.merge(&history(1, &["orders"]));
             assert_eq!((one.has_missed(&select("orders")), &one), (has_missed, &other));

@@ -129,7 +129,8 @@ impl CursorReplica {
             Ordering::Greater => *self = Self::empty(other.identity),
         }
         if (other.claim, &other.filter) > (self.claim, &self.filter) {
-            (self.claim, self.filter) = (other.claim, other.filter.clone());
+            self.claim = other.claim;
+            self.filter = other.filter.clone();
         }
         self.history.merge(&other.history);
         self.parked.merge(&other.parked);
@@ -202,10 +203,12 @@ impl CursorReplica {
             left = left.and_then(|left| left.checked_sub(bytes));
             left.is_some()
         };
-        let (mut has_news, mut is_complete) = (has_new_head, has_room_for_head);
+        let mut has_news = has_new_head;
+        let mut is_complete = has_room_for_head;
         for (id, entry) in self.parked.iter().filter(|(_, entry)| is_shared(entry.private)) {
             if known.and_then(|known| known.parked.get(id)) != Some(entry) {
-                (has_news, is_complete) = (true, fits(ENTRY_BYTES + entry.reason.len()));
+                has_news = true;
+                is_complete = fits(ENTRY_BYTES + entry.reason.len());
                 update.parked.extend(is_complete.then(|| (*id, entry.clone())));
             }
         }
@@ -215,7 +218,8 @@ impl CursorReplica {
         ] {
             for (stream, ranges) in own.iter().filter(|(stream, _)| is_shared(stream.private())) {
                 if sent.is_none_or(|sent| sent.ranges(stream) != ranges) {
-                    (has_news, is_complete) = (true, fits(ENTRY_BYTES + RANGE_BYTES * ranges.len()));
+                    has_news = true;
+                    is_complete = fits(ENTRY_BYTES + RANGE_BYTES * ranges.len());
                     if is_complete {
                         new.replace(*stream, ranges.to_vec());
                     }
@@ -235,7 +239,8 @@ impl CursorReplica {
             *self = Self::empty(update.identity);
         }
         if update.filter.is_some() || self.claim != update.claim {
-            (self.claim, self.filter) = (update.claim, update.filter.clone());
+            self.claim = update.claim;
+            self.filter = update.filter.clone();
         }
         if !update.history.uses.is_empty() {
             self.history.clone_from(&update.history);

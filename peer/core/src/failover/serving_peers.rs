@@ -56,7 +56,8 @@ impl ServingPeers {
             ));
         }
         let (network, own_name) = own_uri.rsplit_once('/').unwrap_or_default();
-        let (network, names) = (network.to_owned(), names.into());
+        let network = network.to_owned();
+        let names = names.into();
         let mut peers = Self { network, entries, names, keepers: Vec::new(), ids: OnceLock::new() };
         peers.keepers = peers.expand().take(KEEPERS_MAX).collect();
         if peers.shared_key([0; 16]).duplicate_mark(own_uri, "").is_none() {

@@ -88,7 +88,8 @@ mod tests {
 
     #[test]
     fn acknowledgements_are_sent_when_they_are_due_and_not_earlier() {
-        let (mut schedule, mut sessions) = (AckSchedule::default(), sessions(5));
+        let mut schedule = AckSchedule::default();
+        let mut sessions = sessions(5);
         for (link, session) in &mut sessions {
             assert!(schedule.mark(session, 1, at(link.0), AckTiming::Lazily).is_empty());
             schedule.mark(session, 2, at(link.0), AckTiming::Soon);
@@ -108,7 +109,8 @@ mod tests {
 
     #[test]
     fn acknowledgements_that_left_with_other_frames_wake_the_peer_only_once() {
-        let (mut schedule, mut sessions) = (AckSchedule::default(), sessions(5));
+        let mut schedule = AckSchedule::default();
+        let mut sessions = sessions(5);
         for (link, session) in &mut sessions {
             schedule.mark(session, 1, at(link.0), AckTiming::Soon);
             session.stamp(Message::Ack);

@@ -444,7 +444,8 @@ mod tests {
     #[test]
     fn after_large_data_broke_a_link_small_items_go_first_and_one_chunk_is_tried() {
         let mut bulk = Bulk::default();
-        let (until, id) = (NOW + Duration::from_secs(10), |number: u8| TxId::from_bytes([number; 32]));
+        let until = NOW + Duration::from_secs(10);
+        let id = |number: u8| TxId::from_bytes([number; 32]);
         bulk.small_frames_until = Some(until);
         assert!(bulk.push(Item::Chunk(id(1), 0), true) && bulk.push(Item::Chunk(id(1), 1), true));
         assert!(bulk.push(Item::Chunk(id(1), 2), false));

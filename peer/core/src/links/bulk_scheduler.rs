@@ -129,7 +129,8 @@ mod tests {
 
     #[test]
     fn bulk_data_of_all_links_is_bounded_and_sent_round_robin() {
-        let (mut scheduler, mut sessions) = (BulkScheduler::default(), sessions(50));
+        let mut scheduler = BulkScheduler::default();
+        let mut sessions = sessions(50);
         let id = |number: u64| TxId::of_header(&number.to_le_bytes());
         for (link, session) in &mut sessions {
             assert!((0..200).all(|index| session.bulk.push(Item::Chunk(id(link.0), index), false)));

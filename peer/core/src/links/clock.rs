@@ -117,7 +117,8 @@ impl ClockWatch {
         if now.since(*self.contradicted_since.get_or_insert(now)) < stable_for {
             return None;
         }
-        (self.is_wrong, self.contradicted_since) = (is_wrong, None);
+        self.is_wrong = is_wrong;
+        self.contradicted_since = None;
         Some(is_wrong)
     }
 
@@ -199,7 +200,8 @@ mod tests {
 
     #[test]
     fn half_of_the_round_trip_is_taken_off_and_slow_pongs_are_not_used() {
-        let (own, theirs) = (WallTime::from_unix_ms(100_000), WallTime::from_unix_ms(40_000));
+        let own = WallTime::from_unix_ms(100_000);
+        let theirs = WallTime::from_unix_ms(40_000);
         assert_eq!(measure_offset_ms(own, theirs, Duration::from_secs(2)), Some(59_000));
         assert_eq!(measure_offset_ms(theirs, own, Duration::from_secs(2)), Some(-61_000));
         assert_eq!(measure_offset_ms(own, theirs, Duration::from_secs(11)), None);

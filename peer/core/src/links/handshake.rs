@@ -52,7 +52,8 @@ pub(crate) fn open(
     hello: Hello,
     ctx: &mut Context,
 ) {
-    let (link, dialled) = (session.link, session.dialled);
+    let link = session.link;
+    let dialled = session.dialled;
     if links.get(link).is_some() {
         return;
     }
@@ -136,7 +137,8 @@ pub(crate) fn check_frame(
     frame: Frame,
     ctx: &mut Context,
 ) -> Option<Message> {
-    let (phase, message) = (links.get(link)?.phase, frame.message);
+    let phase = links.get(link)?.phase;
+    let message = frame.message;
     let timing = match &message {
         // The link began to close while this hello was in flight.
         Message::Hello(_) if phase == LinkPhase::Closing => return None,

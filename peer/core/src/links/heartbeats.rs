@@ -47,7 +47,8 @@ impl Heartbeats {
         links: &mut Links,
         ctx: &mut Context,
     ) -> Vec<LinkId> {
-        let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+        let now = ctx.now.time;
+        let interval = ctx.config.heartbeat_interval;
         if now.since(due) > interval {
             for session in links.iter_mut() {
                 session.liveness.postpone(now.since(due), now);
@@ -57,8 +58,10 @@ impl Heartbeats {
         self.report_missing_pongs(links, now, interval);
         let mut next: Option<Time> = None;
         let mut lower = |at: Time| next = Some(next.map_or(at, |next| next.min(at)));
-        let (mut pings, mut dead, mut lingered, mut without_hello) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut pings = Vec::new();
+        let mut dead = Vec::new();
+        let mut lingered = Vec::new();
+        let mut without_hello = Vec::new();
         for session in links.iter_mut() {
             let link = session.link;
             match (session.phase, session.closure.deadline) {
@@ -140,7 +143,8 @@ impl Heartbeats {
         let is_lost =
             !session.closure.unused && !session.closure.superseded && !links.is_linked(&session.peer.id);
         let Some(quiet) = session.liveness.quiet.as_ref().filter(|_| is_lost) else { return };
-        let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+        let now = ctx.now.time;
+        let interval = ctx.config.heartbeat_interval;
         let process = (session.peer.id, session.incarnation);
         self.quiet_limits.end_link(process, quiet, session.liveness.idle(now), now, interval);
         if quiet.is_watch_link() {
@@ -179,7 +183,8 @@ impl Heartbeats {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let (now, sent) = (ctx.now.time, Time::from_micros(nonce));
+        let now = ctx.now.time;
+        let sent = Time::from_micros(nonce);
         let Some(session) = links.get_mut(link) else { return };
         let rtt = session.receive_pong(nonce, now);
         let offset_ms = clock.zip(rtt).and_then(|(theirs, rtt)| measure_offset_ms(ctx.now.wall, theirs, rtt));
@@ -199,7 +204,8 @@ impl Heartbeats {
 /// together with its watcher, the first live peer along the chain raises the alarm. Peers that can be dialled go first: any other peer
 /// may have no second link to carry its alarm.
 fn choose_watcher(links: &mut Links, ctx: &Context) {
-    let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+    let now = ctx.now.time;
+    let interval = ctx.config.heartbeat_interval;
     let candidates = links
         .active()
         .filter(|session| session.liveness.quiet.is_some() && !session.is_suspect(now, interval));

@@ -37,7 +37,8 @@ impl PendingPings {
         let Some(session) = links.active_link_to_mut(peer) else {
             return ctx.output(Output::PingReply { token, rtt: None });
         };
-        let (link, ping) = (session.link, session.ping(members, now));
+        let link = session.link;
+        let ping = session.ping(members, now);
         if let Some(token) = self.add(token, link, now) {
             ctx.output(Output::PingReply { token, rtt: None });
         }

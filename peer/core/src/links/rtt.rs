@@ -17,7 +17,8 @@ impl Rtt {
     pub(crate) fn sample(&mut self, rtt: Duration) {
         let us = rtt.as_micros() as u64;
         if self.smoothed_us == 0 {
-            (self.smoothed_us, self.variation_us) = (us.max(1), us / 2);
+            self.smoothed_us = us.max(1);
+            self.variation_us = us / 2;
         } else {
             self.variation_us = (3 * self.variation_us + self.smoothed_us.abs_diff(us)) / 4;
             self.smoothed_us = ((7 * self.smoothed_us + us) / 8).max(1);

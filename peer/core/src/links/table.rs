@@ -294,7 +294,8 @@ impl Links {
 
     /// Pings an idle link that may be dead, so that it times out soon if it is.
     pub(crate) fn ping(&mut self, link: LinkId, ctx: &mut Context) {
-        let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+        let now = ctx.now.time;
+        let interval = ctx.config.heartbeat_interval;
         if let Some(session) =
             self.get_mut(link).filter(|session| session.liveness.may_ping_again(interval, now))
         {
@@ -526,7 +527,8 @@ mod tests {
 
     #[test]
     fn both_sides_keep_the_link_that_the_lower_id_dialled() {
-        let (a, b) = ("a", "b");
+        let a = "a";
+        let b = "b";
         let (low, high) = if PeerId::of_uri(a) < PeerId::of_uri(b) { (a, b) } else { (b, a) };
         // Link 1 was dialled by the lower id, link 2 by the higher; each side may see them in either order.
         for (me, other, mine) in [(low, high, true), (high, low, false)] {
@@ -547,7 +549,8 @@ mod tests {
 
     #[test]
     fn both_sides_keep_the_link_on_the_better_transport() {
-        let (me, other) = (PeerId::of_uri("me"), PeerId::of_uri("other"));
+        let me = PeerId::of_uri("me");
+        let other = PeerId::of_uri("other");
         for better_is_ours in [true, false] {
             for order in [[1, 2], [2, 1]] {
                 let mut links = Links::default();

@@ -43,7 +43,9 @@ impl RecentMinimum {
     /// Adds a measurement and returns the minimum. `may_expire`: whether it may replace lower measurements that are old.
     pub(crate) fn measured(&mut self, delay: Duration, may_expire: bool, now: Time) -> Duration {
         if may_expire && now.since(self.since) > MINIMUM_PERIOD {
-            (self.before, self.now, self.since) = (self.now, None, now);
+            self.before = self.now;
+            self.now = None;
+            self.since = now;
         }
         let least = self.now.map_or(delay, |least| least.min(delay));
         self.now = Some(least);
@@ -244,7 +246,8 @@ mod tests {
     fn the_minimum_delay_follows_a_path_that_became_longer() {
         let mut least = RecentMinimum::default();
         let at = |minutes: u64| Time::ZERO + Duration::from_secs(60 * minutes);
-        let (short, long) = (Duration::from_millis(10), Duration::from_millis(90));
+        let short = Duration::from_millis(10);
+        let long = Duration::from_millis(90);
         assert_eq!(least.measured(short, true, at(0)), short);
         assert_eq!(least.measured(long, true, at(4)), short);
         assert_eq!(least.measured(long, true, at(6)), short);

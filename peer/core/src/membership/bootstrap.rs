@@ -104,7 +104,8 @@ impl Bootstrap {
         own: &[Address],
         settled: impl Fn(&PeerId) -> bool,
     ) -> Vec<Address> {
-        let (mut due, met) = (Vec::new(), self.met());
+        let mut due = Vec::new();
+        let met = self.met();
         for entry in &mut self.entries {
             if due.len() < slots && entry.next(own, met, &settled).is_some_and(|next| next <= now) {
                 entry.dialling = true;
@@ -308,7 +309,8 @@ mod tests {
 
     #[test]
     fn an_error_ends_when_the_peer_of_that_address_becomes_known() {
-        let (mut bootstrap, mut rng) = (Bootstrap::default(), ChaCha8Rng::seed_from_u64(1));
+        let mut bootstrap = Bootstrap::default();
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
         let addresses = [Address::new("10.0.0.1:1")];
         bootstrap.replace(addresses.to_vec(), &mut rng);
         bootstrap.failed(&addresses[0], "it refuses this peer's certificate".into(), Time::ZERO, &mut rng);
@@ -319,7 +321,8 @@ mod tests {
     #[test]
     fn an_address_is_dialled_until_a_peer_there_is_linked() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (me, other) = (PeerId::of_uri("me"), PeerId::of_uri("other"));
+        let me = PeerId::of_uri("me");
+        let other = PeerId::of_uri("other");
         let mut bootstrap = Bootstrap::default();
         let addresses = ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1", "mine:1"].map(Address::new);
         bootstrap.replace(addresses.to_vec(), &mut rng);
@@ -346,7 +349,8 @@ mod tests {
     #[test]
     fn the_wait_when_cut_off_stays_long_in_a_large_network_and_with_many_addresses() {
         for (peers, addresses, seconds) in [(1, 1, 2..=4), (10_000, 1, 15..=30), (1, 16, 15..=30)] {
-            let (mut bootstrap, mut rng) = (Bootstrap::default(), ChaCha8Rng::seed_from_u64(1));
+            let mut bootstrap = Bootstrap::default();
+            let mut rng = ChaCha8Rng::seed_from_u64(1);
             let all: Vec<_> = (0..addresses).map(|number| Address::new(format!("{number}:1"))).collect();
             bootstrap.replace(all.clone(), &mut rng);
             for _ in 0..30 {
@@ -374,7 +378,8 @@ mod tests {
     fn a_claim_to_an_address_postpones_its_dial_but_is_not_trusted() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let addresses: Vec<Address> = (0..40).map(|number| Address::new(format!("{number}:1"))).collect();
-        let (me, liar) = (PeerId::of_uri("me"), PeerId::of_uri("liar"));
+        let me = PeerId::of_uri("me");
+        let liar = PeerId::of_uri("liar");
         let mut bootstrap = Bootstrap::default();
         bootstrap.replace(addresses.clone(), &mut rng);
         bootstrap.claimed(&addresses, &liar, Time::ZERO, &mut rng);
@@ -397,7 +402,8 @@ mod tests {
     #[test]
     fn a_service_name_leads_to_many_peers_including_the_local_one() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (me, service) = (PeerId::of_uri("me"), Address::new("_sorcha._tcp.example.org"));
+        let me = PeerId::of_uri("me");
+        let service = Address::new("_sorcha._tcp.example.org");
         let mut bootstrap = Bootstrap::default();
         bootstrap.replace(vec![service.clone()], &mut rng);
         let mut visits = Vec::new();

@@ -64,7 +64,8 @@ pub(crate) struct CoMembers {
 /// The members that `me` links to, most important first: all of a small set; in a large one those at distances 1, 2, 4, ... in both
 /// directions on the ring of ids, so that both ends want each link. `set` is sorted and contains `me`.
 fn neighbours_in(set: &[PeerId], me: &PeerId) -> Vec<PeerId> {
-    let (own, len) = (set.partition_point(|peer| peer < me), set.len());
+    let own = set.partition_point(|peer| peer < me);
+    let len = set.len();
     let distances = (1..=len / 2).filter(|distance| len < GRID_PEERS_MIN || distance.is_power_of_two());
     distances.flat_map(|distance| [set[(own + distance) % len], set[(own + len - distance) % len]]).collect()
 }
@@ -140,7 +141,8 @@ impl CoMembers {
     }
 
     pub(super) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>) {
-        (self.cursor_keepers, self.computed_from) = (keepers, None);
+        self.cursor_keepers = keepers;
+        self.computed_from = None;
     }
 
     /// A member has another site or zone than before.
@@ -152,8 +154,8 @@ impl CoMembers {
     pub(super) fn want_outside(&mut self, domain: FailureDomain) -> bool {
         let is_new = !self.wanted_outside.contains(domain);
         if is_new {
-            (self.wanted_outside, self.computed_from) =
-                (self.wanted_outside.union(FailureDomains::of(domain)), None);
+            self.wanted_outside = self.wanted_outside.union(FailureDomains::of(domain));
+            self.computed_from = None;
         }
         is_new
     }
@@ -176,7 +178,8 @@ impl CoMembers {
     /// Ends a dial. If it has failed, the backoff that was set at its start applies.
     pub(super) fn dial_ended(&mut self, op: OpId, error: Option<&DialError>) {
         if let Some(target) = self.operations.end(op).and_then(|peer| self.targets.get_mut(&peer)) {
-            (target.is_dialled, target.last_error) = (false, error.map(ToString::to_string));
+            target.is_dialled = false;
+            target.last_error = error.map(ToString::to_string);
         }
     }
 
@@ -235,7 +238,8 @@ impl CoMembers {
         if self.targets.is_empty() {
             return;
         }
-        let (now, reached) = (ctx.now.time, links.reached());
+        let now = ctx.now.time;
+        let reached = links.reached();
         for (peer, target) in &mut self.targets {
             let member = directory.members.get(peer);
             let record = member.map(|member| &member.record.record);
@@ -248,7 +252,8 @@ impl CoMembers {
                     .active_link_to(peer)
                     .is_some_and(|session| now.since(session.since.time) >= FIRST_DIAL_DELAY)
                 {
-                    (target.retry, target.missing_since) = (Retry::default(), None);
+                    target.retry = Retry::default();
+                    target.missing_since = None;
                 }
                 continue;
             }

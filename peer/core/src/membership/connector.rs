@@ -150,7 +150,8 @@ impl Connector {
         if rows.is_single() || !is_caught_up || links.visited().all(is_wanted) {
             return;
         }
-        let (mut needed, mut visits) = (Tally::new(rows), Vec::new());
+        let mut needed = Tally::new(rows);
+        let mut visits = Vec::new();
         for session in links.active().filter(|session| !session.is_shortcut()) {
             let row = rows.row(&session.peer.id, session.location);
             // A peer that answers only at a bootstrap address would be dialled there again at once.
@@ -176,7 +177,8 @@ impl Connector {
     pub(crate) fn dial_answered(&mut self, op: OpId, peer: &LinkPeer, ctx: &mut Context) -> bool {
         self.co_members.dial_ended(op, None);
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
-        let (now, dial_scheduler) = (ctx.now.time, &mut self.dial_scheduler);
+        let now = ctx.now.time;
+        let dial_scheduler = &mut self.dial_scheduler;
         match dial_scheduler.end(op) {
             Some(DialPurpose::Bootstrap(address)) => {
                 dial_scheduler.bootstrap.reached(&address, peer.id, &ctx.me, now, &mut ctx.rng);
@@ -315,7 +317,8 @@ impl Connector {
         let error = DialError::Unfinished(format!("connect to {address}: {why}").into());
         let times = (ctx.now.time, until);
         let failures = self.dial_scheduler.bootstrap.refused(address, error.to_string(), times, &mut ctx.rng);
-        let (peer, address) = (failures.is_none().then_some(peer), address.clone());
+        let peer = failures.is_none().then_some(peer);
+        let address = address.clone();
         ctx.event(Event::DialFailed { address, peer, failures: failures.unwrap_or(1), error });
     }
 
@@ -329,10 +332,12 @@ impl Connector {
         links: &Links,
         ctx: &mut Context,
     ) -> Option<u8> {
-        let (peer, now) = (session.peer.id, ctx.now.time);
+        let peer = session.peer.id;
+        let now = ctx.now.time;
         let jitter = Duration::from_micros(ctx.rng.random_range(0..REDIAL_JITTER_US));
         let next = now + if ctx.me < peer { jitter } else { HIGHER_ID_WAIT + jitter };
-        let (dial_scheduler, mut times_superseded) = (&mut self.dial_scheduler, None);
+        let dial_scheduler = &mut self.dial_scheduler;
+        let mut times_superseded = None;
         if is_dispensable(session, directory, &dial_scheduler.contacts) {
             dial_scheduler.lost(&peer, directory, links, ctx);
             return None;
@@ -384,7 +389,8 @@ impl Connector {
         directory: &Directory,
         ctx: &mut Context,
     ) {
-        let (peer, now) = (session.peer.id, ctx.now.time);
+        let peer = session.peer.id;
+        let now = ctx.now.time;
         if session.was_active {
             self.dial_scheduler.contacts.note_link_duration(peer, now.since(session.since.time));
         }
@@ -461,7 +467,8 @@ fn is_dispensable(session: &Session, directory: &Directory, contacts: &Contacts)
 /// Whether the peer was reported missing after its last frame on this link and its last record. The report was ignored because of the
 /// link, and further ones are ignored as repeats, so the link has to end as a failure.
 fn is_silent_since_report(session: &Session, directory: &Directory, contacts: &Contacts) -> bool {
-    let (peer, heard_at) = (&session.peer.id, session.liveness.last_received.time);
+    let peer = &session.peer.id;
+    let heard_at = session.liveness.last_received.time;
     let known = directory.members.get(peer).zip(contacts.get(peer));
     known.is_some_and(|(member, contact)| contact.is_reported_since(heard_at.max(member.received_at)))
 }

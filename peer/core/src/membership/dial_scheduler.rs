@@ -116,7 +116,8 @@ impl DialScheduler {
 
     /// Replaces the set of banned peers and recomputes the dial candidates at once.
     pub(crate) fn set_banned(&mut self, banned: BTreeSet<PeerId>, ctx: &mut Context) {
-        (self.banned, self.list) = (banned, None);
+        self.banned = banned;
+        self.list = None;
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
@@ -160,7 +161,8 @@ impl DialScheduler {
         if self.list.is_none() || self.list_until.is_some_and(|until| until <= now) {
             let (list, again, needs_dials) = self.candidates(directory, links, ctx);
             let later = needs_dials.then_some(now + CANDIDATES_TTL);
-            (self.list, self.list_until) = (Some(list), again.into_iter().chain(later).min());
+            self.list = Some(list);
+            self.list_until = again.into_iter().chain(later).min();
             self.needs_dials = needs_dials;
             self.note_state(directory, links, ctx);
         } else if links.is_cut_off() || self.last_state != State::Online && !self.needs_dials {
@@ -286,7 +288,8 @@ impl DialScheduler {
         links: &Links,
         ctx: &Context,
     ) -> (Vec<PeerId>, Option<Time>, bool) {
-        let (now, reached) = (ctx.now.time, &links.reached());
+        let now = ctx.now.time;
+        let reached = &links.reached();
         // When a whole network starts, both sides would dial, so the higher id waits. A peer without an address cannot be dialled
         // and does not wait.
         let higher = ctx.began.time + HIGHER_ID_WAIT;
@@ -295,7 +298,8 @@ impl DialScheduler {
         let linked = self.links_by_row(reached, directory, links, &ctx.sites);
         let mut ready = Picker::new(ctx.me, &directory.wanted_grid, &linked);
         // Peers of a site that has no address for others may answer at their cluster names. Few are tried, and none is missed.
-        let (mut unlikely, mut waiting) = (ready.clone(), Vec::new());
+        let mut unlikely = ready.clone();
+        let mut waiting = Vec::new();
         self.for_each_candidate(reached, &linked, directory, ctx, |peer, member, row, at| {
             let at = if waits && *peer < ctx.me { at.max(higher) } else { at };
             if !member.is_dialable(&ctx.sites) {
@@ -310,7 +314,8 @@ impl DialScheduler {
         for (peer, row, _) in &waiting {
             all.candidate(peer, *row);
         }
-        let (wanted, unlikely) = (all.wanted(), unlikely.wanted());
+        let wanted = all.wanted();
+        let unlikely = unlikely.wanted();
         let place = |peer: &PeerId| waiting.binary_search_by_key(peer, |(peer, ..)| *peer).ok();
         let unlikely_again =
             unlikely.iter().filter_map(|peer| self.contacts.next(peer)).filter(|at| *at > now);
@@ -332,8 +337,10 @@ impl DialScheduler {
         ctx: &Context,
         mut visit_member: impl FnMut(&PeerId, &Member, u32, Time),
     ) {
-        let (rows, own) = (directory.link_rows(&ctx.sites), directory.wanted_grid.row(&ctx.me));
-        let (mut reached, mut contacts) = (reached.iter().peekable(), self.contacts.all.iter().peekable());
+        let rows = directory.link_rows(&ctx.sites);
+        let own = directory.wanted_grid.row(&ctx.me);
+        let mut reached = reached.iter().peekable();
+        let mut contacts = self.contacts.all.iter().peekable();
         for (peer, member) in directory.members.iter() {
             let row = rows.row(peer, member.location);
             if row != own && linked.missing(row) == 0 {
@@ -358,7 +365,8 @@ impl DialScheduler {
     fn suspected(&self, directory: &Directory, ctx: &Context) -> (Vec<PeerId>, Option<Time>) {
         let now = ctx.now.time;
         let all = self.contacts.suspected().filter(|(peer, _)| !self.contacts.dialled.contains(peer));
-        let (mut due, mut next) = (Vec::new(), None);
+        let mut due = Vec::new();
+        let mut next = None;
         for (peer, contact) in all.filter(|(peer, _)| directory.is_dialable(peer, &ctx.sites)) {
             if contact.retry.next <= now {
                 due.push(*peer);
@@ -401,7 +409,8 @@ impl DialScheduler {
     fn lacks_link(&self, directory: &Directory, links: &Links, ctx: &Context) -> bool {
         let active = links.active_links().iter().map(|(peer, _)| peer);
         let linked = count_by_row(active, directory, links, &ctx.sites);
-        let (rows, own) = (directory.link_rows(&ctx.sites), directory.wanted_grid.row(&ctx.me));
+        let rows = directory.link_rows(&ctx.sites);
+        let own = directory.wanted_grid.row(&ctx.me);
         directory.members.iter().any(|(peer, member)| {
             let row = rows.row(peer, member.location);
             (row == own || linked.missing(row) > 0)
@@ -440,7 +449,8 @@ fn count_by_row<'a>(
     links: &Links,
     sites: &Sites,
 ) -> Tally {
-    let (mut linked, members) = (Tally::new(directory.link_rows(sites)), &directory.members);
+    let mut linked = Tally::new(directory.link_rows(sites));
+    let members = &directory.members;
     let visited: BTreeSet<&PeerId> = links.visited().collect();
     let has_hidden = members.known.hidden > 0;
     let is_hidden = |peer: &PeerId| members.get(peer).is_some_and(|member| !member.is_reachable);
@@ -452,7 +462,8 @@ fn count_by_row<'a>(
 
 /// Whether gaining or losing a link to this peer changes the dial candidates: it is in the local peer's row, or in a row that lacks links.
 fn matters_to_grid(peer: &PeerId, directory: &Directory, links: &Links, ctx: &Context) -> bool {
-    let (rows, row) = (directory.link_rows(&ctx.sites), directory.link_row(peer, &ctx.sites));
+    let rows = directory.link_rows(&ctx.sites);
+    let row = directory.link_row(peer, &ctx.sites);
     // The site of a member that was just forgotten is no longer known.
     let is_unknown = ctx.sites.is_split() && directory.members.get(peer).is_none();
     if row == rows.grid.row(&ctx.me) || is_unknown {
@@ -478,7 +489,8 @@ mod tests {
             directory.members.apply(record.clone(), &record.peer, Time::ZERO);
             record.peer
         });
-        let (mut dial_scheduler, links) = (DialScheduler::default(), Links::default());
+        let mut dial_scheduler = DialScheduler::default();
+        let links = Links::default();
         let linked = dial_scheduler.links_by_row(&reached, &directory, &links, &Sites::default());
         dial_scheduler.contacts.dialling(reached[0], 1);
         assert_eq!(dial_scheduler.links_by_row(&reached, &directory, &links, &Sites::default()), linked);

@@ -165,12 +165,13 @@ impl Directory {
 
     /// Recomputes the sites. Returns whether they need other links than before.
     fn update_sites(&mut self, ctx: &mut Context) -> bool {
-        let (known, config) = (&self.members.known, &ctx.config);
+        let known = &self.members.known;
+        let config = &ctx.config;
         let location = Location::of(&ctx.uri, &config.site, &config.advertise);
         let has_others = known.sites.keys().any(|site| *site != location.site);
         let sites = if has_others && known.without_sites == 0 && config.knows_sites {
-            let (mut claimed, me) =
-                (known.sites.clone(), Site::of_peer(location, !config.advertise.is_empty()));
+            let mut claimed = known.sites.clone();
+            let me = Site::of_peer(location, !config.advertise.is_empty());
             claimed.entry(me.id).and_modify(|site| site.add(&me)).or_insert(me);
             Sites::new(&claimed, location)
         } else {
@@ -184,7 +185,8 @@ impl Directory {
 
     fn count_local(&self, ctx: &mut Context) -> LocalMembers {
         let mut local = LocalMembers { count: 0, dialable: vec![0; ROWS_MAX as usize] };
-        let (mut earliest, mut seniority) = ((ctx.incarnation, self.me), Seniority::default());
+        let mut earliest = (ctx.incarnation, self.me);
+        let mut seniority = Seniority::default();
         for (peer, member) in self.members.iter().filter(|(_, member)| !ctx.sites.is_foreign(member.location))
         {
             local.count += 1;
@@ -202,7 +204,8 @@ impl Directory {
     /// Recomputes the sites and the wanted grid after a possible change of members. Returns whether other links are needed.
     pub(super) fn update_rows(&mut self, ctx: &mut Context) -> bool {
         let was_split = ctx.sites.is_split();
-        let (has_other_sites, has_other_grid) = (self.update_sites(ctx), self.update_grid(ctx));
+        let has_other_sites = self.update_sites(ctx);
+        let has_other_grid = self.update_grid(ctx);
         if was_split != ctx.sites.is_split() {
             // The old rows were of other peers.
             self.use_wanted_rows();
@@ -249,12 +252,14 @@ impl Directory {
         let own = self.wanted_grid.row(&self.me);
         // By row: has a member that can be dialled, has a link.
         let mut others = vec![(false, false); self.wanted_grid.rows as usize];
-        let (mut row_members, mut linked_row_members) = (0, 0);
+        let mut row_members = 0;
+        let mut linked_row_members = 0;
         let is_wanted = |peer: &PeerId, member: &Member| {
             member.is_reachable && !sites.is_foreign(member.location) && !banned.contains(peer)
         };
         for (peer, _) in self.members.iter().filter(|(peer, member)| is_wanted(peer, member)) {
-            let (row, linked) = (self.wanted_grid.row(peer), links.is_linked(peer));
+            let row = self.wanted_grid.row(peer);
+            let linked = links.is_linked(peer);
             if row == own {
                 row_members += 1;
                 linked_row_members += usize::from(linked);

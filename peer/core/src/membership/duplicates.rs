@@ -203,7 +203,8 @@ impl Duplicates {
         let Some(superseded) = self.superseded.remove(&session.link).filter(SupersededLink::both_run) else {
             return;
         };
-        let (record, peer) = (superseded.record, session.peer.id);
+        let record = superseded.record;
+        let peer = session.peer.id;
         let Some(link) = links.active_link_to(&peer).map(|later| later.link) else { return };
         if let Some(record) = record.clone() {
             let record = Message::Records { records: vec![record], news: true, routed: false };
@@ -322,7 +323,8 @@ impl Duplicates {
     pub(crate) fn own_warning(&self, incarnation: u64, addresses: &[Address]) -> Option<DuplicateView> {
         let Record { uri, incarnation: theirs, addresses: there, .. } =
             &self.rival.as_ref().filter(|rival| rival.runs)?.record.record;
-        let (mine, there) = (places(addresses), places(there));
+        let mine = places(addresses);
+        let there = places(there);
         let is_displaced = *theirs > incarnation;
         // Operators before 0.4.0 look for the words "that started later".
         let when = if is_displaced { "later" } else { "earlier" };
@@ -335,7 +337,8 @@ impl Duplicates {
 
 /// The warning for users about another peer's duplicate identity.
 fn duplicate_warning(uri: &str, earlier: &[Address], later: &[Address]) -> String {
-    let (earlier, later) = (places(earlier), places(later));
+    let earlier = places(earlier);
+    let later = places(later);
     format!(
         "two processes run as {uri}: one at {earlier}, and one at {later} that started later. This peer keeps to the later one. Stop one of \
          them, or give it a certificate of its own"

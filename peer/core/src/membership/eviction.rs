@@ -54,7 +54,8 @@ pub(crate) struct EvictionQuota {
 impl EvictionQuota {
     /// Counts members, each by introducer and first address.
     pub(crate) fn of<'a>(members: impl Iterator<Item = (u8, Option<&'a Address>)> + Clone) -> Self {
-        let (mut introducers, mut networks) = ([0; GROUPS], [0; GROUPS]);
+        let mut introducers = [0; GROUPS];
+        let mut networks = [0; GROUPS];
         members.clone().for_each(|(introducer, _)| introducers[usize::from(introducer)] += 1);
         let most = fullest(&introducers);
         for (_, address) in members.filter(|(introducer, _)| *introducer == most) {

@@ -287,7 +287,9 @@ impl Contacts {
     pub(crate) fn note_alive(&mut self, peer: &PeerId) {
         self.suspected.remove(peer);
         if let Some(contact) = self.all.get_mut(peer) {
-            (contact.unreachable, contact.is_gone, contact.awaits_reconnect) = (None, false, false);
+            contact.unreachable = None;
+            contact.is_gone = false;
+            contact.awaits_reconnect = false;
             contact.grace_ends = None;
         }
     }
@@ -331,9 +333,11 @@ mod tests {
 
     #[test]
     fn a_member_that_answers_slowly_is_not_forgotten() {
-        let (mut contacts, peer) = (Contacts::default(), PeerId::of_uri("a"));
+        let mut contacts = Contacts::default();
+        let peer = PeerId::of_uri("a");
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (minute, now) = (Duration::from_secs(60), Time::from_micros(1));
+        let minute = Duration::from_secs(60);
+        let now = Time::from_micros(1);
         contacts.dialling(peer, 1);
         assert_eq!(contacts.unfinished(&peer, "timed out".into(), now, &mut rng), 1);
         assert!(contacts.next(&peer).expect("not being dialled") > now, "it is left alone for a while");
@@ -348,7 +352,8 @@ mod tests {
     fn a_dialable_member_is_not_forgotten_for_a_lost_link_alone() {
         let mut contacts = Contacts::default();
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (minute, at) = (Duration::from_secs(60), |s: u64| Time::from_micros(s * 1_000_000));
+        let minute = Duration::from_secs(60);
+        let at = |s: u64| Time::from_micros(s * 1_000_000);
         let peers = ["slow", "gone", "behind NAT"].map(PeerId::of_uri);
         for (peer, can_be_dialled) in peers.into_iter().zip([true, true, false]) {
             contacts.lost(peer, WallTime::default(), at(0), at(1), can_be_dialled);
@@ -367,8 +372,10 @@ mod tests {
 
     #[test]
     fn a_link_to_a_member_that_seemed_gone_ends_the_backoff_of_the_others() {
-        let (mut contacts, mut rng) = (Contacts::default(), ChaCha8Rng::seed_from_u64(1));
-        let ([back, other, new], now) = (["back", "other", "new"].map(PeerId::of_uri), Time::from_micros(1));
+        let mut contacts = Contacts::default();
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let [back, other, new] = ["back", "other", "new"].map(PeerId::of_uri);
+        let now = Time::from_micros(1);
         for peer in [back, other] {
             contacts.dialling(peer, 1);
             contacts.failed(&peer, "no answer".into(), now, &mut rng);
@@ -383,8 +390,10 @@ mod tests {
     fn a_missing_report_speeds_up_forgetting_but_never_causes_it() {
         let mut contacts = Contacts::default();
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (minute, at) = (Duration::from_secs(60), |s: u64| Time::from_micros(s * 1_000_000));
-        let (dead, alive) = (PeerId::of_uri("dead"), PeerId::of_uri("alive"));
+        let minute = Duration::from_secs(60);
+        let at = |s: u64| Time::from_micros(s * 1_000_000);
+        let dead = PeerId::of_uri("dead");
+        let alive = PeerId::of_uri("alive");
         for peer in [dead, alive] {
             assert!(contacts.missed(peer, at(1), minute));
             assert!(contacts.suspect(peer, at(1), at(2), true));
@@ -411,7 +420,8 @@ mod tests {
     #[test]
     fn an_undialable_member_is_reported_once_and_may_refute_the_report() {
         let mut contacts = Contacts::default();
-        let (minute, at) = (Duration::from_secs(60), |s: u64| Time::from_micros(s * 1_000_000));
+        let minute = Duration::from_secs(60);
+        let at = |s: u64| Time::from_micros(s * 1_000_000);
         let [hidden, open, reported] = ["hidden", "open", "reported"].map(PeerId::of_uri);
         contacts.lost(hidden, WallTime::default(), at(0), at(1), false);
         contacts.lost(open, WallTime::default(), at(0), at(1), true);

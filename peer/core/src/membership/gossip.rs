@@ -109,12 +109,14 @@ impl Gossip {
                 all.retain(|link| *link != spare.link);
             }
         }
-        let (mut leaving_count, mut news) = (all.len(), all.len());
+        let mut leaving_count = all.len();
+        let mut news = all.len();
         let is_large = directory.wanted_grid.rows > 1
             || ctx.sites.is_split() && directory.network_size() >= GRID_PEERS_MIN;
         if is_large && all.len() > NEWS_FAN_OUT {
             let fan_out = if ctx.sites.is_split() { LEAVING_FAN_OUT_SITES } else { LEAVING_FAN_OUT };
-            (leaving_count, news) = (leaving_count.min(fan_out), NEWS_FAN_OUT);
+            leaving_count = leaving_count.min(fan_out);
+            news = NEWS_FAN_OUT;
             // `partial_shuffle` puts the chosen links at the end.
             all.partial_shuffle(&mut ctx.rng, leaving_count);
         }
@@ -189,7 +191,8 @@ mod tests {
 
     #[test]
     fn records_that_arrive_in_a_row_are_forwarded_in_one_batch() {
-        let (mut gossip, at) = (Gossip::default(), |ms| Time::ZERO + Duration::from_millis(ms));
+        let mut gossip = Gossip::default();
+        let at = |ms| Time::ZERO + Duration::from_millis(ms);
         assert_eq!(gossip.add_news(record("a", 1, 1), false, at(1000)), Some(at(1010)));
         assert_eq!(gossip.take_news(at(1010)).1.len(), 1);
         for (name, ms) in [("b", 1020), ("c", 1200)] {
@@ -202,7 +205,8 @@ mod tests {
 
     #[test]
     fn a_plain_renewal_is_distinguished_from_a_changed_record() {
-        let (old, new) = (record("a", 1, 1000), record("a", 1, 2000));
+        let old = record("a", 1, 1000);
+        let new = record("a", 1, 2000);
         assert!(new.only_renews(&old, 1000));
         assert!(!new.only_renews(&old, 1001), "it comes sooner than by itself: its peer has a reason");
         assert!(!record("a", 2, 2000).only_renews(&old, 1000), "it was started again");

@@ -139,10 +139,8 @@ impl KnownRecords {
         let members = if member.is_reachable { row } else { &mut self.hidden };
         let mark = mark(peer, &member.record.record);
         let partial = u16::from(member.record.record.is_partial);
-        let (one, without_sites) = (
-            Site::of_peer(member.location, member.is_reachable),
-            u16::from(!member.record.record.knows_sites),
-        );
+        let one = Site::of_peer(member.location, member.is_reachable);
+        let without_sites = u16::from(!member.record.record.knows_sites);
         let site = self.sites.entry(one.id).or_insert(Site { id: one.id, ..Site::default() });
         if is_added {
             site.add(&one);

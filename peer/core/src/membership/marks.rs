@@ -49,7 +49,8 @@ pub(crate) fn compare<'a>(
     let mut theirs = known.map(|known| known.marks.clone()).unwrap_or_default();
     theirs.sort_unstable();
     theirs.dedup();
-    let (mut missing_remotely, mut shared) = (Vec::new(), 0);
+    let mut missing_remotely = Vec::new();
+    let mut shared = 0;
     for (mark, record) in records {
         if theirs.binary_search(&mark).is_ok() {
             shared += 1;
@@ -81,7 +82,8 @@ mod tests {
         let known = |records: &[Arc<SignedRecord>], rng: &mut _| {
             list(&choose_part(records.len(), rng), named(records))
         };
-        let (here, there) = (of(0..100), of(10..110));
+        let here = of(0..100);
+        let there = of(10..110);
         let difference = compare(Some(&known(&there, &mut rng)), named(&here));
         assert_eq!(difference.missing_remotely, here[..10]);
         assert!(difference.is_missing_locally);

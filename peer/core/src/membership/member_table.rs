@@ -112,7 +112,9 @@ impl MemberTable {
 
     /// Fills an empty member table with the known records, except that of `me`.
     pub(crate) fn load(&mut self, known: &KnownRecords, me: &PeerId, now: Time) {
-        (self.known, self.began, self.oldest) = (known.without(me), now, now);
+        self.known = known.without(me);
+        self.began = now;
+        self.oldest = now;
         self.update_quota();
     }
 
@@ -245,7 +247,8 @@ mod tests {
     #[test]
     fn loading_records_equals_applying_them_one_by_one() {
         let records = [record("a", 1, 5), record("b", 1, 1), record("a", 1, 7), record("a", 1, 6)];
-        let (mut one, mut other) = (MemberTable::default(), MemberTable::default());
+        let mut one = MemberTable::default();
+        let mut other = MemberTable::default();
         one.load(&KnownRecords::from(records.to_vec()), &PeerId::of_uri("me"), NOW);
         for record in &records {
             other.apply(record.clone(), &OTHER, NOW);
@@ -258,9 +261,11 @@ mod tests {
     fn the_own_record_and_leaving_records_are_not_loaded() {
         let mut leaving = (*record("a", 1, 5)).clone();
         leaving.record.leaving = true;
-        let (stays, me) = (record("b", 1, 1), record("me", 1, 1));
+        let stays = record("b", 1, 1);
+        let me = record("me", 1, 1);
         let known = KnownRecords::from(vec![Arc::new(leaving), stays.clone(), me.clone()]);
-        let (mut one, mut other) = (MemberTable::default(), MemberTable::default());
+        let mut one = MemberTable::default();
+        let mut other = MemberTable::default();
         one.load(&known, &me.peer, NOW);
         other.apply(stays, &OTHER, NOW);
         assert_eq!((one.len(), one.digest(None)), (1, other.digest(None)));
@@ -291,7 +296,8 @@ mod tests {
 
     #[test]
     fn the_digest_depends_only_on_the_current_records() {
-        let (mut one, mut two) = (MemberTable::default(), MemberTable::default());
+        let mut one = MemberTable::default();
+        let mut two = MemberTable::default();
         one.apply(record("a", 1, 1), &OTHER, NOW);
         one.apply(record("b", 1, 1), &OTHER, NOW);
         two.apply(record("b", 1, 1), &OTHER, NOW);

@@ -108,8 +108,10 @@ fn suspect_member(
     links: &mut Links,
     ctx: &mut Context,
 ) {
-    let (now, forget_after) = (ctx.now.time, ctx.config.forget_after);
-    let (known, can_be_dialled) = (&member.record.record, member.is_dialable(&ctx.sites));
+    let now = ctx.now.time;
+    let forget_after = ctx.config.forget_after;
+    let known = &member.record.record;
+    let can_be_dialled = member.is_dialable(&ctx.sites);
     // For a dialable member a dial decides, so a newer record of the same process is ignored. Otherwise it refutes the report.
     let counts = if can_be_dialled {
         known.incarnation <= missing.incarnation

@@ -237,8 +237,11 @@ impl Membership {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let (peer, uri, now) = (record.peer, record.record.uri.clone(), ctx.now.time);
-        let (from_itself, news) = (peer == from, source != RecordSource::Response);
+        let peer = record.peer;
+        let uri = record.record.uri.clone();
+        let now = ctx.now.time;
+        let from_itself = peer == from;
+        let news = source != RecordSource::Response;
         let refresh_ms = ctx.config.refresh_interval.as_millis() as u64;
         let old = self.directory.members.get(&peer).map(|member| &member.record);
         // If the member may be gone, other peers are waiting for its record, so it is forwarded promptly.
@@ -282,7 +285,8 @@ impl Membership {
             session.location = record.record.location();
             session.apart = FailureDomains::between(&ctx.config, &record.record);
             if has_new_certificate && session.dialled {
-                let (link, certificate) = (session.link, record.certificate.clone());
+                let link = session.link;
+                let certificate = record.certificate.clone();
                 ctx.output(Output::RenewLink { link, certificate });
             }
         }
@@ -395,7 +399,8 @@ impl Membership {
 
     /// Processes a report. Returns the peers that are unknown here and were not reported before.
     fn apply_missing(&mut self, peers: &[Missing], links: &mut Links, ctx: &mut Context) -> Vec<Missing> {
-        let (contacts, mut unknown) = (&mut self.connector.dial_scheduler.contacts, Vec::new());
+        let contacts = &mut self.connector.dial_scheduler.contacts;
+        let mut unknown = Vec::new();
         self.exchange.note_difference();
         for missing in peers {
             if missing.peer == ctx.me {
@@ -410,7 +415,8 @@ impl Membership {
     /// Forgets members that have been unreachable for too long, and reports undialable members that have not reconnected.
     /// Also looks for the peers that were forgotten earlier.
     pub(crate) fn forget_unreachable(&mut self, links: &Links, ctx: &mut Context) {
-        let (now, forget_after) = (ctx.now.time, ctx.config.forget_after);
+        let now = ctx.now.time;
+        let forget_after = ctx.config.forget_after;
         if !links.is_cut_off() {
             for peer in self.connector.dial_scheduler.contacts.take_not_reconnected(now, forget_after) {
                 self.gossip.report_missing(&peer, &self.directory, links, ctx);
@@ -438,7 +444,9 @@ impl Membership {
 
     /// Deletes a former member's contact and stored record, and emits `PeerLeft`.
     fn drop_member(&mut self, last: &SignedRecord, reason: &str, is_lost: bool, ctx: &mut Context) {
-        let (peer, uri, reason) = (last.peer, last.record.uri.clone(), reason.to_owned());
+        let peer = last.peer;
+        let uri = last.record.uri.clone();
+        let reason = reason.to_owned();
         self.connector.dial_scheduler.contacts.forget(&peer);
         ctx.output(Output::DeleteRecord { peer });
         ctx.event(Event::PeerLeft { peer, uri, reason, is_lost });
@@ -448,7 +456,9 @@ impl Membership {
     pub(crate) fn link_ready(&mut self, link: LinkId, hello: Hello, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         let Some(session) = links.get_mut(link) else { return };
-        let (peer, dialled, is_ordinary) = (session.peer.clone(), session.dialled, session.is_ordinary());
+        let peer = session.peer.clone();
+        let dialled = session.dialled;
+        let is_ordinary = session.is_ordinary();
         let contacts = &mut self.connector.dial_scheduler.contacts;
         let report = missing::unrefuted_report(&peer.id, &self.directory, contacts, ctx);
         contacts.linked(peer.id, now);

@@ -50,20 +50,24 @@ impl NearLinks {
 
     /// Returns the members to visit now.
     pub(super) fn advance(&mut self, directory: &Directory, links: &Links, ctx: &mut Context) -> Vec<PeerId> {
-        let (now, rows) = (ctx.now.time, directory.wanted_grid.rows);
+        let now = ctx.now.time;
+        let rows = directory.wanted_grid.rows;
         if rows <= 1 {
             *self = Self::default();
             return Vec::new();
         }
         if std::mem::replace(&mut self.rows, rows) != rows {
-            (self.rounds_left, self.next_round) = (ROUNDS, now + ROUND_INTERVAL);
+            self.rounds_left = ROUNDS;
+            self.next_round = now + ROUND_INTERVAL;
         } else if self.rounds_left == 0 && self.kept.iter().any(|peer| !links.is_linked(peer)) {
             // One round to visit, and one to judge.
-            (self.rounds_left, self.next_round) = (2, now + ROUND_INTERVAL);
+            self.rounds_left = 2;
+            self.next_round = now + ROUND_INTERVAL;
         }
         let mut visits = Vec::new();
         if self.rounds_left > 0 && self.next_round <= now {
-            (self.rounds_left, self.next_round) = (self.rounds_left - 1, now + ROUND_INTERVAL);
+            self.rounds_left = self.rounds_left - 1;
+            self.next_round = now + ROUND_INTERVAL;
             let far_rows = self.judge(directory, links, ctx);
             if self.rounds_left > 0 && !far_rows.is_empty() {
                 visits = choose_members(&far_rows, directory, links, ctx);
@@ -82,7 +86,9 @@ impl NearLinks {
                 && session.transport != TransportKind::Relayed
                 && !ctx.sites.is_foreign(session.location)
         };
-        let (own_row, mut own, mut nearest) = (grid.row(&ctx.me), Vec::new(), BTreeMap::new());
+        let own_row = grid.row(&ctx.me);
+        let mut own = Vec::new();
+        let mut nearest = BTreeMap::new();
         for session in links.active().filter(can_be_head) {
             let (peer, Some(round_trip)) = (session.peer.id, session.rtt.smoothed()) else { continue };
             if grid.row(&peer) == own_row {

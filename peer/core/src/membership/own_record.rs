@@ -86,7 +86,8 @@ impl OwnRecord {
     }
 
     fn end_signing(&mut self, now: Time) -> bool {
-        (self.is_signing, self.signed_at) = (false, now);
+        self.is_signing = false;
+        self.signed_at = now;
         std::mem::take(&mut self.is_outdated)
     }
 

@@ -29,7 +29,9 @@ pub(super) fn send_own(
     if ctx.sites.is_split() {
         return false;
     }
-    let (grid, now, interval) = (&directory.routing_grid, ctx.now.time, ctx.config.heartbeat_interval);
+    let grid = &directory.routing_grid;
+    let now = ctx.now.time;
+    let interval = ctx.config.heartbeat_interval;
     let own_row = grid.row(&ctx.me);
     let mut targets = Vec::new();
     let mut heads: BTreeMap<u32, Vec<LinkId>> = BTreeMap::new();

@@ -56,7 +56,8 @@ impl Tombstones {
         {
             self.all.remove(&oldest);
         }
-        let (last, record) = (Missing::from(&**record), (!record.record.leaving).then(|| record.clone()));
+        let last = Missing::from(&**record);
+        let record = (!record.record.leaving).then(|| record.clone());
         self.all.insert(last.peer, Tombstone { last, at, mark, record, rechecks: 0, recheck_from: at });
     }
 
@@ -128,7 +129,8 @@ mod tests {
 
     #[test]
     fn a_forgotten_peer_is_dialled_ever_less_often_and_at_each_address_in_turn() {
-        let (mut tombstones, gone) = (Tombstones::default(), with_addresses("a", &["a:1", "a:2"], false));
+        let mut tombstones = Tombstones::default();
+        let gone = with_addresses("a", &["a:1", "a:2"], false);
         tombstones.add(&gone, [0; 8], at(0));
         let mut recheck = |second| {
             let address = tombstones.begin_recheck(&gone.peer, &Sites::default(), at(second))?;

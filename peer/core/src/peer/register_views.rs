@@ -38,7 +38,8 @@ impl<'a> RegisterViews<'a> {
     }
 
     pub(super) fn counts(&self) -> RegisterCounts {
-        let (links, table) = (self.links, &self.ctx.registers);
+        let links = self.links;
+        let table = &self.ctx.registers;
         let outdated: Vec<PeerId> = links
             .active()
             .filter(|session| !session.capabilities.lacks().is_empty())

@@ -262,7 +262,8 @@ fn a_stranger_at_the_address_of_a_forgotten_peer_casts_no_doubt_on_open_register
     let config = ProtocolConfig { bootstrap: vec![Address::new("boot:1")], ..ProtocolConfig::default() };
     assert!(has_doubt_after_dial(peer(config)));
 
-    let (mut peer, gone) = (peer(ProtocolConfig::default()), PeerId::of_uri("spiffe://test/test/gone"));
+    let mut peer = peer(ProtocolConfig::default());
+    let gone = PeerId::of_uri("spiffe://test/test/gone");
     peer.membership.connector.dial_scheduler.recheck(gone, Address::new("gone:1"), &mut peer.context);
     peer.handle(now_at(100), Input::Tick);
     assert!(!has_doubt_after_dial(peer));
@@ -290,7 +291,8 @@ fn settle(peer: &mut Peer, now: Now) -> Vec<Output> {
                 }
                 Output::Persist { op, .. } => peer.handle(now, Input::Persisted { op: *op, result: Ok(()) }),
                 Output::Load { op, .. } => {
-                    let (envelope, body) = (testing::envelope(1, 10), testing::push(1, 10).body);
+                    let envelope = testing::envelope(1, 10);
+                    let body = testing::push(1, 10).body;
                     let found = Some(Loaded::Envelope { envelope, body });
                     peer.handle(now, Input::Loaded { op: *op, found });
                 }
@@ -439,7 +441,8 @@ fn a_held_back_transaction_is_not_requested_in_every_round() {
 
 #[test]
 fn a_new_signature_has_a_later_date_also_if_the_transaction_is_dated_ahead() {
-    let (mut peer, envelope) = (peer(ProtocolConfig::default()), testing::envelope(1, 10));
+    let mut peer = peer(ProtocolConfig::default());
+    let envelope = testing::envelope(1, 10);
     let key = envelope.key();
     let op = peer.durability.operations.begin(DurabilityOperation::Read(key.id), &mut peer.context);
     peer.durability.loaded(op, Some(Loaded::Untrusted { envelope, body: None }), &mut peer.context);
@@ -449,7 +452,8 @@ fn a_new_signature_has_a_later_date_also_if_the_transaction_is_dated_ahead() {
 
 /// The remote peer opens a round and lists this id. Returns the ids that the peer requests.
 fn wanted_of(peer: &mut Peer, sequence: u64, id: TxId, now: Now) -> Option<Vec<TxId>> {
-    let (lower, upper) = (SyncBound::MIN, SyncBound::MAX);
+    let lower = SyncBound::MIN;
+    let upper = SyncBound::MAX;
     let ranges = vec![SyncRange { lower, upper, content: SyncContent::Ids(vec![id]) }];
     receive(peer, 0, sequence, sync(7, ranges, Vec::new(), true), now);
     inspect(peer, now).map(|sync| sync.want)
@@ -497,7 +501,8 @@ fn requests_after_an_hour(watched: u64, lost: u64, more: u64) -> usize {
     let mut peer = in_grid(60, now_at(0));
     let mut asked = 0;
     for second in 1..3600 + watched {
-        let (now, begins) = (now_at(second * 1000), second == 3600);
+        let now = now_at(second * 1000);
+        let begins = second == 3600;
         if begins {
             for link in 0..lost {
                 peer.handle(now, Input::LinkDown { link: LinkId(link), reason: "cut".into() });

@@ -86,7 +86,8 @@ impl<'a> Rounds<'a> {
         if side == Side::Own {
             if round.is_complete() {
                 let Round { peer, began, floor, scope, .. } = *round;
-                let (uncovered, registers) = (&round.uncovered[..], &round.registers[..]);
+                let uncovered = &round.uncovered[..];
+                let registers = &round.registers[..];
                 durability.covered(&Coverage { peer, began, floor, uncovered, scope, registers }, links, ctx);
                 if round.is_private() && links.active_link_to(&peer).is_some_and(|it| it.capabilities.keeps) {
                     ctx.copy_checks.note_round(began, registers, uncovered);

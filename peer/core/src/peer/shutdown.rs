@@ -13,7 +13,8 @@ use crate::timers::Timer;
 pub(super) fn continue_drain(local: &mut Peer) {
     let Peer { context: ctx, links, membership, durability, submissions, .. } = local;
     if durability.continue_drain(submissions.waiting.len(), ctx) {
-        (ctx.lifecycle.has_left, ctx.lifecycle.phase) = (true, Phase::Leaving);
+        ctx.lifecycle.has_left = true;
+        ctx.lifecycle.phase = Phase::Leaving;
         membership.sign_record(SignReason::Leaving, ctx);
         return;
     }

@@ -343,7 +343,8 @@ fn blames(peer: &mut Peer) -> bool {
 #[test]
 fn a_second_hello_is_a_fault_but_a_hello_on_a_closing_link_is_not() {
     let start = Start { incarnation: 1, ..Start::default() };
-    let (wall, mut seconds) = (WallTime::from_unix_ms(WALL_MS), 0);
+    let wall = WallTime::from_unix_ms(WALL_MS);
+    let mut seconds = 0;
     let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
     let interval = config.heartbeat_interval;
     let mut peer =
@@ -382,7 +383,8 @@ fn a_second_hello_is_a_fault_but_a_hello_on_a_closing_link_is_not() {
 #[test]
 fn a_local_stall_does_not_count_against_linked_peers() {
     let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
-    let (start, interval) = (Start { incarnation: 1, ..Start::default() }, config.heartbeat_interval);
+    let start = Start { incarnation: 1, ..Start::default() };
+    let interval = config.heartbeat_interval;
     let now = |time| Now { time: Time::ZERO + time, wall: WallTime::from_unix_ms(WALL_MS) };
     let mut peer = Peer::new(config, Identity { uri: link_peer(0).uri }, start, now(Duration::ZERO));
     peer.handle(now(Duration::ZERO), Input::LinkUp(accepted(1)));

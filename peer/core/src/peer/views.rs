@@ -35,7 +35,8 @@ impl Views<'_> {
         let Peer {
             context: ctx, links, membership, dissemination, sync, durability, submissions, trust, ..
         } = self.peer;
-        let (directory, grid) = (&membership.directory, &membership.directory.wanted_grid);
+        let directory = &membership.directory;
+        let grid = &membership.directory.wanted_grid;
         let peers_known = directory.network_size() - 1;
         let state = membership.connector.dial_scheduler.state(directory, links, ctx);
         // A peer is online without links if all the peers that it knows are removed.
@@ -232,7 +233,8 @@ impl Views<'_> {
 
     /// Every bounded collection of the core with its bound.
     pub fn sizes(&self) -> Vec<Size> {
-        let (config, links) = (&self.peer.context.config, &self.peer.links);
+        let config = &self.peer.context.config;
+        let links = &self.peer.links;
         let mut sizes = self.peer.dissemination.sizes();
         sizes.extend(self.peer.sync.schedule.sizes());
         sizes.extend([self.peer.sync.sweeps.size(), self.peer.sync.catch_up.size()]);
@@ -241,7 +243,8 @@ impl Views<'_> {
         sizes.extend(self.peer.traversal.sizes());
         sizes.extend(self.peer.registers.sizes());
         sizes.extend(links.sizes(&self.peer.context));
-        let (submissions, effects) = (self.peer.submissions.waiting.len(), self.effects_under_way());
+        let submissions = self.peer.submissions.waiting.len();
+        let effects = self.effects_under_way();
         let effects_max =
             config.submissions_max + PENDING_MAX + links.len() * usize::from(LOADS_MAX) + OTHER_EFFECTS_MAX;
         sizes.extend([

@@ -20,7 +20,8 @@ fn in_domain<'a, V>(
     by_name: &'a BTreeMap<Arc<str>, V>,
     domain: &str,
 ) -> impl Iterator<Item = (&'a Arc<str>, &'a V)> + use<'a, V> {
-    let (first, end) = (format!("{domain}/"), format!("{domain}0"));
+    let first = format!("{domain}/");
+    let end = format!("{domain}0");
     by_name.range::<str, _>((Bound::Included(first.as_str()), Bound::Excluded(end.as_str())))
 }
 
@@ -83,8 +84,10 @@ impl RegisterTable {
         let Some(mut register) = self.remove(&id) else { return };
         let declaration = register.declaration();
         let has_role = |role| !participation.is_withdrawn() && declaration.has(me, role);
-        (register.is_member, register.is_owner) = (has_role(Role::Member), has_role(Role::Owner));
-        (register.is_caught_up, register.conflict) = (false, None);
+        register.is_member = has_role(Role::Member);
+        register.is_owner = has_role(Role::Owner);
+        register.is_caught_up = false;
+        register.conflict = None;
         if register.is_member {
             self.sets.entry(register.members.clone()).or_default().insert(id);
         }

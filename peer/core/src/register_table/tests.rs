@@ -37,7 +37,8 @@ fn has_conflict(table: &RegisterTable) -> bool {
 
 /// A table with Alice's register, and the declaration of Bob's that it has refused.
 fn with_conflict() -> (RegisterTable, Arc<SignedDeclaration>) {
-    let (mut table, rival) = (RegisterTable::default(), next(&founded("orders", BOB), &[ME]));
+    let mut table = RegisterTable::default();
+    let rival = next(&founded("orders", BOB), &[ME]);
     table.admit(next(&founded("orders", ALICE), &[ME]), Provenance::Peer, ME).unwrap();
     table.admit(rival.clone(), Provenance::Peer, ME).unwrap_err();
     assert!(has_conflict(&table));
@@ -75,7 +76,8 @@ fn a_name_conflict_ends_when_the_other_register_removes_this_peer() {
 #[test]
 fn another_register_takes_the_name_from_a_removed_member_only_if_it_holds_nothing() {
     for has_transactions in [false, true] {
-        let (mut table, first) = (RegisterTable::default(), next(&founded("orders", ALICE), &[ME]));
+        let mut table = RegisterTable::default();
+        let first = next(&founded("orders", ALICE), &[ME]);
         table.admit(first.clone(), Provenance::Peer, ME).unwrap();
         table.note_stored(has_transactions.then(|| first.declaration.id()));
         table.admit(next(&first.declaration, &[]), Provenance::Peer, ME).unwrap();
@@ -87,7 +89,8 @@ fn another_register_takes_the_name_from_a_removed_member_only_if_it_holds_nothin
 #[test]
 fn a_full_trust_domain_takes_no_room_from_others_and_may_replace_a_register() {
     const FOREIGNER: &str = "spiffe://other.org/net/me";
-    let (mut table, first) = (RegisterTable::default(), next(&founded("orders", ALICE), &[FOREIGNER]));
+    let mut table = RegisterTable::default();
+    let first = next(&founded("orders", ALICE), &[FOREIGNER]);
     table.admit(first.clone(), Provenance::Peer, FOREIGNER).unwrap();
     table.admit(next(&first.declaration, &[]), Provenance::Peer, FOREIGNER).unwrap();
     for number in 1..FOREIGN_REGISTERS_MAX {
@@ -128,8 +131,10 @@ fn a_name_conflict_ends_when_the_other_register_is_no_longer_offered() {
 
 #[test]
 fn a_member_that_the_network_has_removed_is_sent_nothing_until_it_is_granted_again() {
-    let (mut table, first) = (RegisterTable::default(), next(&founded("orders", ALICE), &[ME, BOB]));
-    let (id, bob) = (first.declaration.id(), PeerId::of_uri(BOB));
+    let mut table = RegisterTable::default();
+    let first = next(&founded("orders", ALICE), &[ME, BOB]);
+    let id = first.declaration.id();
+    let bob = PeerId::of_uri(BOB);
     table.admit(first.clone(), Provenance::Peer, ME).unwrap();
     assert_eq!(table.set_removals([(BOB.to_owned(), 1500)].into(), ME), [id]);
     assert!(!table.may_disclose(Some(id), &bob) && !table.shares_any_with(&bob));
@@ -147,7 +152,8 @@ fn a_member_that_is_added_after_a_wrong_retention_accepts_the_restored_history()
     let first = next(&Declaration { issued_unix_ms: 900_000, ..founded("orders", ALICE) }, &[BOB]);
     let corrected = retain(&retain(&first, Some(60_000)), None);
     let added = next(&corrected.declaration, &[BOB, ME]);
-    let (id, now) = (first.declaration.id(), WallTime::from_unix_ms(2_000_000));
+    let id = first.declaration.id();
+    let now = WallTime::from_unix_ms(2_000_000);
     let floor_after = |table: &mut RegisterTable, signed: &Arc<SignedDeclaration>, me: &str| {
         table.admit(Arc::clone(signed), Provenance::Peer, me).unwrap();
         table.get(&id).unwrap().floor(now).as_unix_ms()

@@ -65,7 +65,8 @@ impl Outgoing {
         let shared = ids
             .filter_map(|id| sendable(&id, ctx))
             .filter(|register| register.is_shared_with(&session.peer.id));
-        let (mut declarations, mut bytes) = (Vec::new(), 0);
+        let mut declarations = Vec::new();
+        let mut bytes = 0;
         for register in shared.take(ANSWER_REGISTERS_MAX) {
             let all = register.declarations();
             let current = select(&all, all.current(), session.capabilities.reads_witnessed);
@@ -207,7 +208,8 @@ pub(crate) fn answer_digest(link: LinkId, theirs: &[u64], links: &mut Links, ctx
     let differing = find_differing(&sums(&entries, theirs.len()), theirs);
     let (Some(first), Some(last)) = (differing.first(), differing.last()) else { return };
     let from = if entries.len() > REGISTERS_PER_FRAME_MAX { differing.choose(&mut ctx.rng) } else { None };
-    let (mut lowest, mut highest) = (RegisterId::MIN, RegisterId::MAX);
+    let mut lowest = RegisterId::MIN;
+    let mut highest = RegisterId::MAX;
     lowest.0[0] = *from.unwrap_or(first).start();
     highest.0[0] = *last.end();
     entries.retain(|(id, _)| (lowest..=highest).contains(id));

@@ -155,7 +155,8 @@ impl Registers {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let (declaration, id) = (&signed.declaration, signed.declaration.id());
+        let declaration = &signed.declaration;
+        let id = signed.declaration.id();
         if let DeclarationSource::Link { link, .. } = source
             && ctx.registers.check_takes_part(&declaration.name).is_err()
         {
@@ -248,8 +249,9 @@ impl Registers {
         ctx.signal(Signal::RegisterChanged { id, removed: admitted.removed.clone() });
         let Some(register) = ctx.registers.get_mut(&id) else { return };
         register.is_held_back |= token.is_some() && provenance == Provenance::Own;
-        let (declaration, is_member, is_held_back) =
-            (register.declaration(), register.is_member, register.is_held_back);
+        let declaration = register.declaration();
+        let is_member = register.is_member;
+        let is_held_back = register.is_held_back;
         ctx.event(Event::RegisterChanged {
             register: declaration.name.clone(),
             number: declaration.number,
@@ -275,7 +277,8 @@ impl Registers {
         ctx: &mut Context,
     ) {
         let Some(register) = ctx.registers.get(&id) else { return };
-        let (declarations, members) = (register.declarations(), register.members.clone());
+        let declarations = register.declarations();
+        let members = register.members.clone();
         for peer in members.iter().chain(removed) {
             let Some(session) =
                 links.active_link_to_mut(peer).filter(|session| session.capabilities.knows_registers)
@@ -283,7 +286,8 @@ impl Registers {
                 continue;
             };
             session.registers.reset(id);
-            let (link, reads_witnessed) = (session.link, session.capabilities.reads_witnessed);
+            let link = session.link;
+            let reads_witnessed = session.capabilities.reads_witnessed;
             if members.binary_search(peer).is_err() {
                 exchange::notify_if_removed(link, [id], links, ctx);
             } else if is_urgent {
@@ -440,7 +444,8 @@ fn refuse(
     links: &mut Links,
     ctx: &mut Context,
 ) {
-    let (register, id) = (signed.declaration.name.clone(), signed.declaration.id());
+    let register = signed.declaration.name.clone();
+    let id = signed.declaration.id();
     match source {
         DeclarationSource::Caller(token) | DeclarationSource::Backup { token, .. } => {
             let result = Err(format!("the change to register {register} is refused: {reason}"));

@@ -52,7 +52,8 @@ pub(super) fn merge_reports(
     let Some(session) = links.get(link).filter(|session| session.capabilities.reports_removals) else {
         return Vec::new();
     };
-    let (mut changed, mut differing) = (Vec::new(), Vec::new());
+    let mut changed = Vec::new();
+    let mut differing = Vec::new();
     for (id, encoded) in reports {
         let Some(register) = ctx.registers.get_mut(&id) else { continue };
         if !register.is_shared_with(&session.peer.id) || register.reports == encoded {

@@ -145,7 +145,8 @@ impl Submissions {
 
     fn start(&mut self, submission: Box<Submission>, ctx: &mut Context) {
         let idempotency_key = submission.submit.idempotency_key.clone();
-        let (has_key, is_ordered) = (!idempotency_key.is_empty(), submission.submit.is_ordered);
+        let has_key = !idempotency_key.is_empty();
+        let is_ordered = submission.submit.is_ordered;
         let would_overtake = is_ordered && !self.ordered_lookups.is_empty();
         if !has_key && !would_overtake {
             return self.sign(submission, ctx);
@@ -169,7 +170,8 @@ impl Submissions {
         if ctx.lifecycle.phase != Phase::Running || ctx.lifecycle.is_draining {
             return Err(SubmitRefused::Draining);
         }
-        let (bytes, max) = (submit.body.bytes().len() as u64, ctx.config.body_bytes_max.min(BODY_BYTES_MAX));
+        let bytes = submit.body.bytes().len() as u64;
+        let max = ctx.config.body_bytes_max.min(BODY_BYTES_MAX);
         if bytes > max {
             return Err(SubmitRefused::BodyTooLarge { bytes, max });
         }
@@ -300,7 +302,8 @@ impl Submissions {
                 let key = envelope.key();
                 submission.envelope = Some(envelope.clone());
                 let Submit { body, idempotency_key, .. } = &submission.submit;
-                let (body, submitted) = (body.clone(), Some(idempotency_key.clone()));
+                let body = body.clone();
+                let submitted = Some(idempotency_key.clone());
                 let op = self.wait(submission, ctx);
                 ctx.output(Output::Persist { op, envelope, body, submitted });
                 Some(key)
@@ -399,7 +402,8 @@ mod tests {
 
     #[test]
     fn a_submission_beyond_a_limit_is_refused_with_the_figures() {
-        let (mut submissions, mut ctx) = (Submissions::default(), context(10, 1));
+        let mut submissions = Submissions::default();
+        let mut ctx = context(10, 1);
         let mut refused =
             |submit, ctx: &Context| submissions.admit(submit, Optional, ctx).expect_err("refused");
         let too_large = refused(submit(1, "", 11, ""), &ctx);
@@ -415,7 +419,8 @@ mod tests {
 
     #[test]
     fn a_second_submission_with_the_key_follows_the_first() {
-        let (mut submissions, mut ctx) = (Submissions::default(), context(10, 9));
+        let mut submissions = Submissions::default();
+        let mut ctx = context(10, 9);
         submissions.submit(submit(1, "", 1, "key"), Optional, 0, &mut ctx);
         assert!(matches!(submissions.admit(submit(2, "", 1, "key"), Optional, &ctx), Ok(None)));
         let first = submissions.take(OpId(1)).expect("it waits");
@@ -425,7 +430,8 @@ mod tests {
 
     #[test]
     fn ordered_submissions_are_numbered_in_order_whichever_lookup_ends_first() {
-        let (mut submissions, mut ctx) = (Submissions::default(), context(10, 9));
+        let mut submissions = Submissions::default();
+        let mut ctx = context(10, 9);
         for (bytes, key) in [(1, "first"), (2, ""), (3, "third")] {
             submissions.submit(
                 Submit { is_ordered: true, ..submit(0, "", bytes, key) },
@@ -445,7 +451,8 @@ mod tests {
 
     #[test]
     fn a_number_that_was_not_used_is_given_again() {
-        let (mut submissions, mut ctx) = (Submissions::default(), context(10, 9));
+        let mut submissions = Submissions::default();
+        let mut ctx = context(10, 9);
         let numbers = |submissions: &mut Submissions, ctx: &mut Context| {
             (0..2).for_each(|token| submissions.submit(submit(token, "", 1, ""), Optional, 0, ctx));
             let signed = ctx.outputs.drain(..).filter_map(|output| match output {

@@ -48,7 +48,8 @@ impl Permissions {
         if !private.is_writer(&ctx.me) {
             return Err(SubmitRefused::NotAWriter { register: register() });
         }
-        let (wanted, others) = (submit.holders_wanted, private.members.len() - 1);
+        let wanted = submit.holders_wanted;
+        let others = private.members.len() - 1;
         if wanted as usize > others {
             return Err(SubmitRefused::TooFewHolders { register: register(), wanted, others });
         }
@@ -57,7 +58,8 @@ impl Permissions {
 
     /// Checks that a label, which names no private register of this peer, is meant as an open one.
     fn check_open(&mut self, label: &str, ctx: &Context) -> Result<(), SubmitRefused> {
-        let (config, register) = (&ctx.config, || label.to_owned());
+        let config = &ctx.config;
+        let register = || label.to_owned();
         if config.open_labels.iter().any(|open| open == label) {
             return Ok(());
         }

@@ -75,12 +75,14 @@ impl Reconciliation {
             return self
                 .compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
         }
-        let (requested, peer) = (round.asked, round.peer);
+        let requested = round.asked;
+        let peer = round.peer;
         // A gap may consist of refused transactions, which only a sweep remembers.
         let may_fill_gap = links.get(link).is_some_and(|session| !session.capabilities.sends_pages)
             && !(transactions.seen.has_refused() && self.sweeps.are_needed_for(round));
-        let (schedule, now, is_held_back) =
-            (&self.schedule, ctx.now.time, transactions.intake.held_back(ctx.now.wall));
+        let schedule = &self.schedule;
+        let now = ctx.now.time;
+        let is_held_back = transactions.intake.held_back(ctx.now.wall);
         let leaves = side == Side::Answer && schedule.fills_gap(now);
         let wants = |id: &_, is_absent| {
             requests::is_new(id, is_absent, transactions, now)
@@ -88,7 +90,8 @@ impl Reconciliation {
                 && schedule.may_want(id)
                 && !is_held_back(id)
         };
-        let (asked, gap) = (gap::asked(&ranges), gap::begin(&ranges).filter(|_| side == Side::Own));
+        let asked = gap::asked(&ranges);
+        let gap = gap::begin(&ranges).filter(|_| side == Side::Own);
         let first_list = catch_up::first_list(&ranges);
         let mut step = ranges::answer(ranges, views, &listed, list_ids, wants);
         if let Some((round, session)) = self.schedule.get_mut(link, side).zip(links.get(link)) {
@@ -125,7 +128,9 @@ impl Reconciliation {
         self.proceed(link, side, step, false, links, ctx);
         if let Some(range) = rest {
             self.ask_store(link, side, ctx);
-            let (ranges, listed, lists) = (vec![range], Vec::new(), lists - 1);
+            let ranges = vec![range];
+            let listed = Vec::new();
+            let lists = lists - 1;
             self.compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
         }
     }
@@ -143,7 +148,8 @@ impl Reconciliation {
         let Some(((_, round), session)) = self.schedule.find(link, answer.round).zip(links.get(link)) else {
             return;
         };
-        (round.asking, round.is_exchanging) = (false, false);
+        round.asking = false;
+        round.is_exchanging = false;
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
         if views.len() != answer.ranges.len() || !scope::is_allowed(round, ctx) {
             return;

@@ -92,7 +92,8 @@ impl CatchUp {
     }
 
     pub(super) fn link_ready(&mut self, session: &Session, ctx: &Context) {
-        let (peer, now) = (session.peer.id, ctx.now.time);
+        let peer = session.peer.id;
+        let now = ctx.now.time;
         let is_far = session.location.site != ctx.sites.location.site;
         if !self.is_caught_up && self.first_links < FIRST_LINKS_MAX * (1 + usize::from(is_far)) {
             self.first_links += 1;
@@ -152,7 +153,8 @@ impl CatchUp {
     /// Takes back that this peer has caught up if a round under way has found a backlog. `has_refused`: this peer has refused transactions
     /// before. It forgets their ids after a while, so then only what it stores shows a backlog.
     pub(super) fn check_backlog(&mut self, round: &mut Round, has_refused: bool, ctx: &mut Context) {
-        let (key, is_proven) = ((round.peer, round.is_private()), round.has_brought_many());
+        let key = (round.peer, round.is_private());
+        let is_proven = round.has_brought_many();
         if round.backlog.is_some() && is_proven {
             self.awaited.remove(&key);
         }
@@ -190,7 +192,8 @@ impl CatchUp {
         links: &Links,
         ctx: &mut Context,
     ) {
-        let (key, now) = ((round.peer, round.is_private()), ctx.now.time);
+        let key = (round.peer, round.is_private());
+        let now = ctx.now.time;
         let is_clean = round.is_caught_up() && ctx.store.fault.is_none();
         if is_clean {
             self.awaited.remove(&key);

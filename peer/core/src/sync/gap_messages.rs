@@ -36,7 +36,8 @@ pub(super) fn request_listed(
     if let Some((in_flight, took)) = arrivals {
         session.asks.note_response(in_flight, took, now);
     }
-    let (in_flight_max, is_held_back) = (session.asks.limit(), transactions.intake.held_back(ctx.now.wall));
+    let in_flight_max = session.asks.limit();
+    let is_held_back = transactions.intake.held_back(ctx.now.wall);
     let wants = |id: &TxId| requests::is_new(id, false, transactions, now) && !is_held_back(id);
     while let Some(want) = schedule.ask_of_gap(in_flight_max, wants, now) {
         requests::request(link, scope, want, links, ctx);

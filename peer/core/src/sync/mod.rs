@@ -324,7 +324,8 @@ impl Reconciliation {
             if sources::is_paused(&self.schedule, session, is_private, ctx.now.time) {
                 continue;
             }
-            let (link, number) = (session.link, ctx.rng.random());
+            let link = session.link;
+            let number = ctx.rng.random();
             if self.schedule.open(link, peer, number, session.rtt.timeout(), ctx.now.time)
                 && let Some(round) = self.schedule.get_mut(link, Side::Own)
             {
@@ -384,7 +385,8 @@ impl Reconciliation {
         links: &mut Links,
         ctx: &mut Context,
     ) -> Option<(Vec<TxId>, Option<Comparison>)> {
-        let (number, now) = (sync.round, ctx.now.time);
+        let number = sync.round;
+        let now = ctx.now.time;
         if sync.opening && sync.ranges.is_empty() {
             // A request for the transactions of a gap has no ranges, and starts no round.
             if let Some(session) = links.get_mut(link) {
@@ -494,7 +496,9 @@ pub(crate) fn plan_round(often: u32, ctx: &mut Context) {
 }
 
 pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
-    let (peer, received, sent) = (round.peer, round.received, round.sent);
+    let peer = round.peer;
+    let received = round.received;
+    let sent = round.sent;
     if !round.is_sweep || received > 0 {
         ctx.event(Event::SyncEnded { peer, received, sent });
     }

@@ -110,7 +110,8 @@ pub(crate) fn answer(
 ) -> Step {
     let mut step = Step::default();
     for (range, view) in theirs.into_iter().zip(views) {
-        let (lower, upper) = (range.lower, range.upper);
+        let lower = range.lower;
+        let upper = range.upper;
         let is_first_missing = step.missing.is_empty();
         match (range.content, view.detail) {
             (SyncContent::Fingerprint(remote), _) if remote == view.fingerprint => {}
@@ -286,7 +287,8 @@ mod tests {
     #[test]
     fn an_empty_side_gets_everything() {
         for swap in [false, true] {
-            let (mut one, mut two) = (keys(0..3000), Set::new());
+            let mut one = keys(0..3000);
+            let mut two = Set::new();
             if swap {
                 std::mem::swap(&mut one, &mut two);
             }
@@ -299,7 +301,8 @@ mod tests {
     #[test]
     fn a_long_gap_fills_from_its_begin_in_few_messages() {
         for (held, opens) in [(0, true), (0, false), (5_000, true), (5_000, false)] {
-            let (mut behind, mut ahead) = (keys(0..held), keys(0..30_000));
+            let mut behind = keys(0..held);
+            let mut ahead = keys(0..30_000);
             let mut messages = 0;
             let moved = if opens {
                 round(&mut behind, &mut ahead, &mut messages)
@@ -338,7 +341,8 @@ mod tests {
 
     #[test]
     fn equal_stores_need_one_message() {
-        let (mut one, mut two) = (keys(0..1000), keys(0..1000));
+        let mut one = keys(0..1000);
+        let mut two = keys(0..1000);
         assert_eq!(reconcile(&mut one, &mut two), 1);
     }
 

@@ -35,7 +35,9 @@ pub(super) fn send_step(
     links: &mut Links,
     ctx: &mut Context,
 ) {
-    let (floor, partial, lists) = (scope::floor(scope, ctx), step.partial, step.lists);
+    let floor = scope::floor(scope, ctx);
+    let partial = step.partial;
+    let lists = step.lists;
     let ids = step.count_listed() + step.want.len();
     let sync = Sync { round, scope, ranges: step.ranges, floor, want: step.want, opening, partial, lists };
     links.send_list(link, Message::Sync(sync), ids, ctx);

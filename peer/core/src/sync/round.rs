@@ -117,7 +117,8 @@ impl Round {
     pub(crate) fn count_message(&mut self) -> bool {
         self.messages += 1;
         if self.messages > MESSAGES_MAX {
-            (self.is_exchanging, self.partial) = (false, true);
+            self.is_exchanging = false;
+            self.partial = true;
         }
         self.is_exchanging
     }

@@ -239,7 +239,8 @@ impl Schedule {
     /// does not count as caught up.
     pub(crate) fn follow(&mut self, link: LinkId, number: u64, now: Time) -> Option<Round> {
         let round = self.rounds.get_mut(&(link, Side::Own))?;
-        let (scope, registers) = (round.scope, round.registers.clone());
+        let scope = round.scope;
+        let registers = round.registers.clone();
         let next =
             Round { patience: round.patience, scope, registers, ..Round::new(round.peer, number, now) };
         let mut last = std::mem::replace(round, next);
@@ -281,7 +282,8 @@ impl Schedule {
         now: Time,
     ) -> Option<Vec<TxId>> {
         let gap = self.gap.as_mut()?;
-        let (link, wanted) = (gap.link, &self.wanted);
+        let link = gap.link;
+        let wanted = &self.wanted;
         let in_flight = self.rounds.get(&(link, Side::Own))?.waiting.len();
         let ids = gap.ask(in_flight, in_flight_max, wants, |id| wanted.contains_key(id), now)?;
         self.want(link, Side::Own, &ids);
@@ -303,7 +305,8 @@ impl Schedule {
     /// message of transactions has arrived since the last restart.
     pub(crate) fn measure_gap(&mut self, now: Time) -> Option<(LinkId, SyncBound)> {
         let gap = self.gap.as_mut()?;
-        let (link, from) = (gap.link, gap.measure()?);
+        let link = gap.link;
+        let from = gap.measure()?;
         if let Some(round) = self.rounds.get_mut(&(link, Side::Own))
             && round.received >= round.counted.1 + IDS_PER_FRAME_MAX as u64
         {
@@ -490,7 +493,8 @@ mod tests {
     #[test]
     fn a_round_ends_when_all_requested_transactions_have_arrived() {
         let mut schedule = Schedule::default();
-        let (peer, id) = (PeerId::of_uri("a"), TxId::from_bytes([1; 32]));
+        let peer = PeerId::of_uri("a");
+        let id = TxId::from_bytes([1; 32]);
         schedule.enqueue(peer, false);
         schedule.enqueue(peer, false);
         assert_eq!(schedule.next(), Some((peer, false)));
@@ -509,7 +513,8 @@ mod tests {
     #[test]
     fn a_long_gap_fills_without_a_pause_between_rounds() {
         let mut schedule = Schedule::default();
-        let (peer, link) = (PeerId::of_uri("a"), LinkId(1));
+        let peer = PeerId::of_uri("a");
+        let link = LinkId(1);
         let ids: Vec<TxId> =
             (0..IDS_PER_FRAME_MAX).map(|number| TxId::of_header(&number.to_le_bytes())).collect();
         let later = |ms: u64| Time::from_micros(ms * 1000);
@@ -540,7 +545,8 @@ mod tests {
     #[test]
     fn a_round_ends_even_if_transactions_trickle_in() {
         let mut schedule = Schedule::default();
-        let (peer, link) = (PeerId::of_uri("a"), LinkId(1));
+        let peer = PeerId::of_uri("a");
+        let link = LinkId(1);
         schedule.start(link, Side::Own, peer, 9, Time::ZERO);
         schedule.want(link, Side::Own, &[TxId::from_bytes([1; 32])]);
         for second in 1..60 {
@@ -554,7 +560,9 @@ mod tests {
     #[test]
     fn a_timeout_takes_some_round_trips_and_repeated_timeouts_back_off() {
         let mut schedule = Schedule::default();
-        let (peer, link, mut now) = (PeerId::of_uri("a"), LinkId(1), Time::ZERO);
+        let peer = PeerId::of_uri("a");
+        let link = LinkId(1);
+        let mut now = Time::ZERO;
         let mut waited = Vec::new();
         for number in 0..8 {
             assert!(schedule.open(link, peer, number, Duration::from_millis(200), now));
@@ -574,7 +582,8 @@ mod tests {
     #[test]
     fn a_silent_round_times_out_and_frees_its_wanted_ids() {
         let mut schedule = Schedule::default();
-        let (peer, id) = (PeerId::of_uri("a"), TxId::from_bytes([1; 32]));
+        let peer = PeerId::of_uri("a");
+        let id = TxId::from_bytes([1; 32]);
         schedule.start(LinkId(1), Side::Answer, peer, 9, Time::ZERO);
         schedule.want(LinkId(1), Side::Answer, &[id]);
         let later = schedule.next_timeout(Time::ZERO).expect("a round runs");

@@ -99,7 +99,8 @@ pub(super) fn hide_erased(
                 if ids.iter().any(is_erased) && ids.iter().all(|id| is_erased(id) || theirs.contains(id)) =>
             {
                 theirs.retain(|id| !ids.contains(id));
-                (*lower, has_skipped) = (*until, true);
+                *lower = *until;
+                has_skipped = true;
             }
             RangeDetail::First { ids, .. } | RangeDetail::Ids(ids) => {
                 ids.retain(|id| !is_erased(id) || theirs.contains(id));

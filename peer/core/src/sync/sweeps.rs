@@ -154,7 +154,8 @@ impl Sweeps {
     }
 
     fn begin(&mut self, round: &Round, ctx: &Context) {
-        let (now, own_floor) = (ctx.now.time, ctx.store.floor);
+        let now = ctx.now.time;
+        let own_floor = ctx.store.floor;
         let alike = || self.all.iter().filter(|sweep| sweep.has_registers_of(round));
         let running = || alike().filter_map(|sweep| sweep.progress.as_ref());
         let last = alike().find(|sweep| sweep.peer == round.peer);
@@ -199,7 +200,8 @@ impl Sweeps {
             && let Some(mut sweep) = self.all.remove(index)
         {
             let compared = (sweep.scope, sweep.registers.clone());
-            let (number, now) = (ctx.rng.random(), ctx.now.time);
+            let number = ctx.rng.random();
+            let now = ctx.now.time;
             if let Some(session @ &Session { link, .. }) = links.active_link_to(&sweep.peer)
                 && scope::of(session, sweep.scope == Scope::Private, ctx).as_ref() == Some(&compared)
                 && let Some(progress) = &mut sweep.progress
@@ -212,7 +214,8 @@ impl Sweeps {
             {
                 progress.unanswered += 1;
                 (round.scope, round.registers) = compared;
-                (round.is_sweep, round.partial) = (true, true);
+                round.is_sweep = true;
+                round.partial = true;
                 let step = Step { ranges: sweep.memory.tiles.ask(), partial: true, ..Step::default() };
                 send_step(link, (number, sweep.scope), step, true, links, ctx);
             } else {
@@ -243,7 +246,8 @@ impl Sweeps {
         if memory.tiles.is_list(&answer.ranges) {
             scope::hide_erased(&mut answer.ranges, &mut views, round, session, ctx);
         }
-        (progress.unanswered, progress.floor) = (0, progress.floor.max(round.floor));
+        progress.unanswered = 0;
+        progress.floor = progress.floor.max(round.floor);
         progress.missing = memory.tiles.apply(&answer.ranges, views, answer.partial);
         progress.missing.clone()
     }
@@ -252,8 +256,10 @@ impl Sweeps {
     fn end_step(&mut self, round: &mut Round, transactions: &Dissemination, ctx: &Context) -> bool {
         let Some(sweep) = self.all.back_mut().filter(|sweep| sweep.is_of(round)) else { return false };
         let Some(mut progress) = sweep.progress.take().filter(|_| !round.is_deferred) else { return false };
-        let (memory, now) = (&mut sweep.memory, ctx.now.time);
-        let (is_held_back, mut has_settled) = (transactions.intake.held_back(ctx.now.wall), false);
+        let memory = &mut sweep.memory;
+        let now = ctx.now.time;
+        let is_held_back = transactions.intake.held_back(ctx.now.wall);
+        let mut has_settled = false;
         for id in std::mem::take(&mut progress.missing) {
             match transactions.seen.remembered(&id, now) {
                 status @ (TransactionStatus::Held | TransactionStatus::Refused) => {
@@ -270,10 +276,12 @@ impl Sweeps {
         if memory.tiles.is_finished() {
             let unsettled = progress.missed.saturating_add(progress.held_back);
             sweep.paused_until = now + (PAUSE_PER_UNSETTLED * unsettled).min(PAUSE_MAX);
-            (round.began, round.floor) = (progress.began, progress.floor);
+            round.began = progress.began;
+            round.floor = progress.floor;
             round.sweep_result = Some(progress.missed == 0);
             if let Some(uncovered) = memory.tiles.uncovered.take() {
-                (round.uncovered, round.partial) = (uncovered, false);
+                round.uncovered = uncovered;
+                round.partial = false;
             }
         } else {
             sweep.progress = Some(progress);
@@ -297,7 +305,8 @@ impl StepRequests {
         transactions: &Dissemination,
         ctx: &Context,
     ) -> Self {
-        let (now, is_held_back) = (ctx.now.time, transactions.intake.held_back(ctx.now.wall));
+        let now = ctx.now.time;
+        let is_held_back = transactions.intake.held_back(ctx.now.wall);
         let (arriving, mut want): (Vec<TxId>, Vec<TxId>) = missing
             .into_iter()
             .partition(|id| transactions.seen.remembered(id, now) == TransactionStatus::Pending);

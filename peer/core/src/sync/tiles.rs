@@ -95,7 +95,8 @@ impl Tiles {
         for tile in &mut self.all {
             tile.state = TileState::Unchecked;
         }
-        (self.next, self.uncovered) = (0, Some(Vec::new()));
+        self.next = 0;
+        self.uncovered = Some(Vec::new());
     }
 
     pub(super) fn is_finished(&self) -> bool {
@@ -114,7 +115,8 @@ impl Tiles {
     fn merge_compared(&mut self) {
         while self.next > COMPARED_MAX {
             let cost = |index: &usize| {
-                let (one, other) = (&self.all[*index], &self.all[index + 1]);
+                let one = &self.all[*index];
+                let other = &self.all[index + 1];
                 (self.lower(*index).register != other.upper.register, one.settled.count + other.settled.count)
             };
             let index = (0..self.next - 1).min_by_key(cost).unwrap_or(0);
@@ -169,7 +171,8 @@ impl Tiles {
         }
         let (ids_max, parts) =
             if self.is_list(answer) { (2 * LISTED_MAX as u32, PARTS_PER_TILE) } else { (0, 1) };
-        let (asked, mut from) = (&self.all[self.next..self.next + self.asked], self.lower(self.next));
+        let asked = &self.all[self.next..self.next + self.asked];
+        let mut from = self.lower(self.next);
         let query = |&SyncRange { lower, upper, .. }: &SyncRange| {
             let tile = asked.iter().find(|tile| lower < tile.upper)?;
             let is_valid = from <= lower && lower < upper && upper <= tile.upper;
@@ -186,11 +189,14 @@ impl Tiles {
         views: Vec<RangeView>,
         is_partial: bool,
     ) -> Vec<TxId> {
-        let (asked, is_list) = (self.next..self.next + self.asked, self.is_list(answer));
-        let (mut new, mut missing) = (Vec::new(), Vec::new());
+        let asked = self.next..self.next + self.asked;
+        let is_list = self.is_list(answer);
+        let mut new = Vec::new();
+        let mut missing = Vec::new();
         let mut parts = answer.iter().zip(views).peekable();
         for index in asked.clone() {
-            let (tile, mut from) = (self.all[index], self.lower(index));
+            let tile = self.all[index];
+            let mut from = self.lower(index);
             while let Some((range, view)) = parts.next_if(|(range, _)| range.upper <= tile.upper) {
                 if from < range.lower {
                     // This part lies below a floor. In a private register it has only erased transactions there, and may have others here.

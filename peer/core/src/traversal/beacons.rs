@@ -34,7 +34,8 @@ impl BeaconSchedule {
     pub(super) fn take_due(&mut self, is_cut_off: bool, now: Time) -> bool {
         let is_due = self.last_sent.is_none_or(|at| now.since(at) >= pause_after(self.sent, is_cut_off));
         if is_due {
-            (self.sent, self.last_sent) = (self.sent.saturating_add(1), Some(now));
+            self.sent = self.sent.saturating_add(1);
+            self.last_sent = Some(now);
         }
         is_due
     }

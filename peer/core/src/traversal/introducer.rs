@@ -34,7 +34,8 @@ pub(super) fn report_address(link: LinkId, finds_neighbours: bool, net: &mut Top
 /// Forwards a step to the peer `to`, with the address that its sender comes from. A sender thus cannot choose where `to` connects.
 pub(super) fn forward_step(link: LinkId, to: PeerId, step: PunchStep, net: &mut Topology<'_>) {
     let Some(sender) = net.links.get(link) else { return };
-    let (from, address) = (sender.peer.id, sender.public_address());
+    let from = sender.peer.id;
+    let address = sender.public_address();
     match check_destination(net.links.active_link_to(&to).filter(|_| address.is_some() && to != from)) {
         Ok(onward) => net.send(onward, TraversalMessage::Introduced { from, address, step }),
         Err(refusal) if matches!(step, PunchStep::Request(_)) => {

@@ -74,7 +74,8 @@ impl Traversal {
         let Some(session) = net.links.get_mut(link).filter(|session| session.capabilities.traverses) else {
             return;
         };
-        let (sender, now) = (session.peer.id, net.ctx.now.time);
+        let sender = session.peer.id;
+        let now = net.ctx.now.time;
         match message {
             TraversalMessage::Observe { finds_neighbours } => {
                 if session.traversal.admit_request(now) {

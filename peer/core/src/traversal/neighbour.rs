@@ -74,13 +74,15 @@ impl Neighbour {
             self.hints.push_front(hint);
             self.hints.truncate(LOCAL_ADDRESSES_MAX);
             if self.proven != Some(hint) {
-                (self.pending, self.last_attempt) = (None, None);
+                self.pending = None;
+                self.last_attempt = None;
             }
         }
     }
 
     pub(super) fn set_observer(&mut self, observer: PeerId) {
-        (self.observer, self.exchanges) = (Some(observer), 0);
+        self.observer = Some(observer);
+        self.exchanges = 0;
         self.end_backoff();
     }
 
@@ -91,7 +93,9 @@ impl Neighbour {
 
     pub(super) fn link_ready(&mut self) {
         self.hints.clear();
-        (self.pending, self.failures, self.exchanges) = (None, 0, 0);
+        self.pending = None;
+        self.failures = 0;
+        self.exchanges = 0;
     }
 
     pub(super) fn dial_failed(&mut self, op: OpId) {
@@ -102,7 +106,8 @@ impl Neighbour {
 
     /// Makes the next attempt if it is due. Hints go first. Addresses are exchanged if there is no proven one, or that has failed.
     pub(super) fn connect(&mut self, peer: PeerId, log: &mut AttemptLog, net: &mut Topology<'_>) {
-        let (now, is_cut_off) = (net.ctx.now.time, net.links.is_cut_off());
+        let now = net.ctx.now.time;
+        let is_cut_off = net.links.is_cut_off();
         let waited = self.last_attempt.map_or(Duration::MAX, |at| now.since(at));
         if let Some(op) = self.pending.filter(|_| waited >= ATTEMPT_TIMEOUT) {
             self.dial_failed(op);

@@ -176,7 +176,8 @@ impl Neighbours {
     }
 
     fn keep_links(&mut self, net: &mut Topology<'_>) {
-        let (wanted, mut is_complete) = (self.choose_wanted(net), true);
+        let wanted = self.choose_wanted(net);
+        let mut is_complete = true;
         for (peer, neighbour) in &mut self.all {
             if wanted.contains(peer) && !is_linked_on_lan(peer, net) && net.may_connect_to(peer) {
                 is_complete &= !neighbour.is_promising();

@@ -22,7 +22,8 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
     if !net.is_settled() {
         return;
     }
-    let (now, mut requests) = (net.ctx.now.time, Vec::new());
+    let now = net.ctx.now.time;
+    let mut requests = Vec::new();
     for session in net.links.iter_mut() {
         let is_outgoing = session.dialled || session.path == LinkPath::Punched;
         let can_answer = session.phase == LinkPhase::Ready

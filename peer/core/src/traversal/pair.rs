@@ -65,7 +65,8 @@ impl Pair {
     }
 
     pub(super) fn enter(&mut self, stage: Stage, now: Time) {
-        (self.stage, self.since) = (stage, now);
+        self.stage = stage;
+        self.since = now;
     }
 
     /// The effect that the driver is carrying out.
@@ -115,7 +116,8 @@ impl Pair {
             (LONG_BACKOFF, LONG_DOUBLINGS_MAX)
         };
         self.ask_from = now + backoff * (1 << self.refusals.min(doublings_max));
-        (self.stage, self.refusals) = (Stage::Idle, self.refusals.saturating_add(1));
+        self.stage = Stage::Idle;
+        self.refusals = self.refusals.saturating_add(1);
         // The cause of a failed punch tells users more than the backoff that follows it.
         if !is_temporary || !self.has_failed() {
             self.obstacle = Some(obstacle);
@@ -125,7 +127,8 @@ impl Pair {
     /// Ends a punch that has not led to a link. `own`: the mapping of this peer's NAT.
     pub(super) fn note_failure(&mut self, own: NatMapping, now: Time) {
         self.blocked_until = now + LONG_BACKOFF * (1 << self.failures.min(LONG_DOUBLINGS_MAX));
-        (self.stage, self.failures) = (Stage::Idle, self.failures.saturating_add(1));
+        self.stage = Stage::Idle;
+        self.failures = self.failures.saturating_add(1);
         self.obstacle = Some(match (own.changes_ports(), self.mapping.changes_ports()) {
             (true, true) => Obstacle::BothChangePorts,
             (true, false) => Obstacle::OwnNatChangesPorts,
@@ -137,7 +140,8 @@ impl Pair {
     /// This peer has a new link, whose remote peer may be able to introduce the two.
     pub(super) fn note_new_introducer(&mut self, now: Time) {
         if self.obstacle == Some(Obstacle::NoIntroducer) {
-            (self.refusals, self.ask_from) = (0, self.ask_from.min(now + SHORT_BACKOFF));
+            self.refusals = 0;
+            self.ask_from = self.ask_from.min(now + SHORT_BACKOFF);
         }
     }
 }

@@ -92,7 +92,8 @@ impl Punches {
             return;
         }
         self.update_ring(net);
-        let (wanted, mut is_complete) = (self.choose_wanted(net), true);
+        let wanted = self.choose_wanted(net);
+        let mut is_complete = true;
         for peer in &wanted {
             if net.is_linked_directly(peer) || is_neighbour(peer) || !net.may_connect_to(peer) {
                 continue;
@@ -155,7 +156,9 @@ impl Punches {
         } else {
             FAILED_SUCCESSORS_MAX
         };
-        let (mut chosen, mut working, mut failed) = (Vec::new(), 0, 0);
+        let mut chosen = Vec::new();
+        let mut working = 0;
+        let mut failed = 0;
         for peer in &self.ring.successors {
             if net.is_linked_directly(peer) || failed < failed_max && self.is_promising(peer, net) {
                 working += 1;
@@ -229,7 +232,8 @@ impl Punches {
         mapping: NatMapping,
         net: &mut Topology<'_>,
     ) -> PunchStep {
-        let (now, own) = (net.ctx.now.time, own_mapping(net.links));
+        let now = net.ctx.now.time;
+        let own = own_mapping(net.links);
         if !is_enabled(net.ctx) {
             return PunchStep::Refuse(PunchRefusal::Disabled);
         }
@@ -270,7 +274,8 @@ impl Punches {
         net: &Topology<'_>,
     ) -> Option<(SocketAddr, Attempt)> {
         let session = net.links.get(introducer).filter(|session| session.traversal.observed.is_some())?;
-        let (ends, attempt) = (session.ends?, Attempt { source: Some(session.peer.id), target: to.ip() });
+        let ends = session.ends?;
+        let attempt = Attempt { source: Some(session.peer.id), target: to.ip() };
         let is_allowed = may_be_nat(to, ends, net.ctx)
             && net.may_connect_to(peer)
             && !net.is_banned(peer, to)
@@ -284,7 +289,8 @@ impl Punches {
             return self.pair(peer).note_refusal(Obstacle::Postponed, now);
         };
         self.log.add(attempt, now);
-        let (pair, op) = (self.pair(peer), net.ctx.next_op());
+        let pair = self.pair(peer);
+        let op = net.ctx.next_op();
         let is_client = matches!(pair.stage, Stage::Requested { .. });
         let after = if is_client { now.since(pair.since) / 2 } else { Duration::ZERO };
         pair.enter(Stage::Connecting(op), now);
@@ -324,7 +330,8 @@ impl Punches {
     /// Handles the end of a punched link. If the transport has ended it, as it does for a new certificate, both peers learn of that at
     /// almost the same time, and their NATs still have the mappings. They then connect again without an introducer.
     pub(super) fn link_ended(&mut self, session: &Session, ctx: &mut Context) {
-        let (peer, now) = (session.peer.id, ctx.now.time);
+        let peer = session.peer.id;
+        let now = ctx.now.time;
         let pair = self.pair(peer);
         if pair.stage != Stage::Idle {
             return;
@@ -372,7 +379,8 @@ fn count_links(path: LinkPath, links: &Links) -> usize {
 
 /// The links to the peers that may introduce this peer to `peer`, best first. `peer` is linked to all of its row that can be dialled.
 fn list_introducers(peer: &PeerId, net: &Topology<'_>) -> Vec<LinkId> {
-    let (ctx, directory) = (&*net.ctx, &net.membership.directory);
+    let ctx = &*net.ctx;
+    let directory = &net.membership.directory;
     let serves = |session: &&Session| {
         session.traversal.observed.is_some()
             && !session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval)

@@ -80,7 +80,8 @@ impl Trust {
 
     /// Quarantines a transaction whose signer is not trusted. `from` sent it and is not at fault.
     pub(crate) fn quarantine(&mut self, push: Push, from: PeerId, reason: String, ctx: &mut Context) {
-        let (id, origin) = (push.envelope.id(), push.envelope.header().origin);
+        let id = push.envelope.id();
+        let origin = push.envelope.header().origin;
         ctx.report(origin, EvidenceKind::UntrustedSigner, reason.clone());
         if self.quarantine.keep(push, from, reason.clone(), ctx.now.wall) {
             ctx.event(Event::Quarantined { id, origin, reason });

@@ -101,7 +101,8 @@ fn refusal(config: &ProtocolConfig, label: &str, input: fn(Submit) -> Input) -> 
     let identity = Identity { uri: "spiffe://own.example/net/me".to_owned() };
     let mut now = Now::default();
     let mut peer = Peer::new(config.clone(), identity, Start::default(), now);
-    let (register, body) = (label.to_owned(), Arc::new(Body::new(Bytes::new())));
+    let register = label.to_owned();
+    let body = Arc::new(Body::new(Bytes::new()));
     peer.handle(
         now,
         input(Submit {

@@ -60,7 +60,8 @@ fn a_number_is_given_again_only_where_nothing_can_have_been_written() {
     let mut numbers = Vec::new();
     for (token, fault) in (0..).zip(faults) {
         let body = Arc::new(Body::new(Bytes::from_static(b"once")));
-        let (register, idempotency_key) = (String::new(), String::new());
+        let register = String::new();
+        let idempotency_key = String::new();
         peer.handle(
             now,
             Input::Submit(Submit {

@@ -104,7 +104,8 @@ fn sync() -> Value {
     ordered.sort_unstable();
     let at = |ms: u64, id: [u8; 32]| SyncBound::open(WallTime::from_unix_ms(ms), id);
     // The second and third cut between the two of time 3, and between the two of time 5.
-    let (three, five) = (*ordered[2].id.as_bytes(), *ordered[5].id.as_bytes());
+    let three = *ordered[2].id.as_bytes();
+    let five = *ordered[5].id.as_bytes();
     let bounds = [SyncBound::MIN, at(3, three), at(5, five), at(6, [0; 32]), SyncBound::MAX];
     let ranges = bounds.iter().enumerate().flat_map(|(from, lower)| {
         bounds[from + 1..].iter().map(|upper| {
@@ -114,7 +115,8 @@ fn sync() -> Value {
             });
             let mut sum = Fingerprint::default();
             inside.for_each(|key| sum.add(&key.id));
-            let (lower, upper) = (bound_value(lower), bound_value(upper));
+            let lower = bound_value(lower);
+            let upper = bound_value(upper);
             json!({"lower": lower, "upper": upper, "count": sum.count, "sum": hex::encode(sum.sum)})
         })
     });
@@ -126,7 +128,8 @@ fn sync() -> Value {
     let records =
         [(0, 3, 1_700_000_000_000), (1, 1, 1), (2, 7, EXACT_MAX)].map(|(number, incarnation, sequence)| {
             let addresses = Vec::new();
-            let (site, software) = (String::new(), String::new());
+            let site = String::new();
+            let software = String::new();
             Record {
                 uri: uri(number),
                 incarnation,
@@ -193,7 +196,9 @@ fn trees_and_proofs_are_those_of_the_vectors() {
     let vectors = support::read("tree").expect("the vectors are there");
     for vector in vectors["trees"].as_array().expect("a list") {
         let number = |name: &str| vector[name].as_u64().expect("a number");
-        let (bytes, index, chunks) = (number("bytes"), number("index"), number("chunks"));
+        let bytes = number("bytes");
+        let index = number("index");
+        let chunks = number("chunks");
         let body: Vec<u8> = (0..bytes).map(|at| ((at * 7 + 3) % 251) as u8).collect();
         let body = Body::new(Bytes::from(body));
         assert_eq!(hex::encode(body.root().as_bytes()), vector["root"], "{bytes} bytes");

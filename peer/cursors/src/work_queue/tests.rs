@@ -41,7 +41,8 @@ fn an_expired_lease_is_delivered_again_in_order() {
 #[test]
 fn the_rest_of_a_batch_comes_before_anything_else_and_only_a_failure_counts() {
     let mut queue = WorkQueue::default();
-    let (early, late) = (grant(&mut queue, &[1, 2, 3], 10), grant(&mut queue, &[4, 5], 10));
+    let early = grant(&mut queue, &[1, 2, 3], 10);
+    let late = grant(&mut queue, &[4, 5], 10);
     assert_eq!(queue.finish(late, &counts(0, 0), "", at(0)), Some(vec![]));
     assert_eq!(queue.finish(early, &counts(1, 1), "", at(0)), Some(vec![1]));
     assert_eq!(repeats(&mut queue, 9), [(2, 1), (3, 0), (4, 0), (5, 0)]);
@@ -86,8 +87,10 @@ fn an_extended_lease_keeps_its_batch_for_half_a_day_at_most() {
 /// Returns what it has processed, and what was parked.
 fn consume(count: u32, is_atomic: bool, fails: impl Fn(u32, Time) -> bool) -> (Vec<u32>, Vec<u32>) {
     let policy = RetryPolicy { park_after: 3, backoff: Duration::from_secs(1) };
-    let (mut queue, mut fresh) = (WorkQueue { policy, ..WorkQueue::default() }, 0..count);
-    let (mut done, mut parked) = (Vec::new(), Vec::new());
+    let mut queue = WorkQueue { policy, ..WorkQueue::default() };
+    let mut fresh = 0..count;
+    let mut done = Vec::new();
+    let mut parked = Vec::new();
     for now in (0..36_000).map(|tick| Time::from_micros(tick * 100_000)) {
         let mut jobs = queue.take_repeats(100, now);
         if jobs.is_empty() {

@@ -129,7 +129,8 @@ impl ChainCache {
     }
 
     fn insert(&self, digest: [u8; 32], chain: VerifiedChain) -> Arc<VerifiedChain> {
-        let (chain, mut chains) = (Arc::new(chain), self.chains.lock());
+        let chain = Arc::new(chain);
+        let mut chains = self.chains.lock();
         if chains.len() >= CHAINS_MAX {
             chains.clear();
         }

@@ -24,7 +24,8 @@ pub async fn reload_on_change(tls: Arc<TlsState>, interval: Duration) {
             Ok(false) => None,
             Ok(true) => {
                 let credentials = tls.current();
-                let (not_before, not_after) = (credentials.not_before, credentials.not_after);
+                let not_before = credentials.not_before;
+                let not_after = credentials.not_after;
                 tracing::info!(%not_before, %not_after, "loaded new certificate files");
                 credentials.log_denied_error();
                 None

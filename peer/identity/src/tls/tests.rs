@@ -57,7 +57,8 @@ fn der(pem: &str) -> Vec<u8> {
 #[test]
 fn a_cached_chain_of_a_signer_does_not_allow_links() {
     const NONE: &[&[u8]] = &[];
-    let (retired, in_force) = (authority(), authority());
+    let retired = authority();
+    let in_force = authority();
     let bundle_of = |pem: &str| TrustBundle::from_pem(pem.as_bytes()).unwrap();
     let both = format!("{}{}", retired.certificate_pem(), in_force.certificate_pem());
     let chains = ChainCache::new(Arc::new(bundle_of(in_force.certificate_pem())), bundle_of(&both), None);
@@ -85,7 +86,8 @@ fn a_cached_chain_of_a_signer_does_not_allow_links() {
     }
 
     let next = authority();
-    let (carol, way) = (leaf_of(&next, "carol"), der(&in_force.cross_sign(&next).unwrap()));
+    let carol = leaf_of(&next, "carol");
+    let way = der(&in_force.cross_sign(&next).unwrap());
     assert_eq!(chains.check_now(&carol, &[way], now()).unwrap().uri, identity("carol"));
     assert!(
         matches!(now_valid(&carol, now()), Err(CheckError::UnknownCa { .. })),
@@ -314,7 +316,8 @@ fn files_of_two_versions_are_never_combined() {
 #[tokio::test]
 async fn the_denied_file_is_reloaded_and_an_error_in_it_does_not_block_a_certificate() {
     let directory = tempfile::tempdir().unwrap();
-    let (tls, file) = (directory.path().join("tls"), directory.path().join("denied"));
+    let tls = directory.path().join("tls");
+    let file = directory.path().join("denied");
     let from = Timestamp::now();
     let authority = Authority::generate("example.org", from, ROOT_VALIDITY).unwrap();
     write(&tls, &authority, identity("alice"), from);
@@ -356,7 +359,8 @@ async fn the_denied_file_is_reloaded_and_an_error_in_it_does_not_block_a_certifi
 #[tokio::test]
 async fn a_ban_stays_after_an_error_in_the_file_and_a_restart() {
     let directory = tempfile::tempdir().unwrap();
-    let (tls, file) = (directory.path().join("tls"), directory.path().join("denied"));
+    let tls = directory.path().join("tls");
+    let file = directory.path().join("denied");
     let from = Timestamp::now();
     let authority = Authority::generate("example.org", from, ROOT_VALIDITY).unwrap();
     write(&tls, &authority, identity("alice"), from);
@@ -398,7 +402,8 @@ async fn a_ban_stays_after_an_error_in_the_file_and_a_restart() {
 #[test]
 fn a_peer_starts_with_an_expired_certificate_and_reports_it() {
     let directory = tempfile::tempdir().unwrap();
-    let (tls, denied) = (directory.path().join("tls"), directory.path().join("denied"));
+    let tls = directory.path().join("tls");
+    let denied = directory.path().join("denied");
     let authority = authority();
     write(&tls, &authority, identity("alice"), now());
     let start =

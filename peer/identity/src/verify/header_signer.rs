@@ -65,7 +65,8 @@ impl HeaderSigner {
 
     /// Adds a transaction of this peer that is published again at that time.
     pub fn add_again(&mut self, op: OpId, envelope: &Envelope, at: WallTime) {
-        let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
+        let header = envelope.header().clone();
+        let signed = envelope.signed().clone();
         self.waiting.push((op, Unsigned { header, signed, again: Some(at) }));
     }
 
@@ -96,7 +97,8 @@ impl HeaderSigner {
         for (op, unsigned) in self.waiting.drain(..) {
             registers.entry(unsigned.header.private).or_default().push((op, unsigned));
         }
-        let (credentials, mut results) = (self.tls.current(), Vec::new());
+        let credentials = self.tls.current();
+        let mut results = Vec::new();
         for mut waiting in registers.into_values().map(Vec::into_iter) {
             while waiting.len() > 0 {
                 let (ops, headers): (Vec<_>, Vec<_>) = waiting.by_ref().take(HEADERS_MAX).unzip();
@@ -109,7 +111,8 @@ impl HeaderSigner {
 
 /// Whether this peer signed a transaction under a certificate that its roots refuse, and has a valid one now.
 pub fn needs_new_signature(credentials: &Credentials, envelope: &Envelope) -> bool {
-    let (header, digest) = (envelope.header(), envelope.certificate_digest());
+    let header = envelope.header();
+    let digest = envelope.certificate_digest();
     let is_earlier = *digest.as_bytes() != credentials.certificate_sha256
         && header.origin == PeerId::of_uri(credentials.uri.as_str());
     let published = envelope.key().published;

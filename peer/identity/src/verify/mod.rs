@@ -66,7 +66,8 @@ impl SignaturePool {
         let sender = JobSender::<Job>::new(QUEUE_MAX);
         let verifier = Arc::new(Verifier { tls, signatures: SignatureCache::default() });
         for number in 0..threads.max(1) {
-            let (jobs, verifier) = (sender.receiver(), Arc::clone(&verifier));
+            let jobs = sender.receiver();
+            let verifier = Arc::clone(&verifier);
             std::thread::Builder::new()
                 .name(format!("signatures-{number}"))
                 .spawn(move || run_essential("signatures", || jobs.for_each(|job| job(Some(&verifier)))))?;
@@ -115,7 +116,8 @@ impl SignaturePool {
         if !is_quick_to_verify(&items) {
             return self.verify(items, done);
         }
-        let (mut verdicts, mut previous) = (Vec::with_capacity(items.len()), PreviousEnvelope::default());
+        let mut verdicts = Vec::with_capacity(items.len());
+        let mut previous = PreviousEnvelope::default();
         let mut items = items.into_iter();
         for (number, item) in items.by_ref() {
             let verdict = self.verifier.judge(&item, &mut previous);
@@ -167,7 +169,8 @@ fn sign_message(credentials: &Credentials, message: &[u8]) -> Result<Bytes, Stri
 fn sign_record(credentials: &Credentials, record: Record) -> SignResult<SignedRecord> {
     let signed = sorcha_peer_wire::encode_record(&record);
     let signature = sign_message(credentials, &[RECORD_DOMAIN, &signed].concat())?;
-    let (peer, certificate) = (record.peer(), Bytes::copy_from_slice(&credentials.certificate));
+    let peer = record.peer();
+    let certificate = Bytes::copy_from_slice(&credentials.certificate);
     Ok(Arc::new(SignedRecord { peer, record, signed, signature, certificate }))
 }
 
@@ -256,7 +259,8 @@ impl Verifier {
 
     fn verify_record(&self, record: &SignedRecord) -> Result<(), Verdict> {
         let credentials = self.tls.current();
-        let (digest, network) = (certificate_digest(&record.certificate), credentials.uri.network());
+        let digest = certificate_digest(&record.certificate);
+        let network = credentials.uri.network();
         let chain =
             find_signer(&credentials, &record.certificate, &digest, record.peer, network, wall_now())?;
         check_root_is_current(&credentials, &chain)?;
@@ -284,7 +288,8 @@ impl Verifier {
         // No peer may delete transactions by an expiry that a wrong clock has set.
         let is_exempt = may_be_ahead && signed.declaration.expired_before_unix_ms == 0;
         if ahead_ms > PUBLISHED_AHEAD_MS_MAX && !is_exempt {
-            let (uri, seconds) = (&chain.uri, ahead_ms / 1000);
+            let uri = &chain.uri;
+            let seconds = ahead_ms / 1000;
             let detail = format!("{uri} dated it {seconds} s ahead of this peer's clock: check both clocks");
             return Err(Verdict::Untrusted(detail));
         }
@@ -332,7 +337,8 @@ impl SignerClaim<'_> {
     /// The verified chain of the certificate.
     fn check(&self, credentials: &Credentials, check: SignerCheck) -> Result<Arc<VerifiedChain>, Verdict> {
         let Self { certificate, network, .. } = *self;
-        let (signer, at) = (PeerId::of_uri(self.signer), WallTime::from_unix_ms(self.at_unix_ms));
+        let signer = PeerId::of_uri(self.signer);
+        let at = WallTime::from_unix_ms(self.at_unix_ms);
         let chain = if check == SignerCheck::Revoked {
             let chain = credentials.all_roots.check_chain(certificate, &[] as &[&[u8]], to_timestamp(at));
             check_identity(chain.map(Arc::new), signer, network)?

@@ -49,7 +49,8 @@ impl SignatureCache {
         previous: &mut PreviousEnvelope,
         verify: impl FnOnce(&[u8], &[u8]) -> Result<(), E>,
     ) -> Option<Result<(), E>> {
-        let (signed, again) = (envelope.signed(), envelope.again());
+        let signed = envelope.signed();
+        let again = envelope.again();
         let digest = match again {
             // The id is this digest already.
             None => Hash::from_bytes(*envelope.id().as_bytes()),
@@ -100,7 +101,9 @@ mod tests {
 
     #[test]
     fn concurrent_threads_verify_a_signature_once() {
-        let (cache, checks, start) = (SignatureCache::default(), AtomicUsize::new(0), Barrier::new(4));
+        let cache = SignatureCache::default();
+        let checks = AtomicUsize::new(0);
+        let start = Barrier::new(4);
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {

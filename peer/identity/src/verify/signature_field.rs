@@ -166,7 +166,8 @@ mod tests {
         let several = &file["several"];
         let list = |name: &str| several[name].as_array().expect("a list").iter().map(bytes);
         let ids: Vec<Hash> = list("ids").map(|id| Hash::from_slice(&id).expect("an id")).collect();
-        let (tree, der) = (BatchTree::new(ids.iter().copied()), bytes(&several["der"]));
+        let tree = BatchTree::new(ids.iter().copied());
+        let der = bytes(&several["der"]);
         assert_eq!(tree.message(), bytes(&several["message"]));
         for ((index, id), field) in (0..).zip(&ids).zip(list("fields")) {
             assert_eq!(tree.field(index, &der), field);

@@ -129,7 +129,8 @@ fn check(
 
 #[test]
 fn a_signed_header_is_valid_for_another_peer_and_a_changed_one_is_not() {
-    let (one, two) = (tempfile::tempdir().expect("dir"), tempfile::tempdir().expect("dir"));
+    let one = tempfile::tempdir().expect("dir");
+    let two = tempfile::tempdir().expect("dir");
     let ca = authority("one.test");
     let alice = pool(&state(one.path(), &ca, ca.certificate_pem(), ALICE));
     let bob = pool(&state(two.path(), &ca, ca.certificate_pem(), "spiffe://one.test/net/bob"));
@@ -149,12 +150,14 @@ fn a_signed_header_is_valid_for_another_peer_and_a_changed_one_is_not() {
     let changed = |envelope: &Envelope| {
         let mut signed = envelope.signed().to_vec();
         signed.push(0);
-        let (signature, certificate) = (envelope.signature().clone(), envelope.certificate().clone());
+        let signature = envelope.signature().clone();
+        let certificate = envelope.certificate().clone();
         Envelope::new(envelope.header().clone(), signed.into(), signature, certificate)
     };
     forged(check(&alice, &bob, sound.clone(), changed), "signature");
     let garbage = |envelope: &Envelope| {
-        let (signed, signature) = (envelope.signed().clone(), envelope.signature().clone());
+        let signed = envelope.signed().clone();
+        let signature = envelope.signature().clone();
         Envelope::new(envelope.header().clone(), signed, signature, Bytes::from_static(b"garbage"))
     };
     assert!(matches!(check(&alice, &bob, sound, garbage), Verdict::Forged(_)));
@@ -162,7 +165,8 @@ fn a_signed_header_is_valid_for_another_peer_and_a_changed_one_is_not() {
 
 #[test]
 fn a_batch_of_headers_shares_signatures_and_each_header_is_verified() {
-    let (one, two) = (tempfile::tempdir().expect("dir"), tempfile::tempdir().expect("dir"));
+    let one = tempfile::tempdir().expect("dir");
+    let two = tempfile::tempdir().expect("dir");
     let ca = authority("one.test");
     let alice = pool(&state(one.path(), &ca, ca.certificate_pem(), ALICE));
     let bob = pool(&state(two.path(), &ca, ca.certificate_pem(), "spiffe://one.test/net/bob"));
@@ -215,18 +219,21 @@ fn a_batch_of_headers_shares_signatures_and_each_header_is_verified() {
 }
 
 fn with_proof(envelope: &Envelope, signature: &[u8], certificate: &[u8]) -> Arc<Envelope> {
-    let (signature, certificate) = (Bytes::copy_from_slice(signature), Bytes::copy_from_slice(certificate));
+    let signature = Bytes::copy_from_slice(signature);
+    let certificate = Bytes::copy_from_slice(certificate);
     Arc::new(Envelope::new(envelope.header().clone(), envelope.signed().clone(), signature, certificate))
 }
 
 #[test]
 fn a_forged_header_gains_nothing_from_following_a_valid_one() {
-    let (one, two) = (tempfile::tempdir().expect("dir"), tempfile::tempdir().expect("dir"));
+    let one = tempfile::tempdir().expect("dir");
+    let two = tempfile::tempdir().expect("dir");
     let ca = authority("one.test");
     let alice = pool(&state(one.path(), &ca, ca.certificate_pem(), ALICE));
     let other_key = state(two.path(), &ca, ca.certificate_pem(), ALICE).current();
     let signed = alice.sign_many(5);
-    let (signature, certificate) = (signed[1].signature(), signed[1].certificate());
+    let signature = signed[1].signature();
+    let certificate = signed[1].certificate();
     let mut forgeries = vec![
         with_proof(&signed[2], signature, certificate),
         with_proof(&signed[1], signature, &other_key.certificate),
@@ -251,7 +258,8 @@ fn a_forged_header_gains_nothing_from_following_a_valid_one() {
 
 #[test]
 fn the_caller_verifies_a_batch_itself_and_leaves_floods_to_the_pool() {
-    let (directory, ca) = (tempfile::tempdir().expect("dir"), authority("one.test"));
+    let directory = tempfile::tempdir().expect("dir");
+    let ca = authority("one.test");
     let alice = pool(&state(directory.path(), &ca, ca.certificate_pem(), ALICE));
     let verified_by_caller = |envelopes: Vec<Arc<Envelope>>| {
         let count = envelopes.len();
@@ -279,8 +287,10 @@ fn the_caller_verifies_a_batch_itself_and_leaves_floods_to_the_pool() {
 
 #[test]
 fn an_unknown_ca_and_a_time_outside_the_certificate_are_untrusted() {
-    let (one, two) = (tempfile::tempdir().expect("dir"), tempfile::tempdir().expect("dir"));
-    let (ca, imposter) = (authority("one.test"), authority("one.test"));
+    let one = tempfile::tempdir().expect("dir");
+    let two = tempfile::tempdir().expect("dir");
+    let ca = authority("one.test");
+    let imposter = authority("one.test");
     let alice = pool(&state(one.path(), &imposter, imposter.certificate_pem(), ALICE));
     let bob_tls = state(two.path(), &ca, ca.certificate_pem(), "spiffe://one.test/net/bob");
     let bob = pool(&bob_tls);
@@ -292,7 +302,8 @@ fn an_unknown_ca_and_a_time_outside_the_certificate_are_untrusted() {
 
 #[test]
 fn a_transaction_signed_with_an_expired_certificate_is_valid_once_it_is_published_again() {
-    let (one, two) = (tempfile::tempdir().expect("dir"), tempfile::tempdir().expect("dir"));
+    let one = tempfile::tempdir().expect("dir");
+    let two = tempfile::tempdir().expect("dir");
     let ca = authority("one.test");
     let ended = state(one.path(), &ca, ca.certificate_pem(), ALICE);
     let after = ended.current().not_after.as_millisecond() + 1000;
@@ -323,8 +334,10 @@ fn a_transaction_signed_with_an_expired_certificate_is_valid_once_it_is_publishe
 
 #[test]
 fn a_cached_chain_is_dropped_when_the_roots_are_replaced() {
-    let (one, two) = (tempfile::tempdir().expect("dir"), tempfile::tempdir().expect("dir"));
-    let (old, new) = (authority("one.test"), authority("one.test"));
+    let one = tempfile::tempdir().expect("dir");
+    let two = tempfile::tempdir().expect("dir");
+    let old = authority("one.test");
+    let new = authority("one.test");
     let alice = pool(&state(one.path(), &old, old.certificate_pem(), ALICE));
     let both = format!("{}{}", old.certificate_pem(), new.certificate_pem());
     let bob_tls = state(two.path(), &new, &both, "spiffe://one.test/net/bob");
@@ -344,7 +357,8 @@ fn a_verification_that_panics_is_answered() {
 
 #[test]
 fn a_record_of_another_network_is_refused() {
-    let (one, two) = (tempfile::tempdir().expect("dir"), tempfile::tempdir().expect("dir"));
+    let one = tempfile::tempdir().expect("dir");
+    let two = tempfile::tempdir().expect("dir");
     let ca = authority("one.test");
     let stranger = "spiffe://one.test/elsewhere/alice";
     for (uri, directory, valid) in [(ALICE, &one, true), (stranger, &two, false)] {
@@ -359,8 +373,10 @@ fn a_record_of_another_network_is_refused() {
 
 #[test]
 fn a_retired_root_is_valid_for_transactions_but_not_for_records() {
-    let (one, two) = (tempfile::tempdir().expect("dir"), tempfile::tempdir().expect("dir"));
-    let (old, new) = (authority("one.test"), authority("one.test"));
+    let one = tempfile::tempdir().expect("dir");
+    let two = tempfile::tempdir().expect("dir");
+    let old = authority("one.test");
+    let new = authority("one.test");
     let alice = pool(&state(one.path(), &old, old.certificate_pem(), ALICE));
     let bob = state(two.path(), &new, new.certificate_pem(), "spiffe://one.test/net/bob");
     let transaction = || check(&alice, &pool(&bob), header(ALICE, "net", wall_now()), Envelope::clone);
@@ -376,10 +392,13 @@ fn a_retired_root_is_valid_for_transactions_but_not_for_records() {
 
 #[test]
 fn one_signature_never_covers_headers_of_a_private_register_and_others() {
-    let (directory, ca) = (tempfile::tempdir().expect("dir"), authority("one.test"));
+    let directory = tempfile::tempdir().expect("dir");
+    let ca = authority("one.test");
     let tls = state(directory.path(), &ca, ca.certificate_pem(), ALICE);
     let registers = [None, Some(RegisterId([1; 16])), Some(RegisterId([2; 16]))];
-    let (mut signatures, mut pairs, checker) = (HashSet::new(), HashSet::new(), pool(&tls));
+    let mut signatures = HashSet::new();
+    let mut pairs = HashSet::new();
+    let checker = pool(&tls);
     let signed = checker.sign_batch(|signer| {
         for (sequence, private) in (1..=9).zip(registers.into_iter().cycle()) {
             signer.add(OpId(sequence), Header { sequence, private, ..header(ALICE, "net", wall_now()) });
@@ -411,12 +430,14 @@ fn declaration(tls: &TlsState, founder: &str, unix_ms: u64) -> Arc<SignedDeclara
 #[test]
 fn only_the_removed_member_accepts_a_removal_that_is_dated_ahead() {
     let [one, two] = [(); 2].map(|()| tempfile::tempdir().expect("dir"));
-    let (ca, bob_uri) = (authority("one.test"), "spiffe://one.test/net/bob");
+    let ca = authority("one.test");
+    let bob_uri = "spiffe://one.test/net/bob";
     let alice = state(one.path(), &ca, ca.certificate_pem(), ALICE);
     let bob = state(two.path(), &ca, ca.certificate_pem(), bob_uri);
     let ahead_ms = wall_now().as_unix_ms() + 2 * PUBLISHED_AHEAD_MS_MAX;
     let first = declaration(&alice, ALICE, ahead_ms);
-    let (without_bob, mut with_bob) = (Edit::of(&first.declaration), Edit::of(&first.declaration));
+    let without_bob = Edit::of(&first.declaration);
+    let mut with_bob = Edit::of(&first.declaration);
     with_bob.members.insert(bob_uri.to_owned(), Roles::default());
     let grant = first.declaration.edited(&with_bob, ALICE, ahead_ms).expect("allowed");
     let removal = grant.edited(&without_bob, ALICE, ahead_ms).expect("allowed");
@@ -441,7 +462,8 @@ fn only_the_removed_member_accepts_a_removal_that_is_dated_ahead() {
 
 #[test]
 fn a_restored_declaration_may_be_dated_ahead_unless_it_expires_transactions() {
-    let (folder, ca) = (tempfile::tempdir().expect("dir"), authority("one.test"));
+    let folder = tempfile::tempdir().expect("dir");
+    let ca = authority("one.test");
     let alice = state(folder.path(), &ca, ca.certificate_pem(), ALICE);
     let ahead = declaration(&alice, ALICE, wall_now().as_unix_ms() + 2 * PUBLISHED_AHEAD_MS_MAX);
     for (expired_before_unix_ms, is_valid) in [(0, true), (1, false)] {
@@ -455,10 +477,12 @@ fn a_restored_declaration_may_be_dated_ahead_unless_it_expires_transactions() {
 #[test]
 fn a_declaration_is_valid_only_with_the_certificate_that_its_signer_had_then() {
     let [one, two] = [(); 2].map(|()| tempfile::tempdir().expect("dir"));
-    let (ca, operator_uri) = (authority("one.test"), operator_uri("one.test", "net"));
+    let ca = authority("one.test");
+    let operator_uri = operator_uri("one.test", "net");
     let alice = state(one.path(), &ca, ca.certificate_pem(), ALICE);
     let operator = state(two.path(), &ca, ca.certificate_pem(), &operator_uri);
-    let (checker, now) = (pool(&alice), wall_now().as_unix_ms());
+    let checker = pool(&alice);
+    let now = wall_now().as_unix_ms();
     let verdict = |signed| verdict_of(&checker, Verifiable::Declaration(signed, SignerCheck::Current));
     assert_eq!(verdict(declaration(&alice, ALICE, now)), Verdict::Valid);
     assert_eq!(verdict(declaration(&operator, &operator_uri, now)), Verdict::Valid);
@@ -474,7 +498,8 @@ fn a_declaration_is_valid_only_with_the_certificate_that_its_signer_had_then() {
 #[test]
 fn a_declaration_under_a_retired_root_or_of_a_revoked_signer_is_untrusted() {
     let [one, two] = [(); 2].map(|()| tempfile::tempdir().expect("dir"));
-    let (old, new) = (authority("one.test"), authority("one.test"));
+    let old = authority("one.test");
+    let new = authority("one.test");
     let alice = state(one.path(), &old, old.certificate_pem(), ALICE);
     let both = format!("{}{}", old.certificate_pem(), new.certificate_pem());
     let bob = state(two.path(), &new, &both, "spiffe://one.test/net/bob");

@@ -110,7 +110,9 @@ impl Inner {
                 return;
             }
         }
-        let (name, resolve, start) = (address.clone(), self.resolve, Instant::now());
+        let name = address.clone();
+        let resolve = self.resolve;
+        let start = Instant::now();
         let answer = tokio::task::spawn_blocking(move || resolve(&name)).await;
         let answer = answer.map_err(io::Error::other).flatten().map_err(|error| io_error_text(&error));
         let mut lookups = self.lookups.lock();

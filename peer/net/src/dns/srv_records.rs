@@ -58,7 +58,8 @@ async fn query_servers_in_order(
 ) -> Result<Vec<SRV>, String> {
     let deadline = Instant::now() + LOOKUP_TIMEOUT;
     let ask = |position: usize| {
-        let (server, is_last) = (servers[position].clone(), position + 1 == servers.len());
+        let server = servers[position].clone();
+        let is_last = position + 1 == servers.len();
         async move {
             sleep(SERVER_DELAY * position.min(SERVERS_DELAYED_MAX) as u32).await;
             let until =

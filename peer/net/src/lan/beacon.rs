@@ -37,7 +37,8 @@ pub(super) struct BeaconKey(LessSafeKey);
 
 impl BeaconKey {
     pub(super) fn derive(network: &str, root_sha256: &[u8; 32]) -> Self {
-        let (secret, info) = (Salt::new(HKDF_SHA256, KEY_SALT).extract(root_sha256), [network.as_bytes()]);
+        let secret = Salt::new(HKDF_SHA256, KEY_SALT).extract(root_sha256);
+        let info = [network.as_bytes()];
         let key = secret.expand(&info, &CHACHA20_POLY1305).expect("HKDF can derive 32 bytes");
         Self(LessSafeKey::new(UnboundKey::from(key)))
     }
@@ -59,7 +60,8 @@ impl BeaconKey {
     /// `None` unless the datagram was sealed with this key for the address `source`.
     pub(super) fn open(&self, datagram: &[u8], source: IpAddr) -> Option<Beacon> {
         let (nonce, sealed) = datagram.split_first_chunk::<NONCE_LEN>()?;
-        let (nonce, mut sealed) = (Nonce::assume_unique_for_key(*nonce), sealed.to_vec());
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        let mut sealed = sealed.to_vec();
         let content = self.0.open_in_place(nonce, associated_data(source), &mut sealed).ok()?;
         let (peer, port) = content.split_first_chunk::<32>()?;
         Some(Beacon { peer: PeerId::from_bytes(*peer), port: u16::from_be_bytes(port.try_into().ok()?) })

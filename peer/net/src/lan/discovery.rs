@@ -136,13 +136,15 @@ mod tests {
         trusted: &[&Authority],
         beacon_port: u16,
     ) -> (LanDiscovery, mpsc::Receiver<Input>) {
-        let (identity, now) = (SpiffeId::new("example.org", "net", name).unwrap(), Timestamp::now());
+        let identity = SpiffeId::new("example.org", "net", name).unwrap();
+        let now = Timestamp::now();
         let issued = trusted[0].issue(&IssueRequest::new(identity.clone(), now)).unwrap();
         let roots: String = trusted.iter().copied().map(Authority::certificate_pem).collect();
         let directory = tempfile::tempdir().unwrap();
         files::write_identity(directory.path(), &issued, &roots).unwrap();
         let tls = Arc::new(TlsState::load(directory.path(), identity, now).unwrap());
-        let (listen, (inputs, received)) = (SocketAddr::from(([127, 0, 0, 1], 7450)), mpsc::channel(8));
+        let listen = SocketAddr::from(([127, 0, 0, 1], 7450));
+        let (inputs, received) = mpsc::channel(8);
         let own = LocalAddress { address: listen, prefix: 8 };
         let subnets = ArcSwap::from_pointee(vec![Subnet { interface: 1, own }]);
         (LanDiscovery { listen, tls, inputs, beacon_port, subnets }, received)
@@ -153,7 +155,8 @@ mod tests {
         let first = bind_shared(SocketAddr::from(([127, 255, 255, 255], 0))).unwrap();
         let at = first.local_addr().unwrap();
         let second = bind_shared(at).unwrap();
-        let (old, new) = (generate_authority(), generate_authority());
+        let old = generate_authority();
+        let new = generate_authority();
         let stranger = create_peer("stranger", &[&generate_authority()], at.port());
         let alice = create_peer("alice", &[&old, &new], at.port());
         let bob = create_peer("bob", &[&new, &old], at.port());

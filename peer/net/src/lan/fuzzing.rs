@@ -8,7 +8,8 @@ use super::beacon::{Beacon, BeaconKey};
 
 /// Opens the input, and a real beacon whose bits the input flips. Only the unchanged beacon is valid.
 pub fn beacon(input: &[u8]) {
-    let (key, source) = (BeaconKey::derive("net", &[1; 32]), IpAddr::from([192, 0, 2, 7]));
+    let key = BeaconKey::derive("net", &[1; 32]);
+    let source = IpAddr::from([192, 0, 2, 7]);
     assert_eq!(key.open(input, source), None);
     let beacon = Beacon { peer: PeerId::from_bytes([2; 32]), port: 7450 };
     let sealed = key.seal(beacon, source);

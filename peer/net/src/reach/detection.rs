@@ -61,7 +61,8 @@ pub async fn detect(
     let (firewall_changes, firewall) = watch::channel(PortMapping::default());
     let mapping = async {
         if detector.settings.nat.port_mapping {
-            let (port, state) = (detector.settings.listen.port(), detector.settings.state_directory.clone());
+            let port = detector.settings.listen.port();
+            let state = detector.settings.state_directory.clone();
             let nonce = tokio::task::spawn_blocking(move || mapping::nonce::load_or_create(&state)).await;
             let nonce = nonce.unwrap_or_else(|_| mapping::nonce::new());
             tokio::join!(

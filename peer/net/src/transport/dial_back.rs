@@ -69,7 +69,8 @@ impl DialBackClient {
     pub(super) async fn ask_next_peer(&self, links: &LinkTable, port: u16) -> Option<DialBackResult> {
         let (id, link) = links.next_dialled(LinkId(self.last_asked.load(Ordering::Relaxed)))?;
         self.last_asked.store(id.0, Ordering::Relaxed);
-        let (peer, mut client) = (link.info.peer.clone(), PeerLinkClient::new(link.channel.get()?.clone()));
+        let peer = link.info.peer.clone();
+        let mut client = PeerLinkClient::new(link.channel.get()?.clone());
         let answer = timeout(REQUEST_TIMEOUT, client.dial_back(DialBackRequest { port: port.into() })).await;
         let answer = answer.ok()?.inspect_err(|status| {
             tracing::debug!(peer = peer.uri, "a peer does not dial back: {}", status.message());

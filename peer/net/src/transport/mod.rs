@@ -280,7 +280,8 @@ impl Transport {
     /// Closes links to peers whose certificate would be refused in a handshake now. After a load of the roots this checks a signature
     /// for each link: call it on a thread for blocking work.
     pub fn close_untrusted(&self) {
-        let (now, chains) = (Timestamp::now(), Arc::clone(&self.context.tls.current().chains));
+        let now = Timestamp::now();
+        let chains = Arc::clone(&self.context.tls.current().chains);
         for link in self.context.links.all() {
             let Some((leaf, intermediates)) = link.info.chain.split_first() else { continue };
             if let Err(error) = chains.check_now(leaf, intermediates, now) {
@@ -301,7 +302,8 @@ impl Transport {
 
     /// SHA-256 of the roots by which the remote peers of all links are trusted. If there is only one root, that one.
     pub fn roots_in_use(&self) -> BTreeSet<[u8; 32]> {
-        let (now, credentials) = (Timestamp::now(), self.context.tls.current());
+        let now = Timestamp::now();
+        let credentials = self.context.tls.current();
         let mut roots = credentials.bundle.roots().map(|root| *root.sha256());
         if let (Some(only), None) = (roots.next(), roots.next()) {
             return BTreeSet::from([only]);

@@ -55,7 +55,9 @@ impl Series {
     }
 
     fn settle(&mut self, number: DatedNumber) {
-        (self.settled, self.awaited, self.samples) = (number, self.highest, 0);
+        self.settled = number;
+        self.awaited = self.highest;
+        self.samples = 0;
     }
 
     fn is_settled(&self) -> bool {
@@ -126,7 +128,8 @@ impl Arrivals {
 
     /// Reads what has arrived since the last call.
     pub(super) fn follow(&mut self, store: &Store) -> Result<(), StoreFault> {
-        let (start, head) = (self.position, *store.head().borrow());
+        let start = self.position;
+        let head = *store.head().borrow();
         let mut position = start;
         while position < head {
             let page = store.dated_numbers_in((position + 1, head), PAGE_TRANSACTIONS)?;
@@ -210,7 +213,8 @@ impl Arrivals {
 /// A time at which the peer still received transactions, judged by the log up to `position`. After a long absence, retention has removed
 /// all of those, and the peer may hold only its own.
 fn read_last_presence(store: &Store, position: u64, own: PeerId) -> Option<WallTime> {
-    let (ranges, numbered) = (store.removed_ranges(), store.last_unnumbered().saturating_add(1)..=position);
+    let ranges = store.removed_ranges();
+    let numbered = store.last_unnumbered().saturating_add(1)..=position;
     let last_removed = ranges
         .iter()
         .filter(|range| range.stream.origin != own && range.stream.series == delivery::Series::AllOpen)

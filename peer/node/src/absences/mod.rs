@@ -40,13 +40,15 @@ async fn follow_log(node: &NodeHandle, mut start: u64, open_age: Option<Duration
         node.wait_until_caught_up().await;
         start = *head.borrow();
     }
-    let (store, own) = (node.store().clone(), node.identity().id);
+    let store = node.store().clone();
+    let own = node.identity().id;
     let mut arrivals =
         spawn_blocking(move || Arrivals::read(&store, start, own)).await.map_err(|_| Stopped)?;
     while let Some(ages) = read_ages(node, open_age).await? {
         arrivals.set_ages(ages);
         let held_back = node.ask(Command::HeldBackNumbers).await?;
-        let (status, quarantined) = (node.status().await?, node.ask(Command::QuarantinedOrigins).await?);
+        let status = node.status().await?;
+        let quarantined = node.ask(Command::QuarantinedOrigins).await?;
         let store = node.store().clone();
         let (read, followed) =
             spawn_blocking(move || (arrivals.follow(&store), arrivals)).await.map_err(|_| Stopped)?;

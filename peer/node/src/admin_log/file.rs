@@ -36,7 +36,8 @@ fn read_entries(file: &File) -> io::Result<Vec<Entry>> {
 /// Makes the entries durable. After an error the earlier entries are intact.
 pub(super) fn append(path: &Path, entries: &[Entry]) -> io::Result<()> {
     let mut file = open_locked(path)?;
-    let (length, mut lines) = (file.metadata()?.len(), to_lines(entries));
+    let length = file.metadata()?.len();
+    let mut lines = to_lines(entries);
     if length == 0 {
         // This also makes the file's name durable.
         return replace(path, &lines);

@@ -73,7 +73,8 @@ pub struct SavedState {
 impl SavedState {
     /// Opens the store on a blocking thread, because a repair or an import can take minutes.
     pub async fn open(config: &Config, own: &SpiffeId, open_store: OpenStore) -> Result<Self, AssemblyError> {
-        let (options, own) = (settings::store_options(config), own.clone());
+        let options = settings::store_options(config);
+        let own = own.clone();
         let retention_age = config.retention_age;
         let open = move || {
             let (store, recovered) = open_store(&options)?;
@@ -278,7 +279,8 @@ impl Parts {
     /// Starts the threads that verify signatures and the task that saves the neighbours, and has the store report damaged transactions
     /// to the core.
     fn create_effects(&self, config: &Config, bans: watch::Sender<Vec<Ban>>) -> std::io::Result<Effects> {
-        let (store, completions) = (self.node.store().clone(), self.completions.clone());
+        let store = self.node.store().clone();
+        let completions = self.completions.clone();
         store.on_damaged_transaction(move |id| completions.send(Input::Damaged { ids: vec![id] }));
         let (neighbours, changes) = watch::channel(Vec::new());
         spawn_essential("neighbours", neighbours::save_changes(config.state_directory.clone(), changes));

@@ -44,7 +44,8 @@ pub fn load_denied(state: &Path, own: &SpiffeId) -> Option<Denied> {
 
 /// Saves the content of the file `denied`.
 pub fn save_denied(state: &Path, credentials: &Credentials) {
-    let (path, text) = (state.join(DENIED_FILE), credentials.deny_list.denied.to_text());
+    let path = state.join(DENIED_FILE);
+    let text = credentials.deny_list.denied.to_text();
     if std::fs::read(&path).is_ok_and(|saved| saved == text.as_bytes()) {
         return;
     }

@@ -60,8 +60,9 @@ async fn apply_reloads(tls: &TlsState, users: &CertificateUsers) {
         let credentials = tls.current();
         send_trust(&credentials, inputs);
         readiness.set_credentials(&credentials);
-        let (transport, denied, state) =
-            (transport.clone(), Arc::clone(&credentials), state_directory.clone());
+        let transport = transport.clone();
+        let denied = Arc::clone(&credentials);
+        let state = state_directory.clone();
         // Blocks: it verifies the certificates of all links.
         let _done = tokio::task::spawn_blocking(move || {
             bans::save_denied(&state, &denied);

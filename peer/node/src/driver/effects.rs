@@ -200,17 +200,20 @@ impl Effects {
             });
         }
         if !lookups.is_empty() {
-            let (store, completions) = (self.store.clone(), self.completions.clone());
+            let store = self.store.clone();
+            let completions = self.completions.clone();
             tokio::task::spawn_blocking(move || look_up(&store, lookups, &completions));
         }
         if !keys.is_empty() {
-            let (store, completions) = (self.store.clone(), self.completions.clone());
+            let store = self.store.clone();
+            let completions = self.completions.clone();
             tokio::task::spawn_blocking(move || look_up_keys(&store, &keys, &completions));
         }
         for loads in loads.chunks(LOADS_PER_READ) {
             let (ops, ids): (Vec<OpId>, Vec<TxId>) = loads.iter().copied().unzip();
-            let (store, completions, compresses) =
-                (self.store.clone(), self.completions.clone(), self.compresses);
+            let store = self.store.clone();
+            let completions = self.completions.clone();
+            let compresses = self.compresses;
             let credentials = self.signer.credentials();
             tokio::task::spawn_blocking(move || {
                 let loaded = ops.into_iter().zip(load_envelopes(&store, &ids, compresses, &credentials));
@@ -245,7 +248,8 @@ impl Effects {
 
     /// Calls the store on a blocking thread.
     fn read(&self, work: impl FnOnce(&Store) -> Input + Send + 'static) {
-        let (store, completions) = (self.store.clone(), self.completions.clone());
+        let store = self.store.clone();
+        let completions = self.completions.clone();
         tokio::task::spawn_blocking(move || completions.send(work(&store)));
     }
 }

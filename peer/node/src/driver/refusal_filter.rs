@@ -38,8 +38,10 @@ mod tests {
 
     #[test]
     fn a_refusal_is_reported_once_in_a_period_and_one_peer_does_not_silence_the_others() {
-        let (mut filter, now) = (RefusalFilter::default(), Instant::now());
-        let (bob, carol) = (PeerId::of_uri("bob"), PeerId::of_uri("carol"));
+        let mut filter = RefusalFilter::default();
+        let now = Instant::now();
+        let bob = PeerId::of_uri("bob");
+        let carol = PeerId::of_uri("carol");
         assert!(filter.admit("a/orders", bob, now));
         assert!(!filter.admit("a/orders", bob, now + PERIOD / 2));
         let reported = (0..1000).filter(|number| filter.admit(&format!("a/{number}"), bob, now)).count();

@@ -50,9 +50,11 @@ impl RoomWatch {
                 "the disk has no room for a transaction of another peer: make room, and the peer fetches it"
             );
         }
-        (self.has_warned, self.measured_at) = (unfetched_bytes.is_some(), Instant::now());
+        self.has_warned = unfetched_bytes.is_some();
+        self.measured_at = Instant::now();
         if self.measurement.as_ref().is_none_or(JoinHandle::is_finished) {
-            let (store, wanted_bytes) = (store.clone(), unfetched_bytes.unwrap_or(0) + ENVELOPE_BYTES_MAX);
+            let store = store.clone();
+            let wanted_bytes = unfetched_bytes.unwrap_or(0) + ENVELOPE_BYTES_MAX;
             self.measurement = Some(tokio::task::spawn_blocking(move || store.measure_room(wanted_bytes)));
         }
     }

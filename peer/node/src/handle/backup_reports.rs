@@ -335,7 +335,8 @@ mod tests {
         owner: BackupOwner,
         unix_ms: u64,
     ) -> Vec<String> {
-        let (location, now) = (location.to_owned(), WallTime::from_unix_ms(unix_ms));
+        let location = location.to_owned();
+        let now = WallTime::from_unix_ms(unix_ms);
         let report =
             BackupReport { location, completed_unix_ms: unix_ms, every_ms: 1_000, ..BackupReport::default() };
         reports.record(report, owner, now);
@@ -344,7 +345,8 @@ mod tests {
 
     #[test]
     fn a_location_whose_writer_has_stopped_is_the_worst_until_it_is_retired() {
-        let (reports, owner) = (BackupReports::default(), BackupOwner::Administrator);
+        let reports = BackupReports::default();
+        let owner = BackupOwner::Administrator;
         complete_run(&reports, "offsite", owner, 1);
         assert_eq!(complete_run(&reports, "local", owner, 2), ["local", "offsite"]);
         assert_eq!(complete_run(&reports, "local", owner, 100 * DAY_MS), ["offsite", "local"]);
@@ -391,7 +393,8 @@ mod tests {
 
     #[test]
     fn a_backup_keeps_its_age_when_the_clock_is_set_back() {
-        let (reports, now_unix_ms) = (BackupReports::default(), 1_000_000_000);
+        let reports = BackupReports::default();
+        let now_unix_ms = 1_000_000_000;
         complete_run(&reports, "offsite", BackupOwner::Administrator, 2 * now_unix_ms);
         let completed_unix_ms = reports.worst_first(WallTime::from_unix_ms(now_unix_ms))[0].completed_unix_ms;
         assert!((now_unix_ms - LATE_MS_MAX..=now_unix_ms).contains(&completed_unix_ms));

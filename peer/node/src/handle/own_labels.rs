@@ -96,7 +96,9 @@ fn read(path: &Path) -> Option<SavedLabels> {
 
 /// The labels of this peer's open transactions in the store. Of too many, those are dropped that look least like a private name.
 fn search(store: &Store) -> BTreeSet<String> {
-    let (started, mut found, mut is_complete) = (Instant::now(), BTreeSet::new(), true);
+    let started = Instant::now();
+    let mut found = BTreeSet::new();
+    let mut is_complete = true;
     let searched = store.visit_own_open_registers(|label| {
         found.insert((!has_private_form(label), !label.contains('/'), label.to_owned()));
         if found.len() > LABELS_MAX {

@@ -42,7 +42,8 @@ impl ProblemBoard {
 
     /// Requests a check, and waits at most `wait` for its result. Concurrent callers share a check.
     pub async fn refresh(&self, wait: Duration) {
-        let (requested, mut last) = (Instant::now(), self.last.subscribe());
+        let requested = Instant::now();
+        let mut last = self.last.subscribe();
         self.check_requested.notify_one();
         let checked = last.wait_for(|last| last.as_ref().is_some_and(|check| check.began >= requested));
         drop(timeout(wait, checked).await);

@@ -38,7 +38,8 @@ mod tests {
 
     #[test]
     fn a_restore_runs_until_it_ends_or_is_abandoned() {
-        let (restore, at) = (RunningRestore::default(), WallTime::from_unix_ms);
+        let restore = RunningRestore::default();
+        let at = WallTime::from_unix_ms;
         restore.begin(at(1));
         assert_eq!([2, 25 * 3_600_000].map(|now| restore.began_unix_ms(at(now))), [Some(1), None]);
         restore.finish();

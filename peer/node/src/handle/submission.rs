@@ -61,7 +61,8 @@ impl NewSubmission {
 /// Checks the size of a body, and hashes it. A body that is pushed with its header is compressed here, once for all peers. The chunks of a
 /// larger one are compressed when they are read.
 async fn prepare_body(body: Bytes, settings: SubmitSettings) -> Result<Body, SubmitRefused> {
-    let (bytes, max) = (body.len() as u64, settings.body_bytes_max);
+    let bytes = body.len() as u64;
+    let max = settings.body_bytes_max;
     if bytes > max {
         Err(SubmitRefused::BodyTooLarge { bytes, max })
     } else if settings.compresses && body.len() <= PUSH_BODY_BYTES_MAX {

@@ -49,7 +49,8 @@ impl RosterBackup {
 
     /// Begins a restore: merges an encoded roster, and waits until the peer applies its roots and removals.
     pub async fn restore(&self, encoded: Vec<u8>) -> Result<(), RosterRestoreError> {
-        let (mut loads, marker) = (self.tls.loads(), self.marker_path(RESTORING_FILE));
+        let mut loads = self.tls.loads();
+        let marker = self.marker_path(RESTORING_FILE);
         let merging = self.roster.update(move |files| {
             let backed_up = Roster::from_bytes(&encoded)?;
             let (roster, ()) = files.change_roster(|roster| {
@@ -76,7 +77,8 @@ impl RosterBackup {
 
     /// Notes that the restore has ended. After a partial one, a later restore may bring further transactions.
     pub fn finish_restore(&self, is_partial: bool) {
-        let (restoring, partial) = (self.marker_path(RESTORING_FILE), self.marker_path(PARTIAL_FILE));
+        let restoring = self.marker_path(RESTORING_FILE);
+        let partial = self.marker_path(PARTIAL_FILE);
         // There is no file if the backup had no roster. A file that cannot be renamed or removed expires.
         if is_partial {
             let _ = fs::rename(restoring, partial);

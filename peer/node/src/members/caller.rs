@@ -202,7 +202,8 @@ pub async fn join(
                 called => (String::new(), Ok(Ok(called?))),
             },
         };
-        let (port, seconds) = (listen.port(), ISSUER_CALL_TIMEOUT.as_secs());
+        let port = listen.port();
+        let seconds = ISSUER_CALL_TIMEOUT.as_secs();
         let late = |_| {
             Err(format!(
                 "no peer connected to port {port} within {seconds} s: if this machine has a new address, run `sorcha-peer \

@@ -53,7 +53,8 @@ pub(super) fn membership_fault(
         let cause = "the peer that admitted this one was removed before the others knew of it";
         return Some(join_again(cause.to_owned()));
     };
-    let (since, by) = (member.since, &member.by);
+    let since = member.since;
+    let by = &member.by;
     let removal = format!("this peer was removed from the network at {since:.0}");
     if member.is_removal_doubtful {
         return Some(readmit(format!("{removal} by {by}, which was removed itself"), "to undo that"));
@@ -69,7 +70,8 @@ pub(super) fn membership_fault(
     }
     if let Some(UpdateError::Refused(reason)) = call_error {
         let text = format!("another peer refuses this one: {reason}");
-        let (cause, needs_invitation) = (text.replace(REPLACED_NOTICE, ""), text.contains(REPLACED_NOTICE));
+        let cause = text.replace(REPLACED_NOTICE, "");
+        let needs_invitation = text.contains(REPLACED_NOTICE);
         return Some((Exclusion { cause, needs_invitation }, text));
     }
     None

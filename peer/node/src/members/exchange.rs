@@ -75,7 +75,8 @@ pub struct RosterExchange {
 impl RosterExchange {
     /// `tls` has the certificate that callers of `Update` sign.
     pub fn new(roster: SharedRoster, tls: Arc<TlsState>) -> Self {
-        let (joins, refusals) = (broadcast::Sender::new(JOINS_MAX), broadcast::Sender::new(JOINS_MAX));
+        let joins = broadcast::Sender::new(JOINS_MAX);
+        let refusals = broadcast::Sender::new(JOINS_MAX);
         Self { roster, links: AnnouncedLinks::default(), tls, joins, refusals }
     }
 
@@ -119,7 +120,8 @@ impl RosterExchange {
         outgoing: mpsc::Sender<v1::ShareMessage>,
     ) {
         let send = async |content| outgoing.send(v1::ShareMessage { content: Some(content) }).await.is_ok();
-        let (mut roster, mut joins) = (self.roster.subscribe(), self.joins.subscribe());
+        let mut roster = self.roster.subscribe();
+        let mut joins = self.joins.subscribe();
         let mut links = self.links.own.subscribe();
         roster.mark_changed();
         links.mark_changed();
@@ -169,7 +171,8 @@ impl RosterExchange {
                     }
                     Some(Some(Content::Linked(linked))) => {
                         // Not checked against the roster, which may arrive later. The size of a message bounds them.
-                        let (member, names) = (member.to_owned(), linked.names.into_iter().collect());
+                        let member = member.to_owned();
+                        let names = linked.names.into_iter().collect();
                         self.links.of_others.send_modify(|links| drop(links.insert(member, names)));
                         true
                     }
@@ -218,7 +221,8 @@ impl RosterExchange {
             }
         }
         let is_member = proven_key().is_some();
-        let (current, shown_name) = (self.roster.current(), printable(&name));
+        let current = self.roster.current();
+        let shown_name = printable(&name);
         let refusal = match current.member(&name) {
             Some(_) if is_member => None,
             Some(member) if member.key.is_none() => {
@@ -257,7 +261,8 @@ impl Members for RosterExchange {
             return Err(Status::unauthenticated("the connection has no certificate"));
         };
         let (outgoing, messages) = mpsc::channel(MESSAGES_MAX);
-        let (exchange, format) = (self.clone(), format_of(request.metadata()));
+        let exchange = self.clone();
+        let format = format_of(request.metadata());
         tokio::spawn(async move {
             let member = name_of(&remote.peer.uri);
             exchange.share_with(member, remote.public_key(), format, request.into_inner(), outgoing).await;
@@ -277,9 +282,11 @@ impl Members for RosterExchange {
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::Roster>, Status> {
-        let (format, request) = (format_of(request.metadata()), request.into_inner());
+        let format = format_of(request.metadata());
+        let request = request.into_inner();
         let key = PublicKey::from_point(&request.public_key);
-        let (mut roster, mut refusals) = (self.roster.subscribe(), self.refusals.subscribe());
+        let mut roster = self.roster.subscribe();
+        let mut refusals = self.refusals.subscribe();
         let is_admitted = self.admit(request.clone()).await.map_err(Status::permission_denied)?;
         let until = Instant::now() + JOIN_TIMEOUT;
         loop {
@@ -325,9 +332,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_roster_that_the_disk_has_refused_is_saved_once_the_disk_works() {
         let directory = tempfile::tempdir().unwrap();
-        let (state, uri) = (directory.path(), SpiffeId::new("acme", "acme", "rome").unwrap());
+        let state = directory.path();
+        let uri = SpiffeId::new("acme", "acme", "rome").unwrap();
         let files = MemberFiles::new(state, state, uri.clone());
-        let (now, key) = (Timestamp::now(), RecoveryCode::generate().unwrap().network_key());
+        let now = Timestamp::now();
+        let key = RecoveryCode::generate().unwrap().network_key();
         let mut roster = Roster::new(key.public_key());
         files.create_roster(&roster).unwrap();
         roster.set_issuer(&key, ("office", files.create_issuer(now).unwrap().root()), false, now).unwrap();

@@ -99,7 +99,8 @@ mod tests {
         let files =
             MemberFiles::new(state.path(), state.path(), SpiffeId::new("acme", "acme", "shop").unwrap());
         std::fs::create_dir(&files.directory).unwrap();
-        let (office, configured) = (dialled("office", "office:1"), ["office:1".to_owned()]);
+        let office = dialled("office", "office:1");
+        let configured = ["office:1".to_owned()];
         let mut before = FallbackAddresses::load(&files).unwrap();
         before.update(&[office, dialled("depot", "depot:1")], &configured, |_| true);
         before.save(&files).unwrap();

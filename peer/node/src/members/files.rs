@@ -312,7 +312,9 @@ impl MemberFiles {
             .or_else(|| if_own(roster.member(name)?.certificate.as_ref()));
         let Some(certificate) = certificate else { return Ok(()) };
         let key = read(&self.directory.join(MEMBER_KEY_FILE))?;
-        let (trust, retired, roster) = (roster.trusted_roots(), roster.retired_roots(), roster.to_bytes());
+        let trust = roster.trusted_roots();
+        let retired = roster.retired_roots();
+        let roster = roster.to_bytes();
         let is_same = current.is_some_and(|it| {
             (it.certificate, it.trust, it.roster)
                 == (certificate.clone(), trust.clone().into_bytes(), roster.clone())
@@ -353,7 +355,8 @@ mod tests {
         let uri = |name: &str| SpiffeId::new("acme", "acme", name).unwrap();
         let [office, rome] = ["office", "rome"]
             .map(|name| MemberFiles::new(&directory.path().join(name), directory.path(), uri(name)));
-        let (now, key) = (Timestamp::now(), RecoveryCode::generate().unwrap().network_key());
+        let now = Timestamp::now();
+        let key = RecoveryCode::generate().unwrap().network_key();
         let issuer = office.create_issuer(now).unwrap();
         let mut roster = Roster::new(key.public_key());
         rome.create_roster(&roster).unwrap();
@@ -388,7 +391,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let uri = |name: &str| SpiffeId::new("acme", "acme", name).unwrap();
         let files = MemberFiles::new(directory.path(), &directory.path().join("tls"), uri("office"));
-        let (now, key) = (Timestamp::now(), RecoveryCode::generate().unwrap().network_key());
+        let now = Timestamp::now();
+        let key = RecoveryCode::generate().unwrap().network_key();
         let issuer = files.create_issuer(now).unwrap();
         let mut roster = Roster::new(key.public_key());
         roster.set_issuer(&key, ("office", issuer.root()), false, now).unwrap();

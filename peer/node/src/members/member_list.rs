@@ -18,7 +18,8 @@ pub(super) fn list_members(
     let mut issuers: BTreeSet<&str> = roster.working_issuers().map(|issuer| issuer.peer.as_str()).collect();
     issuers.retain(|name| !lacks_root || *name != own.peer());
     let member = |member: &Member| {
-        let (name, by) = (member.name.as_str(), &member.by);
+        let name = member.name.as_str();
+        let by = &member.by;
         let admitted = member.since.as_millisecond().max(0) as u64;
         let (state, since_unix_ms) = match (&member.key, last_seen.connected_since(name)) {
             (None, _) => ("removed", admitted),

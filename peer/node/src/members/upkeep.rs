@@ -70,7 +70,8 @@ pub struct MembershipContext {
 /// Keeps the membership up to date until it is dropped.
 pub async fn maintain_membership(exchange: RosterExchange, context: MembershipContext) {
     let bootstrap = watch::Sender::new(context.bootstrap.clone());
-    let (call_error, own) = (watch::Sender::new(None), watch::Sender::new(LocalKeys::default()));
+    let call_error = watch::Sender::new(None);
+    let own = watch::Sender::new(LocalKeys::default());
     tokio::join!(
         watch_file(&exchange.roster),
         share_with_dialled_peers(&exchange, &context.transport),
@@ -135,7 +136,8 @@ async fn refresh_fallback(
 ) -> Vec<String> {
     let peers = node.peers().await.unwrap_or_default();
     let known: Vec<_> = peers.iter().map(|known| KnownMember::from(&known.peer)).collect();
-    let (members, mut fallback) = (roster.current(), saved.clone());
+    let members = roster.current();
+    let mut fallback = saved.clone();
     fallback.update(&known, configured, |name| members.member(name).is_some_and(|it| it.key.is_some()));
     let needed = fallback.list_needed(&known);
     if fallback != *saved {
@@ -270,7 +272,8 @@ async fn exchange_with(
     let calls = stream::iter(addresses.into_iter().take(ADDRESSES_MAX))
         .map(|address| async move { caller::update(exchange.roster.files(), proxy, &address, roster).await });
     let mut calls = calls.buffer_unordered(CALLS_MAX);
-    let (mut has_answer, mut last_error) = (false, None);
+    let mut has_answer = false;
+    let mut last_error = None;
     while let Some(answer) = calls.next().await {
         match answer {
             Ok((rosters, sender)) => {
@@ -316,7 +319,8 @@ async fn call_new_members(
             addresses.remove(link.address.as_str());
         }
         let ids: Vec<InvitationId> = open.iter().map(|invitation| invitation.id).collect();
-        let (ids, proxy) = (&ids, context.proxy.as_ref());
+        let ids = &ids;
+        let proxy = context.proxy.as_ref();
         let offers = stream::iter(addresses.into_iter().take(ADDRESSES_MAX));
         let offers = offers.for_each_concurrent(CALLS_MAX, |address| async move {
             if let Err(error) = caller::offer(exchange, proxy, &address, ids).await {
@@ -348,7 +352,8 @@ async fn report_faults(
         let fault = {
             let call_error = call_error.borrow();
             let call_error = call_error.as_ref().filter(|_| !is_linked);
-            let (name, own) = (exchange.roster.files().uri.peer(), own.borrow());
+            let name = exchange.roster.files().uri.peer();
+            let own = own.borrow();
             let (exclusion, text) = membership_fault(&roster, name, &own, call_error).unzip();
             context.readiness.set_exclusion(exclusion);
             text.or_else(|| certificate_fault(&roster, name, &own, call_error, Timestamp::now()))

@@ -99,7 +99,8 @@ impl Reports {
         let of_linked_peers = indirect && rules.is_full_mesh && peers.iter().any(|peer| peer.link.is_none());
         let asked = peers.iter().filter(|peer| rules.is_responsive(peer));
         let answers = join_all(asked.map(|peer| ask_peer(&self.transport, peer, of_linked_peers))).await;
-        let (mut others, mut forwarded) = (BTreeMap::<String, v1::Report>::new(), BTreeMap::new());
+        let mut others = BTreeMap::<String, v1::Report>::new();
+        let mut forwarded = BTreeMap::new();
         for (uri, reports) in answers.into_iter().flatten() {
             // A list has commands that an administrator may run, so a partner's peer cannot supply one.
             let is_partner = self.is_partner(&uri);

@@ -198,7 +198,8 @@ pub(super) fn resolve_members<'a>(
         let before = uris.len();
         uris.extend(now.peers().filter(is_named));
         if uris.len() == before {
-            let (given, name) = (excerpt(given), &now.name);
+            let given = excerpt(given);
+            let name = &now.name;
             return Err(RegisterError::Invalid(format!(
                 "'{given}' matches no member of register {name}: see `sorcha-peer register show {name}`"
             )));
@@ -238,7 +239,8 @@ mod tests {
     }
 
     fn create(members: &[&str], writers: Option<&[&str]>) -> Result<Declaration, RegisterError> {
-        let (members, writers) = (list(members), writers.map(list));
+        let members = list(members);
+        let writers = writers.map(list);
         let change = RegisterChange::Create { members, writers, owners: Vec::new(), retention_age: None };
         apply(&Declaration::founded("net", "one.test/orders", OWN, [1; 16]), &change)
     }

@@ -91,7 +91,8 @@ impl<'a> RegisterEditor<'a> {
 
     /// Gives the linked members a moment to report on these removed writers.
     async fn wait_for_reports(self, name: &str, writers: &[String]) -> Result<(), RegisterError> {
-        let (own, began) = (self.node.identity().uri.as_str(), Instant::now());
+        let own = self.node.identity().uri.as_str();
+        let began = Instant::now();
         while began.elapsed() < LINKED_MEMBERS_TIMEOUT
             && let Some(view) = self.node.register(name.to_owned()).await?
             && view.is_member
@@ -130,7 +131,8 @@ impl LockedRegister<'_> {
     /// still listed would change nothing, and the pending removal would then hit the new machine.
     async fn remove_predecessors(self, added: &[String]) -> Result<(), RegisterError> {
         let Some(now) = self.view.as_ref().map(|view| Arc::clone(&view.declaration)) else { return Ok(()) };
-        let (own, shut_out) = (self.node.identity().uri.as_str(), ShutOut::by(&self.credentials));
+        let own = self.node.identity().uri.as_str();
+        let shut_out = ShutOut::by(&self.credentials);
         let parse = |given: &String| PeerPattern::parse(given, trust_domain_of(own), &now.network).ok();
         let patterns: Vec<PeerPattern> = added.iter().filter_map(parse).collect();
         let is_replaced = |peer: &str| {
@@ -244,7 +246,8 @@ impl LockedRegister<'_> {
         edit: &Edit,
         began: Instant,
     ) -> Result<(), RegisterError> {
-        let (own, writers) = (self.node.identity().uri.as_str(), removed_writers(view, edit));
+        let own = self.node.identity().uri.as_str();
+        let writers = removed_writers(view, edit);
         if writers.is_empty() {
             return Ok(());
         }
@@ -265,7 +268,9 @@ impl LockedRegister<'_> {
 
     /// The first declaration of a new register, without members. Fails if this peer may not create the register.
     fn first_declaration(&self) -> Result<Declaration, RegisterError> {
-        let (name, identity, settings) = (self.name, self.node.identity(), self.node.register_settings());
+        let name = self.name;
+        let identity = self.node.identity();
+        let settings = self.node.register_settings();
         let domain = trust_domain_of(&identity.uri);
         if let Some(view) = &self.view {
             let founder = &view.declaration.founder;
@@ -327,7 +332,8 @@ impl LockedRegister<'_> {
     /// Hands a declaration to the core, and waits until it is durable.
     pub(super) async fn admit(self, signed: Arc<SignedDeclaration>) -> Result<(), RegisterError> {
         // A task of its own holds the lock until the core has answered, also if the caller goes away.
-        let (node, guard) = (self.node.clone(), self.guard);
+        let node = self.node.clone();
+        let guard = self.guard;
         let declared = tokio::spawn(async move {
             let result = node.declare(signed).await;
             drop(guard);
@@ -351,7 +357,8 @@ async fn last_numbers(
     node: &NodeHandle,
     now: &Declaration,
 ) -> Result<BTreeMap<String, TransactionNumber>, RegisterError> {
-    let (store, id) = (node.store().clone(), now.id());
+    let store = node.store().clone();
+    let id = now.id();
     let read = tokio::task::spawn_blocking(move || store.last_numbers(id)).await;
     let stored = read.map_err(|_| RegisterError::Stopped)?.map_err(|fault| {
         RegisterError::Failed(format!(
@@ -376,7 +383,8 @@ mod tests {
 
     #[test]
     fn a_retention_that_is_lengthened_under_a_clock_that_is_ahead_expires_nothing_early() {
-        let (own, tomorrow_ms) = ("spiffe://example.org/net/alice", 86_400_000);
+        let own = "spiffe://example.org/net/alice";
+        let tomorrow_ms = 86_400_000;
         let set = |previous: &Declaration, age_ms, true_ms| {
             let mut edit = Edit::of(previous);
             edit.members.entry(own.to_owned()).or_default().is_owner = true;

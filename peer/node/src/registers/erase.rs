@@ -37,7 +37,8 @@ pub async fn prepare_erasure(node: &NodeHandle, request: ErasureRequest) -> Resu
     if let Some(withdrawal) = view.participation.describe_withdrawal(&name) {
         return Err(RegisterError::NotAllowed(withdrawal));
     }
-    let (declaration, own) = (&view.declaration, &node.identity().uri);
+    let declaration = &view.declaration;
+    let own = &node.identity().uri;
     if !view.is_member || !declaration.is_of_operator() && !declaration.has(own, Role::Owner) {
         return Err(RegisterError::NotAllowed(format!(
             "this peer is not an owner of register {name}: erase on one of the owners that `register show {name}` lists"
@@ -56,7 +57,8 @@ pub async fn prepare_erasure(node: &NodeHandle, request: ErasureRequest) -> Resu
         let advice = if ids.len() > ERASED_IDS_MAX { ": erase them in several steps" } else { "" };
         RegisterError::Invalid(format!("{error}{advice}"))
     })?;
-    let (store, register) = (node.store().clone(), view.id);
+    let store = node.store().clone();
+    let register = view.id;
     let selecting = tokio::task::spawn_blocking(move || select_unerased(&store, register, ids, is_forced));
     erasure.ids = selecting.await.map_err(|_| RegisterError::Stopped)??;
     Ok(erasure)

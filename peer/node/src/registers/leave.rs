@@ -105,7 +105,8 @@ async fn describe_loss(
     name: &str,
     transactions: u64,
 ) -> Result<Option<String>, RegisterError> {
-    let (view, outbox) = (read_view(node, name).await?, node.outbox(usize::MAX).await?);
+    let view = read_view(node, name).await?;
+    let outbox = node.outbox(usize::MAX).await?;
     let mut sole: BTreeSet<TxId> =
         outbox.iter().filter(|it| it.private.as_deref() == Some(name)).map(|it| it.id).collect();
     if view.uncovered.is_none() && transactions > 0 {
@@ -117,7 +118,8 @@ async fn describe_loss(
             "it cannot compare the register with another member, so it may hold the only copy of its transactions ({transactions}{unsent})"
         )));
     }
-    let (store, uncovered) = (node.store().clone(), view.uncovered.unwrap_or_default());
+    let store = node.store().clone();
+    let uncovered = view.uncovered.unwrap_or_default();
     let reading = tokio::task::spawn_blocking(move || {
         store.presence(&uncovered).map(|found| uncovered.into_iter().zip(found))
     });

@@ -85,7 +85,9 @@ async fn await_removal_of_owners(node: &NodeHandle, declaration: &Declaration) {
 fn renew_membership(claim: &mut Declaration) {
     let is_membership = |change: &Change| change.peer == claim.signer && change.role == Role::Member;
     let Some(last) = claim.history.iter().rposition(is_membership) else { return };
-    let (by, number, at_unix_ms) = (claim.signer.clone(), claim.number, claim.issued_unix_ms);
+    let by = claim.signer.clone();
+    let number = claim.number;
+    let at_unix_ms = claim.issued_unix_ms;
     let grant = Change { by, number, at_unix_ms, ..claim.history[last].clone() };
     let last_valid = Some(Box::new(TransactionNumber::UNLIMITED));
     claim.history.insert(last + 1, Change { is_grant: false, last_valid, ..grant.clone() });
@@ -101,7 +103,8 @@ async fn consent(locked: LockedRegister<'_>, view: &RegisterView, owner: &str) -
 
 /// The declaration that consent to `owner` would admit. `None` if this peer follows that owner already.
 pub fn find_offer(view: &RegisterView, owner: &str) -> Result<Option<Arc<SignedDeclaration>>, RegisterError> {
-    let (known, name) = (&view.declaration, &view.declaration.name);
+    let known = &view.declaration;
+    let name = &view.declaration.name;
     // Owners are of the register's trust domain, also when a partner names one.
     let pattern = PeerPattern::parse(owner, trust_domain_of(name), &known.network)
         .map_err(|error| RegisterError::Invalid(error.to_string()))?;

@@ -226,7 +226,9 @@ mod tests {
 
     #[test]
     fn a_declaration_from_the_future_is_signed_again_once() {
-        let (own, now_ms, tomorrow_ms) = ("spiffe://example.org/net/alice", 1_000, 86_400_000);
+        let own = "spiffe://example.org/net/alice";
+        let now_ms = 1_000;
+        let tomorrow_ms = 86_400_000;
         let founded =
             Declaration::founded("net", "example.org/orders", own, sorcha_peer_system::random::bytes());
         let mut edit = Edit::of(&founded);

@@ -50,7 +50,8 @@ pub(super) fn find_risk(
     peers: &[PeerWithTraffic],
     now: WallTime,
 ) -> Option<String> {
-    let (declaration, id) = (&view.declaration, PeerId::of_uri(writer));
+    let declaration = &view.declaration;
+    let id = PeerId::of_uri(writer);
     let name = &declaration.name;
     if writer == own || view.compared.contains(&id) {
         return None;

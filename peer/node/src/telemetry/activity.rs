@@ -22,14 +22,16 @@ impl ActivityTotals {
         let buckets = pairs.map(|(&(bound, now), &(_, before))| (bound, now.saturating_sub(before) as f64));
         let (_, total) = buckets.clone().next_back().filter(|(_, total)| *total > 0.0)?;
         let rank = share * total;
-        let (mut lower_bound, mut count_below) = (0.0, 0.0);
+        let mut lower_bound = 0.0;
+        let mut count_below = 0.0;
         for (bound, count) in buckets.filter(|(bound, _)| bound.is_finite()) {
             if count >= rank {
                 return Some(
                     lower_bound + (bound - lower_bound) * (rank - count_below) / (count - count_below),
                 );
             }
-            (lower_bound, count_below) = (bound, count);
+            lower_bound = bound;
+            count_below = count;
         }
         Some(lower_bound)
     }

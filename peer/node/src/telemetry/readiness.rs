@@ -166,7 +166,8 @@ impl Readiness {
 
     fn check_certificate(&self, now: WallTime) -> Result<String, String> {
         let Certificate { not_before, not_after } = self.0.lock().certificate.clone()?;
-        let (begin, end) = (second(not_before.as_unix_ms()), second(not_after.as_unix_ms()));
+        let begin = second(not_before.as_unix_ms());
+        let end = second(not_after.as_unix_ms());
         if now < not_before {
             Err(format!("the certificate is not valid before {begin}: check the clock"))
         } else if now > not_after {

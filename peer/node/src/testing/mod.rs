@@ -146,6 +146,7 @@ pub fn envelope(
         body_root: body.root(),
     };
     let signed = sorcha_peer_wire::encode_header(&header);
-    let (signature, certificate) = (Bytes::from_static(b"signature"), Bytes::from_static(b"certificate"));
+    let signature = Bytes::from_static(b"signature");
+    let certificate = Bytes::from_static(b"certificate");
     Arc::new(Envelope::new(header, signed, signature, certificate))
 }

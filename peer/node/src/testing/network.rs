@@ -59,7 +59,8 @@ impl TestNetwork {
         open_store: OpenStore,
         services: impl FnOnce(PeerPortParts) -> Router,
     ) -> (Parts, MainLoop) {
-        let (Self { trust_domain, network_id, .. }, folder) = (self, self.directory().join(name));
+        let Self { trust_domain, network_id, .. } = self;
+        let folder = self.directory().join(name);
         let (own, _) = self.issue_certificate(name);
         let text = format!(
             "trustDomain: {trust_domain}\nnetworkId: {network_id}\nname: {name}\nlisten: {{peer: '127.0.0.1:0'}}\n\

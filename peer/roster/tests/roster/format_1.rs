@@ -20,7 +20,8 @@ impl Mixed {
     fn new() -> Self {
         let network_key = RecoveryCode::generate().unwrap().network_key();
         let mut empty = Roster::new(network_key.public_key());
-        let (office, paris) = (issuer(), Issuer::generate_root("acme", day(0)).unwrap());
+        let office = issuer();
+        let paris = Issuer::generate_root("acme", day(0)).unwrap();
         empty.set_issuer(&network_key, ("office", office.root()), false, day(0)).unwrap();
         empty.set_issuer(&network_key, ("paris", paris.certificate()), false, day(0)).unwrap();
         Self { network_key, empty, office, paris }
@@ -46,8 +47,8 @@ impl Mixed {
             version: number.try_into().unwrap(),
             members: entries.iter().map(member).collect(),
         };
-        let (content, key) =
-            (list.encode_to_vec(), SigningKey::from_pem(self.paris.key_pem().as_bytes()).unwrap());
+        let content = list.encode_to_vec();
+        let key = SigningKey::from_pem(self.paris.key_pem().as_bytes()).unwrap();
         let signature = key.sign(&[b"MemberList\0", &content[..]].concat()).unwrap().into();
         let member_lists = vec![v1::SignedStatement { content: content.into(), signature }];
         let bytes = v1::Roster { member_lists, ..self.empty.to_message(RosterFormat::Lists) }.encode_to_vec();
@@ -66,7 +67,9 @@ fn generation(roster: &Roster, name: &str) -> u32 {
 
 #[test]
 fn a_removal_and_an_admission_outlast_the_list_that_they_came_in() {
-    let (network, laptop, newshop) = (Mixed::new(), key(), key());
+    let network = Mixed::new();
+    let laptop = key();
+    let newshop = key();
     let before = network.listed(1, &[("laptop", 1, None), ("newshop", 1, Some(&newshop))]);
     let mut both = merged(&before, &network.listed(12, &[("laptop", 1, Some(&laptop))]));
     assert_eq!(keys(&both), keys(&before));
@@ -77,7 +80,9 @@ fn a_removal_and_an_admission_outlast_the_list_that_they_came_in() {
 
 #[test]
 fn a_removal_that_was_undone_in_format_1_stays_undone_and_takes_no_role() {
-    let (network, second, third) = (Mixed::new(), key(), key());
+    let network = Mixed::new();
+    let second = key();
+    let third = key();
     let long_away = network.listed(1, &[("laptop", 1, None)]);
     let mut roster = network.listed(2, &[("laptop", 2, Some(&second))]);
     network.office.renew(&mut roster, NETWORK, day(3)).unwrap();
@@ -90,7 +95,9 @@ fn a_removal_that_was_undone_in_format_1_stays_undone_and_takes_no_role() {
 
 #[test]
 fn an_issuer_of_format_1_undoes_a_removal_only_if_it_has_seen_it() {
-    let (network, first, second) = (Mixed::new(), key(), key());
+    let network = Mixed::new();
+    let first = key();
+    let second = key();
     let mut roster = network.listed(1, &[("laptop", 1, Some(&first))]);
     network.office.remove(&mut roster, "laptop", day(2)).unwrap();
     let unaware = merged(&roster, &network.listed(3, &[("laptop", 2, Some(&second))]));
@@ -102,7 +109,8 @@ fn an_issuer_of_format_1_undoes_a_removal_only_if_it_has_seen_it() {
 
 #[test]
 fn a_removal_in_format_1_wins_over_a_reinstall_that_did_not_know_of_it() {
-    let (network, first) = (Mixed::new(), key());
+    let network = Mixed::new();
+    let first = key();
     let mut roster = network.listed(1, &[("laptop", 1, Some(&first))]);
     network.office.admit(&mut roster, &uri("laptop"), &key(), day(3)).unwrap();
     let mut both = merged(&roster, &network.listed(2, &[("laptop", 1, None)]));
@@ -112,7 +120,8 @@ fn a_removal_in_format_1_wins_over_a_reinstall_that_did_not_know_of_it() {
 
 #[test]
 fn a_thief_that_lists_the_highest_generation_does_not_keep_a_name() {
-    let (network, shop) = (Mixed::new(), key());
+    let network = Mixed::new();
+    let shop = key();
     let mut roster = network.empty.clone();
     network.office.admit(&mut roster, &uri("shop"), &shop, day(0)).unwrap();
     network.office.admit(&mut roster, &uri("laptop"), &key(), day(0)).unwrap();
@@ -175,7 +184,8 @@ fn old_removals_make_room_in_a_full_list_and_stay_in_force() {
 #[test]
 fn a_generation_counts_the_seconds_since_2025_and_a_renewal_keeps_it() {
     let network = Mixed::new();
-    let (mut roster, seconds) = (network.empty.clone(), 699 * 86_400);
+    let mut roster = network.empty.clone();
+    let seconds = 699 * 86_400;
     network.office.admit(&mut roster, &uri("shop"), &key(), day(0)).unwrap();
     assert_eq!(network.office.renew(&mut roster, NETWORK, day(25)).unwrap(), ["shop"]);
     assert_eq!(generation(&roster, "shop"), seconds);
@@ -185,7 +195,8 @@ fn a_generation_counts_the_seconds_since_2025_and_a_renewal_keeps_it() {
 
 #[test]
 fn an_invitation_of_format_1_knew_the_listed_changes_up_to_the_time_of_its_file() {
-    let (network, member) = (Mixed::new(), key());
+    let network = Mixed::new();
+    let member = key();
     let file = format!("{}\n{}\n{}\n\n", uri("laptop"), day(10), "00".repeat(16));
     let invitation = IssuedInvitation::from_text([0; 8], &file, day(2)).unwrap();
     for (number, is_valid) in [(2, true), (3, false)] {

@@ -41,8 +41,10 @@ impl Invited {
 #[test]
 fn an_invitation_admits_one_key_until_it_expires() {
     let (_, mut roster, office, _) = network();
-    let (mut invited, mut late) = (Invited::new(&roster, "berlin"), Invited::new(&roster, "oslo"));
-    let (berlin, mut backup) = (key(), invited.clone());
+    let mut invited = Invited::new(&roster, "berlin");
+    let mut late = Invited::new(&roster, "oslo");
+    let berlin = key();
+    let mut backup = invited.clone();
     assert_eq!(invited.join(&office, &mut roster, &berlin, day(1)), Ok(()));
     assert_eq!(invited.join(&office, &mut roster, &key(), day(1)), Err(JoinError::Used.into()));
     assert_eq!(backup.join(&office, &mut roster, &key(), day(1)), Err(JoinError::Used.into()));
@@ -56,7 +58,8 @@ fn an_invitation_admits_one_key_until_it_expires() {
 #[test]
 fn a_removal_ends_the_used_and_the_unused_invitations_of_its_name() {
     let (_, mut roster, office, paris) = network();
-    let (mut used, berlin) = (Invited::new(&roster, "berlin"), key());
+    let mut used = Invited::new(&roster, "berlin");
+    let berlin = key();
     used.join(&office, &mut roster, &berlin, day(1)).unwrap();
     let mut unused = Invited::new(&roster, "berlin");
     paris.remove(&mut roster, "berlin", day(2)).unwrap();
@@ -69,7 +72,8 @@ fn a_removal_ends_the_used_and_the_unused_invitations_of_its_name() {
 #[test]
 fn a_machine_that_joins_ends_the_other_invitations_of_its_name() {
     let (_, mut roster, office, _) = network();
-    let (mut lost, mut second) = (Invited::new(&roster, "shop"), Invited::new(&roster, "shop"));
+    let mut lost = Invited::new(&roster, "shop");
+    let mut second = Invited::new(&roster, "shop");
     let replaced = key();
     second.join(&office, &mut roster, &replaced, day(1)).unwrap();
     assert_eq!(
@@ -83,7 +87,8 @@ fn a_machine_that_joins_ends_the_other_invitations_of_its_name() {
 #[test]
 fn a_restored_backup_does_not_bring_a_cancelled_invitation_back() {
     let (_, mut roster, office, _) = network();
-    let (backup, mut invited) = (roster.clone(), Invited::new(&roster, "berlin"));
+    let backup = roster.clone();
+    let mut invited = Invited::new(&roster, "berlin");
     office.cancel(&mut roster, &invited.issued(), day(1)).unwrap();
     let mut restored = merged(&backup, &roster);
     assert_eq!(invited.join(&office, &mut restored, &key(), day(2)), Err(JoinError::Cancelled.into()));

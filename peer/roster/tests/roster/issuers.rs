@@ -31,7 +31,8 @@ fn a_stolen_issuer_is_out_at_once_with_all_that_it_did() {
 #[test]
 fn other_issuers_stay_although_the_stolen_one_has_admitted_them_since_the_theft() {
     let (network_key, mut roster, _, paris) = network();
-    let (rome, oslo) = (issuer(), issuer());
+    let rome = issuer();
+    let oslo = issuer();
     for (name, issuer) in [("rome", &rome), ("oslo", &oslo)] {
         paris.admit(&mut roster, &uri(name), &key(), day(2)).unwrap();
         roster.set_issuer(&network_key, (name, issuer.root()), false, day(2)).unwrap();
@@ -63,7 +64,8 @@ fn a_reinstalled_issuer_issues_nothing_and_delays_no_renewal() {
 #[test]
 fn an_issuer_in_1970_makes_no_root_and_no_certificate_but_still_removes() {
     let (_, mut roster, office, _) = network();
-    let (before, now) = (roster.clone(), Timestamp::UNIX_EPOCH + DAY);
+    let before = roster.clone();
+    let now = Timestamp::UNIX_EPOCH + DAY;
     assert!(matches!(Issuer::generate_root("acme", now), Err(IssueError::ClockBehind { .. })));
     assert!(matches!(
         office.admit(&mut roster, &uri("oslo"), &key(), now),
@@ -112,7 +114,8 @@ fn a_roster_takes_no_more_issuers_than_peers_can_read() {
 #[test]
 fn only_the_network_key_makes_an_issuer() {
     let (_, roster, ..) = network();
-    let (stranger, other) = (issuer(), RecoveryCode::generate().unwrap().network_key());
+    let stranger = issuer();
+    let other = RecoveryCode::generate().unwrap().network_key();
     let mut changed = roster.clone();
     assert_eq!(
         changed.set_issuer(&other, ("x", stranger.root()), false, day(0)),

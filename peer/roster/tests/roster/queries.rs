@@ -44,7 +44,8 @@ fn only_a_member_is_removed_and_only_a_removed_member_readmitted() {
 #[test]
 fn a_merge_says_whether_anything_was_new() {
     let (_, mut roster, office, _) = network();
-    let (before, mut later) = (roster.clone(), roster.clone());
+    let before = roster.clone();
+    let mut later = roster.clone();
     office.remove(&mut later, "laptop", day(1)).unwrap();
     assert_ne!(roster, later);
     assert_ne!(Roster::new([1; 32]), Roster::new([2; 32]));
@@ -56,7 +57,8 @@ fn a_merge_says_whether_anything_was_new() {
 
 #[test]
 fn a_root_is_valid_from_a_day_before_its_creation_for_ten_years() {
-    let (issuer, begins) = (issuer(), day(-1) - SignedDuration::from_mins(5));
+    let issuer = issuer();
+    let begins = day(-1) - SignedDuration::from_mins(5);
     assert_eq!(issuer.not_after(), day(3650));
     assert_eq!([begins - SECOND, begins].map(|now| issuer.check_clock(now).is_ok()), [false, true]);
     let earliest: Timestamp = "2025-01-01T00:00:00Z".parse().unwrap();
@@ -105,7 +107,8 @@ fn an_issuer_signs_nothing_more_for_a_removal_that_is_listed() {
 #[test]
 fn of_two_unrelated_admissions_the_later_one_counts() {
     let (_, mut here, office, paris) = network();
-    let (mut there, later) = (here.clone(), key());
+    let mut there = here.clone();
+    let later = key();
     for _ in 0..2 {
         office.admit(&mut here, &uri("shop"), &key(), day(1)).unwrap();
     }

@@ -44,7 +44,8 @@ fn a_recovery_retires_every_root_and_keeps_members_and_removals() {
 #[test]
 fn each_earlier_machine_of_a_name_keeps_its_history() {
     let (network_key, mut backed_up, office, _) = network();
-    let (first, second) = (backed_up.key_of("laptop").unwrap().clone(), key());
+    let first = backed_up.key_of("laptop").unwrap().clone();
+    let second = key();
     office.remove(&mut backed_up, "laptop", day(1)).unwrap();
     office.admit(&mut backed_up, &uri("laptop"), &second, day(2)).unwrap();
     office.remove(&mut backed_up, "laptop", day(3)).unwrap();
@@ -100,7 +101,8 @@ fn a_backup_brings_nothing_from_an_issuer_that_is_already_removed() {
 #[test]
 fn only_the_series_that_know_of_an_issuers_removal_bring_its_removals_in_any_order() {
     let (network_key, archived, office, paris) = network();
-    let (mut unaware, mut honest) = (archived.clone(), archived.clone());
+    let mut unaware = archived.clone();
+    let mut honest = archived.clone();
     paris.remove(&mut honest, "laptop", day(2)).unwrap();
     let mut stolen = honest.clone();
     paris.remove(&mut stolen, "shop", day(4)).unwrap();

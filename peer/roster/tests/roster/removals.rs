@@ -75,9 +75,10 @@ fn a_reinstall_is_no_removal_and_a_removal_is_remembered_after_the_name_returns(
 #[test]
 fn the_signatures_of_a_removed_key_end_with_the_removal_also_after_the_name_returns() {
     let (network_key, mut roster, office, paris) = network();
-    let (root, stolen_root): ([u8; 32], [u8; 32]) =
-        (Sha256::digest(office.root()).into(), Sha256::digest(paris.root()).into());
-    let (before, new) = (keys(&roster), key());
+    let root: [u8; 32] = Sha256::digest(office.root()).into();
+    let stolen_root: [u8; 32] = Sha256::digest(paris.root()).into();
+    let before = keys(&roster);
+    let new = key();
     office.remove(&mut roster, "laptop", day(1)).unwrap();
     assert_eq!(roster.signatures_end("laptop", &before["laptop"], &root), Some(day(1)));
     office.admit(&mut roster, &uri("laptop"), &new, day(2)).unwrap();
@@ -93,7 +94,8 @@ fn the_signatures_of_a_removed_key_end_with_the_removal_also_after_the_name_retu
 fn the_removal_by_a_removed_issuer_counts_only_where_a_member_stored_it_first() {
     let (network_key, mut at_office, office, thief) = network();
     let before = keys(&at_office);
-    let (mut at_thief, mut at_shop) = (at_office.clone(), at_office.clone());
+    let mut at_thief = at_office.clone();
+    let mut at_shop = at_office.clone();
     thief.remove(&mut at_thief, "laptop", day(1)).unwrap();
     at_shop.merge(&at_thief, Some(&before["paris"])).unwrap();
     remove_paris((&office, &network_key), &mut at_office, None, day(2));
@@ -134,7 +136,8 @@ fn a_certificate_tells_whether_its_machine_still_has_the_name() {
     thief.admit(&mut unseen, &uri("ghost"), &key(), day(2)).unwrap();
     // The honest issuer renews the certificate of the false shop.
     office.renew(&mut roster, NETWORK, day(20)).unwrap();
-    let (false_shop, ghost) = (certificate(&roster, "shop"), certificate(&unseen, "ghost"));
+    let false_shop = certificate(&roster, "shop");
+    let ghost = certificate(&unseen, "ghost");
     remove_paris((&office, &network_key), &mut roster, Some(day(2)), day(21));
 
     assert_eq!(roster.former_machine(&shop.der), None);
@@ -151,7 +154,8 @@ fn a_certificate_tells_whether_its_machine_still_has_the_name() {
 #[test]
 fn a_removal_ends_the_signatures_of_all_earlier_keys_also_after_the_name_returns() {
     let (_, mut roster, office, _) = network();
-    let (keys, root) = ([key(), key(), key()], Sha256::digest(office.root()).into());
+    let keys = [key(), key(), key()];
+    let root = Sha256::digest(office.root()).into();
     office.admit(&mut roster, &uri("laptop"), &keys[0], day(1)).unwrap();
     office.admit(&mut roster, &uri("laptop"), &keys[1], day(2)).unwrap();
     office.remove(&mut roster, "laptop", day(3)).unwrap();

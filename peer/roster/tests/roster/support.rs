@@ -32,7 +32,8 @@ pub(crate) fn issuer() -> Issuer {
 pub(crate) fn network() -> (NetworkKey, Roster, Issuer, Issuer) {
     let network_key = RecoveryCode::generate().unwrap().network_key();
     let mut roster = Roster::new(network_key.public_key());
-    let (office, paris) = (issuer(), issuer());
+    let office = issuer();
+    let paris = issuer();
     roster.set_issuer(&network_key, ("office", office.root()), false, day(0)).unwrap();
     for name in ["office", "paris", "shop", "laptop"] {
         office.admit(&mut roster, &uri(name), &key(), day(0)).unwrap();

@@ -47,11 +47,13 @@ fn outbox_len(machine: &Machine, secrecy: &Secrecy) -> u64 {
 /// Finds out whether a machine's store differs from the others, and whether its outbox is not empty.
 pub(super) fn find_unconverged(machine: &Machine, machines: &[Machine], secrecy: &Secrecy) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let (peer, store) = (machine.number, &machine.disk.store);
+    let peer = machine.number;
+    let store = &machine.disk.store;
     if let Some(first) = full(machines).next().filter(|_| !machine.holds.is_partial())
         && !store.is_equal(&first.disk.store, floor(machines))
     {
-        let (number, held) = (first.number, first.disk.store.transactions.len());
+        let number = first.number;
+        let held = first.disk.store.transactions.len();
         let here = store.transactions.len();
         let detail = format!("peer {number} holds {held} transactions, peer {peer} holds {here}");
         findings.push((Property::StoresEqual, vec![number, peer], detail));
@@ -125,7 +127,8 @@ impl Holdings {
         };
         let find_invalid = || {
             counted(machines).find_map(|machine| {
-                let (peer, store) = (machine.number, &machine.disk.store);
+                let peer = machine.number;
+                let store = &machine.disk.store;
                 let mut held = machine
                     .registers
                     .iter()
@@ -166,7 +169,8 @@ impl Holdings {
     /// Whether all stores are equal and hold all that was acknowledged, and all outboxes are empty.
     pub(super) fn has_converged(&self, at: Micros, machines: &[Machine], secrecy: &Secrecy) -> bool {
         let Some(first) = full(machines).next() else { return true };
-        let (store, floor) = (&first.disk.store, floor(machines));
+        let store = &first.disk.store;
+        let floor = floor(machines);
         counted(machines).all(|machine| outbox_len(machine, secrecy) == 0)
             && full(machines).all(|machine| machine.disk.store.is_equal(store, floor))
             && self.owed(machines, secrecy).iter().all(|(id, _)| store.holds(id))

@@ -29,7 +29,8 @@ pub(super) fn find_incomplete(settlement: &Settlement<'_>) -> Option<Finding> {
 }
 
 fn find_bytes(machine: &Machine) -> Option<Finding> {
-    let (peer, store) = (machine.number, &machine.disk.store);
+    let peer = machine.number;
+    let store = &machine.disk.store;
     let id = store
         .erasures
         .all()
@@ -56,7 +57,8 @@ fn find_missing(machine: &Machine, other: &Machine, id: RegisterId) -> Option<Fi
     let (_, signed) = erasures.find(|(mark, signed)| {
         must_admit(machine, other, signed) && !other.disk.store.erasures.has(id, *mark)
     })?;
-    let (erasure, peers) = (&signed.erasure, vec![machine.number, other.number]);
+    let erasure = &signed.erasure;
+    let peers = vec![machine.number, other.number];
     let detail = format!(
         "an erasure of {} in {} is at peer {} and not at peer {}: {}",
         erasure.signer,
@@ -70,7 +72,8 @@ fn find_missing(machine: &Machine, other: &Machine, id: RegisterId) -> Option<Fi
 
 /// Compares what `machine` shows about `member` with that member's disk.
 fn find_wrong_view(machine: &Machine, member: &Machine, id: RegisterId) -> Option<Finding> {
-    let (core, name) = (machine.core.as_ref()?.view(), &machine.registers[&id].name);
+    let core = machine.core.as_ref()?.view();
+    let name = &machine.registers[&id].name;
     let view = core.erasures(name)?;
     let shown = view.members.iter().find(|shown| shown.uri == member.identity.uri)?;
     let marks =

@@ -97,7 +97,8 @@ impl ErasureChecker {
 
     /// A peer hands an erasure to its disk, so it has admitted it.
     pub(crate) fn on_admitted(&mut self, machine: &Machine, signed: &Arc<SignedErasure>) -> Option<Finding> {
-        let (peer, erasure) = (machine.number, &signed.erasure);
+        let peer = machine.number;
+        let erasure = &signed.erasure;
         self.admit(peer, signed);
         if machine.registers.get(&erasure.register).is_some_and(|known| may_erase(known, &erasure.signer)) {
             self.valid.insert(signed.mark(), signed.clone());
@@ -114,7 +115,8 @@ impl ErasureChecker {
 
     /// A peer has answered its caller with success. The token of an erasure is its mark.
     pub(crate) fn on_acknowledged(&self, machine: &Machine, token: u64) -> Option<Finding> {
-        let (peer, erasure) = (machine.number, &self.valid.get(&token)?.erasure);
+        let peer = machine.number;
+        let erasure = &self.valid.get(&token)?.erasure;
         (!machine.disk.store.erasures.has(erasure.register, token)).then(|| {
             let detail =
                 format!("peer {peer} acknowledged an erasure in {}, which is not on its disk", erasure.name);
@@ -135,7 +137,8 @@ impl ErasureChecker {
 
     /// Checks a transaction that a peer stores without its body.
     pub(crate) fn check_header_alone(&self, peer: usize, envelope: &Envelope) -> Option<Finding> {
-        let (id, header) = (envelope.id(), envelope.header());
+        let id = envelope.id();
+        let header = envelope.header();
         (!header.private.is_some_and(|register| self.named.contains(&(register, id)))).then(|| {
             let detail =
                 format!("peer {peer} lacks the body of {id}, which no erasure of {} names", header.register);
@@ -146,7 +149,8 @@ impl ErasureChecker {
     /// Checks a peer's own entry among the confirmations that it saves or sends.
     pub(crate) fn check_confirmations(&self, machine: &Machine, all: &Confirmations) -> Option<Finding> {
         let (_, own) = all.entries.iter().find(|(peer, own)| *peer == machine.id && own.count > 0)?;
-        let (peer, store) = (machine.number, &machine.disk.store);
+        let peer = machine.number;
+        let store = &machine.disk.store;
         let detail = match self.confirmable.get(&(all.register, own.count, own.sum)) {
             None => format!("peer {peer} confirms {} erasures that it never had", own.count),
             Some(marks) if marks.iter().any(|mark| !store.erasures.has(all.register, *mark)) => {

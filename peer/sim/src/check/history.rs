@@ -38,7 +38,8 @@ impl History {
 
     /// Finds out whether a peer that has had enough time lacks a part of the history.
     pub(crate) fn find_missing(&self, machine: &Machine) -> Option<Finding> {
-        let (peer, count) = (machine.number, self.missing_at(machine).count());
+        let peer = machine.number;
+        let count = self.missing_at(machine).count();
         let detail = format!("peer {peer} lacks {count} transactions that it trusts");
         (count > 0).then_some((Property::TrustedHistoryArrives, vec![peer], detail))
     }
@@ -51,7 +52,9 @@ impl History {
         let missing = private.map(|register| Some(register.id)).chain(open).find_map(|claimed| {
             self.missing_at(machine).find(|envelope| envelope.header().private == claimed)
         })?;
-        let (peer, id, register) = (machine.number, missing.id(), &missing.header().register);
+        let peer = machine.number;
+        let id = missing.id();
+        let register = &missing.header().register;
         let detail = format!("peer {peer} says that it has caught up, and lacks {id} of {register}");
         Some((Property::CaughtUpIsTrue, vec![peer], detail))
     }

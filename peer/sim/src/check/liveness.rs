@@ -16,20 +16,24 @@ pub(super) fn find_stuck_or_oversized(at: Micros, machines: &[Machine], network:
     let mut findings = Vec::new();
     for machine in machines.iter().filter(|machine| machine.adversary.is_none()) {
         let Some(core) = &machine.core else { continue };
-        let (peer, asked) = (machine.number, &machine.asked);
+        let peer = machine.number;
+        let asked = &machine.asked;
         if let Some((op, since)) = asked.iter().find(|(_, since)| at >= **since + EFFECT_MAX) {
             let since = *since as f64 / 1e6;
             let detail = format!("peer {peer} has waited for its effect {} since {since:.6} s", op.0);
             findings.push((Property::EffectsAnswered, vec![peer], detail));
         }
-        let (waits, asked) = (core.view().effects_under_way(), asked.len());
+        let waits = core.view().effects_under_way();
+        let asked = asked.len();
         if waits > asked {
             let detail = format!("peer {peer} waits for {waits} effects, of which {asked} were asked for");
             findings.push((Property::EffectsAnswered, vec![peer], detail));
         }
         let open = network.open_ends(peer).len();
         for size in core.view().sizes() {
-            let (name, len, max) = (size.name, size.len, size.max);
+            let name = size.name;
+            let len = size.len;
+            let max = size.max;
             if name == "links" && len > open {
                 let detail = format!("peer {peer} counts {len} links, but only {open} are open");
                 findings.push((Property::EffectsAnswered, vec![peer], detail));

@@ -94,7 +94,8 @@ fn has_notice(at: &Machine, of: &Machine, id: RegisterId) -> bool {
     else {
         return false;
     };
-    let (changes, believed) = (ours.changes(uri, Role::Member), saved(of));
+    let changes = ours.changes(uri, Role::Member);
+    let believed = saved(of);
     let void_grants = believed
         .iter()
         .filter(|one| one.has(uri, Role::Member) && one.changes(uri, Role::Member).len() > changes.len())
@@ -154,9 +155,12 @@ impl Settlement<'_> {
     pub(super) fn find_difference(&self) -> Option<Finding> {
         for machine in &self.machines {
             for (id, known) in &machine.registers {
-                let (peer, name, floor) = (machine.number, &known.name, self.floor(known));
+                let peer = machine.number;
+                let name = &known.name;
+                let floor = self.floor(known);
                 for other in self.co_members(machine, *id) {
-                    let (peers, theirs) = (vec![peer, other.number], other.registers.get(id));
+                    let peers = vec![peer, other.number];
+                    let theirs = other.registers.get(id);
                     if theirs.is_none_or(|theirs| theirs.digest() != known.digest()) {
                         let detail = format!(
                             "peers {peers:?} differ in {name}: {}; and {}",
@@ -240,7 +244,8 @@ impl Settlement<'_> {
     /// Finds a private transaction that stays in an outbox although a member could take it.
     pub(super) fn find_stuck(&self) -> Option<Finding> {
         self.machines.iter().filter(|machine| !machine.registers.is_empty()).find_map(|machine| {
-            let (peer, store) = (machine.number, &machine.disk.store);
+            let peer = machine.number;
+            let store = &machine.disk.store;
             let is_stuck = |entry: &OutboxView| {
                 let Some((held, _)) = store.transactions.get(&entry.id) else { return false };
                 let members = held.header().private.map(|id| self.co_members(machine, id));
@@ -264,7 +269,9 @@ impl Settlement<'_> {
         envelope: &Envelope,
         holders: &BTreeSet<usize>,
     ) -> Option<Finding> {
-        let (id, header, peer) = (envelope.id(), envelope.header(), origin.number);
+        let id = envelope.id();
+        let header = envelope.header();
+        let peer = origin.number;
         let register = header.private?;
         let known = origin.registers.get(&register)?;
         let store = &origin.disk.store;
@@ -301,7 +308,9 @@ impl Settlement<'_> {
                     .map(|held| held.id())
                     .collect()
             };
-            let (ours, theirs, peers) = (part(partial), part(full), vec![partial.number, full.number]);
+            let ours = part(partial);
+            let theirs = part(full);
+            let peers = vec![partial.number, full.number];
             let detail = format!(
                 "peers {peers:?} hold {} and {} transactions of the registers of the first",
                 ours.len(),
@@ -325,8 +334,8 @@ pub(crate) fn describe(machine: &Machine, id: &RegisterId) -> String {
             (made.len() > 1).then(|| format!(", membership of {} changed in {}", short(peer), made.join("/")))
         };
         let cutoff = |change: &Change| {
-            let (writer, last) =
-                (short(&change.peer), change.last_valid.as_ref().map(|it| (it.incarnation, it.sequence)));
+            let writer = short(&change.peer);
+            let last = change.last_valid.as_ref().map(|it| (it.incarnation, it.sequence));
             format!(
                 ", writer {writer} ends at {last:?} in #{} by {} ({:?})",
                 change.number,

@@ -190,7 +190,8 @@ impl Secrecy {
 
     fn mentions(&mut self, message: &Message) -> Vec<Mention> {
         // What the message claims to have, and what it only asks for or denies.
-        let (mut claimed, mut asked): (Vec<Secret>, Vec<Secret>) = (Vec::new(), Vec::new());
+        let mut claimed: Vec<Secret> = Vec::new();
+        let mut asked: Vec<Secret> = Vec::new();
         let whole = |ids: &[TxId]| ids.iter().copied().map(Secret::Id).collect::<Vec<_>>();
         match message {
             Message::Push(push) => claimed.push(Secret::Id(push.envelope.id())),

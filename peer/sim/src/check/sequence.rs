@@ -125,7 +125,8 @@ impl OrderChecker {
 
     /// Checks that a transaction marked as late was reported as missing, or was never waited for.
     fn check_late(&self, position: u64, origin: PeerId, number: Number, store: &Store) -> Option<String> {
-        let (life, (incarnation, sequence)) = (&self.life, number);
+        let life = &self.life;
+        let (incarnation, sequence) = number;
         let progress = life.origins.get(&origin);
         // A waiting transaction that retention removed before its turn also released the ones waiting behind it.
         let highest = progress.map(|progress| progress.highest).max(life.removed.get(&origin).copied());
@@ -201,7 +202,8 @@ impl Life {
             // Acknowledged as late.
             Some(progress) if number <= progress.highest => {}
             Some(progress) if progress.position > store.removed_to() => {
-                (progress.highest, progress.position) = (number, progress.position.max(position));
+                progress.highest = number;
+                progress.position = progress.position.max(position);
             }
             _ => drop(self.origins.insert(origin, Progress { first: number, highest: number, position })),
         }

@@ -83,7 +83,8 @@ fn view<K>(
     query: &RangeQuery,
 ) -> RangeView {
     let rank = |bound: &SyncBound| keys.partition_point(|key| bound_of(key) < *bound);
-    let (from, to) = (rank(&query.lower), rank(&query.upper));
+    let from = rank(&query.lower);
+    let to = rank(&query.upper);
     let held = &keys[from..to.max(from)];
     let fingerprint = sum(held);
     let ids_max = query.ids_max as usize;

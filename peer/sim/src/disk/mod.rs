@@ -110,7 +110,8 @@ impl Disk {
 
     /// Makes the current group durable. Returns its new transactions and the answers to its effects.
     pub fn commit(&mut self) -> (Vec<TxId>, Vec<Input>) {
-        let (mut new, mut done) = (Vec::new(), Vec::new());
+        let mut new = Vec::new();
+        let mut done = Vec::new();
         for write in std::mem::take(&mut self.syncing) {
             match &write {
                 // Retention has removed the transaction since the peer loaded it.
@@ -190,7 +191,8 @@ impl Disk {
 
     /// The outbox, including pending writes; lists at most `limit` entries.
     pub fn outbox(&self, limit: usize) -> OutboxList {
-        let (mut outbox, mut pending) = (self.store.outbox.clone(), Vec::new());
+        let mut outbox = self.store.outbox.clone();
+        let mut pending = Vec::new();
         for write in self.syncing.iter().chain(&self.waiting) {
             match write {
                 Write::Transaction { envelope, submitted: Some(_), .. } => {

@@ -178,7 +178,8 @@ impl Store {
         submitted: Option<String>,
         injected: Option<InjectedFault>,
     ) -> Vec<TxId> {
-        let (id, arrived) = (envelope.id(), self.arrival(&envelope));
+        let id = envelope.id();
+        let arrived = self.arrival(&envelope);
         let new = !self.holds(&id);
         if new {
             self.outbox.extend(submitted.is_some().then(|| envelope.key()));
@@ -329,7 +330,8 @@ impl Store {
         let mut bytes =
             if limits.bytes_max == u64::MAX { 0 } else { self.transactions.values().map(stored_bytes).sum() };
         self.floor = limits.floor(self.floor);
-        let (mut removed, mut passed_over) = (Vec::new(), 0);
+        let mut removed = Vec::new();
+        let mut passed_over = 0;
         while let Some(key) = self.index.keys().get(passed_over).copied() {
             if !limits.removes(key.published, self.floor, bytes) {
                 break;
@@ -430,7 +432,8 @@ impl Store {
             return queries.iter().map(|query| self.index.view(query)).collect();
         };
         let place = |(envelope, _): &StoredTransaction| {
-            let (header, key) = (envelope.header(), envelope.key());
+            let header = envelope.header();
+            let key = envelope.key();
             let register = (header.private.is_none() == *is_open).then(|| header.register_id())?;
             let is_selected = registers.iter().any(|(id, floor)| *id == register && key.published >= *floor);
             is_selected.then(|| SyncBound { register, ..index::bound_of(&key) })

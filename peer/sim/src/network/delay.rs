@@ -23,7 +23,8 @@ impl Delay {
         if from == to {
             return 50; // through the loopback interface; order of magnitude, measured
         }
-        let (a, b) = (from as u64, to as u64);
+        let a = from as u64;
+        let b = to as u64;
         // Box-Muller; 1 - u keeps the logarithm finite.
         let radius = (-2.0 * (1.0 - unit(seed, Purpose::PairDelay, a, b, 0)).ln()).sqrt();
         let normal = radius * (TAU * unit(seed, Purpose::PairDelay, a, b, 1)).cos();

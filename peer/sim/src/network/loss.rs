@@ -47,7 +47,8 @@ pub fn retransmission(
     // Segments travel in parallel, so the slowest one determines the delay.
     (0..segments)
         .map(|segment| {
-            let (mut late, mut timer) = (0, 2 * round_trip);
+            let mut late = 0;
+            let mut timer = 2 * round_trip;
             for attempt in 0..RETRANSMISSIONS_MAX {
                 let lost = unit(seed, Purpose::Loss, direction, draw, segment << 8 | attempt) < rate;
                 if !lost {

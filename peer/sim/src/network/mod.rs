@@ -251,7 +251,8 @@ impl Network {
 
     /// Whether the partition holds back what is sent at this end.
     fn is_blocked(&self, end: LinkId) -> bool {
-        let (from, to) = (self.other(opposite(end)), self.other(end));
+        let from = self.other(opposite(end));
+        let to = self.other(end);
         match self.carriers(end).map(|carriers| self.other(carriers.ends[0])) {
             Some(relay) => self.partition.blocks(from, relay) || self.partition.blocks(relay, to),
             None => self.partition.blocks(from, to),
@@ -344,8 +345,8 @@ impl Network {
     /// Takes the next item sent from `end` at its scheduled arrival. Returns `None` if a partition holds it back, or its relay
     /// no longer forwards it.
     pub fn arrive(&mut self, end: LinkId) -> Option<Item> {
-        let (is_blocked, is_broken) =
-            (self.is_blocked(end), self.carriers(end).is_some_and(|it| it.is_broken));
+        let is_blocked = self.is_blocked(end);
+        let is_broken = self.carriers(end).is_some_and(|it| it.is_broken);
         let from = &mut self.ends[end.0 as usize];
         if is_blocked {
             from.stalled += 1;

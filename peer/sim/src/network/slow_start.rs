@@ -39,7 +39,8 @@ impl CongestionWindow {
         let timeouts = (at - self.used_at) / (round_trip + RTO_MIN);
         if timeouts > 0 {
             self.grown = (self.bytes() >> timeouts.min(31)).saturating_sub(INITIAL_BYTES);
-            (self.peak, self.used_at) = (0, at);
+            self.peak = 0;
+            self.used_at = at;
         }
         loop {
             let sent = bytes.min(self.bytes().saturating_sub(self.flying));

@@ -117,7 +117,8 @@ impl CellReport {
             None => "met".to_owned(),
         };
         let verdict = verdict(&self.missed, &met);
-        let (median, worst) = (|name: &str| self.figures[name].median, |name: &str| self.figures[name].worst);
+        let median = |name: &str| self.figures[name].median;
+        let worst = |name: &str| self.figures[name].worst;
         format!(
             "{:<36} {:>6} {:>4} | {:>5.0} {:>5.0}/{:<5.0} {:>5.0} {:>5.0} | {:>5.0} {:>5.0} {:>5.0} {:>5.0} | {:>5.2}/{:<5.2} {:>5.2} {:>6.2} \
              | {:>5.1} {:>5.0} | {:>4.2} {:>2.0} | {:>5.0} {:>5.1} | {:>8.4} {:>8.4} | {:>5.1} | {verdict}",

@@ -36,7 +36,8 @@ pub fn run(cells: &[Cell], jobs: usize, on_report: &(dyn Fn(&CellReport) + Sync)
 
 /// Applies `one` to every item with `jobs` threads, and returns the results in the order of `all`.
 pub fn side_by_side<T: Sync, R: Send>(all: &[T], jobs: usize, one: impl Fn(&T) -> R + Sync) -> Vec<R> {
-    let (next, done) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let next = AtomicUsize::new(0);
+    let done = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
             scope.spawn(|| {
@@ -57,7 +58,8 @@ pub fn side_by_side<T: Sync, R: Send>(all: &[T], jobs: usize, one: impl Fn(&T) -
 fn run_cell(cell: &Cell) -> CellReport {
     let run = |seed| Reach { seed, ..cell.reach.clone() }.run();
     let report_of = |runs| CellReport::of(&cell.name, cell.bars.clone(), runs);
-    let (first, more) = (cell.reach.seed, cell.reach.seed + cell.seeds);
+    let first = cell.reach.seed;
+    let more = cell.reach.seed + cell.seeds;
     let mut report = report_of((first..more).map(run).collect());
     let p95_ms = report.figures["p95Ms"].median;
     let is_close = cell.bars.p95_ms.is_some_and(|bar| (p95_ms / bar - 1.0).abs() < CLOSE_MARGIN);
@@ -71,8 +73,10 @@ fn run_cell(cell: &Cell) -> CellReport {
 
 /// The thresholds that the cell misses. Most apply to the median over seeds; duration, memory and completeness apply to every seed.
 fn missed(report: &CellReport) -> Vec<String> {
-    let (bars, mut missed) = (&report.bars, Vec::new());
-    let (median, worst) = (|name: &str| report.figures[name].median, |name: &str| report.figures[name].worst);
+    let bars = &report.bars;
+    let mut missed = Vec::new();
+    let median = |name: &str| report.figures[name].median;
+    let worst = |name: &str| report.figures[name].worst;
     let memory_gib = report.memory_peak_bytes as f64 / f64::from(1 << 30);
     for (what, value, bar, unit, digits) in [
         ("p95", median("p95Ms"), bars.p95_ms, " ms", 1),

@@ -39,7 +39,8 @@ impl ScriptedNetwork {
             Self(World::new(Settings { conditions, latency, verify: 0, ..Settings::default() }));
         network.probe.is_recording = true;
         for peer in 0..count {
-            let (advertise, bootstrap) = (vec![address_of(peer)], vec![address_of(0)]);
+            let advertise = vec![address_of(peer)];
+            let bootstrap = vec![address_of(0)];
             let mut config = ProtocolConfig { advertise, bootstrap, ..network.settings.config.clone() };
             adjust(peer, &mut config);
             network.0.add(Vec::new());
@@ -179,7 +180,8 @@ impl ScriptedNetwork {
         condition: &str,
         holds: impl Fn(&Self) -> bool,
     ) -> Duration {
-        let (start, end) = (self.now, self.now + deadline.as_micros() as Micros);
+        let start = self.now;
+        let end = self.now + deadline.as_micros() as Micros;
         while !holds(self) {
             assert!(self.0.step(end), "not within {deadline:?}: {condition}");
             self.run_for(Duration::ZERO);

@@ -34,7 +34,8 @@ pub(super) fn arrive(state: &mut State, sent_at: LinkId) {
 /// Delivers an item that was sent from this link end to the other end.
 pub(super) fn receive(state: &mut State, sent_at: LinkId, item: Item) {
     let link = opposite(sent_at);
-    let (sender, peer) = (state.network.other(link), state.network.other(sent_at));
+    let sender = state.network.other(link);
+    let peer = state.network.other(sent_at);
     match item {
         Item::Up => match state.machines[peer].power {
             Power::Running => {
@@ -136,7 +137,8 @@ pub(super) fn punched(state: &mut State, peer: usize, op: OpId, server: (usize, 
 }
 
 pub(super) fn dialled_through(state: &mut State, peer: usize, op: OpId, relay: LinkId, target: usize) {
-    let (network, through) = (&state.network, state.network.other(relay));
+    let network = &state.network;
+    let through = state.network.other(relay);
     let is_passable =
         network.can_carry(relay) && !network.is_cut(peer, through) && !network.is_cut(through, target);
     let Some(far) = network.carrier(target, through).filter(|_| is_passable) else {
@@ -155,7 +157,8 @@ fn link_up(state: &mut State, peer: usize, link: LinkId, opened: LinkOrigin, oth
         if state.network.is_relayed(link) {
             up.transport = TransportKind::Relayed;
         } else if let Some(&(path, ends)) = state.sockets.connected.get(&link) {
-            (up.path, up.ends) = (path, Some(ends));
+            up.path = path;
+            up.ends = Some(ends);
         }
     }
     driver::handle(state, peer, input);

@@ -18,7 +18,8 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         state.machines[peer].journal.record(&output);
     }
     let disk = &state.machines[peer].disk;
-    let (trouble, store) = (disk.trouble, &disk.store);
+    let trouble = disk.trouble;
+    let store = &disk.store;
     let read = state.settings.latency.read * trouble.slowness;
     match output {
         Output::Send { link, class, frame } => frames::send(state, peer, link, class, frame),

@@ -32,7 +32,9 @@ pub(super) fn send(state: &mut State, peer: usize, link: LinkId, class: SendPrio
     if let Message::Hello(hello) = &mut frame.message
         && machine.is_old
     {
-        (hello.holds, hello.quiet, hello.witnesses) = (None, false, false);
+        hello.holds = None;
+        hello.quiet = false;
+        hello.witnesses = false;
     }
     if let Message::Hello(hello) = &mut frame.message {
         hello.erasures &= machine.can_erase();
@@ -68,7 +70,8 @@ fn send_frame(state: &mut State, peer: usize, link: LinkId, class: SendPriority,
         let bytes = sorcha_peer_wire::frame_len(&frame) as u32;
         (frame, bytes)
     };
-    let (to, geography) = (state.network.other(link), state.network.conditions.geography);
+    let to = state.network.other(link);
+    let geography = state.network.conditions.geography;
     state.ledger.on_sent(peer, &frame.message, bytes, geography.region(peer) != geography.region(to));
     state.trace.note(state.now, peer, format_args!("sends peer {to} {:?}", frame.message));
     state.ledger.on_traffic([peer, to], bytes);

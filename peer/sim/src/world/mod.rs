@@ -94,9 +94,10 @@ impl World {
             bootstrap,
             self.state.settings.injected,
         ));
-        let (geography, machine) =
-            (self.state.settings.conditions.geography, &mut self.state.machines[number]);
-        (machine.site, machine.is_exposed) = (geography.label(number), geography.is_exposed(number));
+        let geography = self.state.settings.conditions.geography;
+        let machine = &mut self.state.machines[number];
+        machine.site = geography.label(number);
+        machine.is_exposed = geography.is_exposed(number);
         machine.cluster_name = geography.has_clusters().then(|| crate::peers::cluster_name_of(number));
         machine.traversal = self
             .state
@@ -110,10 +111,13 @@ impl World {
     pub fn add_double(&mut self, of: usize, bootstrap: Vec<usize>) -> usize {
         let number = self.add(bootstrap);
         let original = &self.state.machines[of];
-        let (id, identity, certificate) =
-            (original.id, original.identity.clone(), original.certificate.clone());
+        let id = original.id;
+        let identity = original.identity.clone();
+        let certificate = original.certificate.clone();
         let double = &mut self.state.machines[number];
-        (double.id, double.identity, double.certificate) = (id, identity, certificate);
+        double.id = id;
+        double.identity = identity;
+        double.certificate = certificate;
         number
     }
 

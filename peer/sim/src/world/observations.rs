@@ -43,7 +43,8 @@ pub(super) fn record_event(state: &mut State, peer: usize, event: &Event) {
         }
         Event::Evidence { peer: accused, kind, detail } => {
             *state.ledger.evidence.entry(kind.as_str()).or_default() += 1;
-            let (now, accused) = (state.now, honest_machine(state, accused));
+            let now = state.now;
+            let accused = honest_machine(state, accused);
             if let (Some(accused), Some(checker)) = (accused, state.checker_of(peer)) {
                 checker.on_accused(now, peer, accused, *kind, detail);
             }

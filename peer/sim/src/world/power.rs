@@ -29,7 +29,8 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
     machine.wake = None;
     machine.verifying_until = state.now;
     let incarnation = machine.disk.begin_incarnation(now.wall, machine.is_steady, entropy);
-    (machine.disk.store.peer, machine.disk.store.is_partial) = (machine.id, machine.holds.is_partial());
+    machine.disk.store.peer = machine.id;
+    machine.disk.store.is_partial = machine.holds.is_partial();
     let store = &machine.disk.store;
     let known = if store.records.is_empty() {
         known.clone()

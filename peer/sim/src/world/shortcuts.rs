@@ -58,7 +58,8 @@ pub(super) fn dial_local(state: &mut State, peer: usize, op: OpId, to: SocketAdd
 
 /// Records the sockets of a link that `peer` has dialled. All its dials leave from one port, which changes with each start.
 pub(super) fn bind_dialled(state: &mut State, peer: usize, link: LinkId, path: LinkPath) {
-    let (seed, epoch) = (state.settings.seed, u64::from(state.machines[peer].epoch));
+    let seed = state.settings.seed;
+    let epoch = u64::from(state.machines[peer].epoch);
     let offset = random::word(seed, Purpose::LocalPort, peer as u64, epoch, 0) % EPHEMERAL_PORTS;
     let local = SocketAddr::new(listening_address(state, peer).ip(), EPHEMERAL_PORT_MIN + offset as u16);
     let client =
@@ -102,7 +103,8 @@ pub(super) fn punch(state: &mut State, peer: usize, request: Punch) {
 
 /// Whether the SYNs of one side arrive at the other side, and find the expected peer there.
 fn reaches(state: &State, from: &PendingPunch, to: &PendingPunch) -> bool {
-    let (network, request) = (&state.network, &from.request);
+    let network = &state.network;
+    let request = &from.request;
     let is_addressed = request.to == to.socket.seen && request.peer == state.machines[to.peer].id;
     if !is_addressed || from.socket.seen.ip() == to.socket.seen.ip() {
         return false;

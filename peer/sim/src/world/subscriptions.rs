@@ -26,7 +26,8 @@ pub(super) fn subscribe(state: &mut State, peer: usize) {
         return;
     };
     let draws = (state.settings.seed, peer as u64, u64::from(machine.epoch));
-    let (store, now) = (&machine.disk.store, machine.now(state.now));
+    let store = &machine.disk.store;
+    let now = machine.now(state.now);
     checker.on_subscribed(peer, store);
     machine.subscriber = Some(Subscriber::begin(store, now, draws, state.settings.injected));
     deliver(state, peer);

@@ -104,7 +104,8 @@ pub(super) fn dial(state: &mut State, peer: usize, op: OpId, address: Address, e
 
 /// Begins the handshakes with the machine that has the dialled address.
 pub(super) fn connect(state: &mut State, peer: usize, dial: PendingDial) {
-    let (op, target) = (dial.op, dial.target);
+    let op = dial.op;
+    let target = dial.target;
     if state.machines[target].power == Power::Dead || state.network.is_cut(peer, target) {
         return time_out_dial(state, peer, op, &dial.address);
     }

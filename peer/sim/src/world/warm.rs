@@ -89,7 +89,8 @@ impl WarmStart {
         };
         let link = state.network.link(peer, target);
         state.trace.add(state.now, Mark::Link, peer, link.0 << 1 | 1);
-        let (near, accepted) = (&state.machines[peer], opposite(link));
+        let near = &state.machines[peer];
+        let accepted = opposite(link);
         let up = near.link_up(accepted, LinkOrigin::Accepted, near.source_address());
         self.enqueue(target, QueuedInput::At(accepted, up));
         state.machines[target].link_up(link, LinkOrigin::Dialled(op), address)
@@ -98,7 +99,8 @@ impl WarmStart {
 
 /// Links peers that have been booted and have sent nothing yet.
 pub(super) fn link_at_once(state: &mut State) {
-    let (began, peers) = (state.now, state.machines.len());
+    let began = state.now;
+    let peers = state.machines.len();
     // About as long as a dial and hellos take.
     let step = (state.network.conditions.delay.mean_ms * 4_000.0) as Micros + 25_000;
     let mut clocks = vec![began; peers];
@@ -143,7 +145,8 @@ pub(super) fn link_at_once(state: &mut State) {
 
 /// Runs the turns of the peers from `first` on, in a step that ends at `end`.
 fn take_turns(state: &mut State, first: usize, turns: &mut [Turn], end: Micros, threads: usize) {
-    let (network, records_frozen) = (&state.network, state.settings.records_frozen);
+    let network = &state.network;
+    let records_frozen = state.settings.records_frozen;
     let pending = Mutex::new(state.machines[first..].iter_mut().zip(turns));
     let next = || pending.lock().ok()?.next();
     let work = || {

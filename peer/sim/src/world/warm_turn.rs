@@ -47,7 +47,8 @@ impl Turn {
         end: Micros,
     ) {
         let mut buffer = std::mem::take(&mut self.inputs);
-        let (mut inputs, mut ticks) = (buffer.drain(..), 0);
+        let mut inputs = buffer.drain(..);
+        let mut ticks = 0;
         loop {
             while let Some(output) = machine.core.as_mut().and_then(Peer::poll_output) {
                 self.execute(output, machine, network, records_frozen);
@@ -83,7 +84,8 @@ impl Turn {
         match output {
             Output::Send { link, .. } if !network.is_open(link) => {}
             Output::Send { link, frame, .. } => {
-                let (to, far) = (network.other(link), opposite(link));
+                let to = network.other(link);
+                let far = opposite(link);
                 match frame.message {
                     Message::Ping { nonce, .. } => {
                         let back = self.clock + network.round_trip(machine.number, to);

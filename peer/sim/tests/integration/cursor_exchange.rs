@@ -178,7 +178,8 @@ fn no_number_is_sent_before_the_last_parked_transaction() {
 
 #[test]
 fn progress_in_a_private_register_is_sent_once_the_keeper_is_a_member() {
-    let (mut pair, register) = (Pair::serving(), RegisterId([7; 16]));
+    let mut pair = Pair::serving();
+    let register = RegisterId([7; 16]);
     pair.store(0, &progress(1, Series::Private(register)));
     assert!(pair.talk(2).iter().all(|message| message.updates.is_empty()));
     pair.exchanges[0].set_shared(&IDS[1], BTreeSet::from([register]));

@@ -164,7 +164,8 @@ impl Peer {
 #[test]
 fn a_new_stream_ends_the_previous_one() {
     let mut peer = Peer::start(1);
-    let ((first, _), (second, generation)) = (peer.open("a"), peer.open("a"));
+    let (first, _) = peer.open("a");
+    let (second, generation) = peer.open("a");
     assert_eq!(peer.ended, [(first, CursorError::TakenOver("a".into()))]);
     peer.close("a", first);
     assert_eq!(peer.reader("a"), (true, generation), "the newer stream keeps its cursor");
@@ -201,7 +202,8 @@ fn only_the_last_reader_acknowledges_also_after_its_end() {
 
 #[test]
 fn the_oldest_ended_readers_are_evicted_at_the_limit() {
-    let (mut peer, excess) = (Peer::start(1), 100);
+    let mut peer = Peer::start(1);
+    let excess = 100;
     let (_, open) = peer.open("open");
     let names: Vec<String> = (0..8 * SUBSCRIPTIONS_MAX + excess).map(|number| number.to_string()).collect();
     for name in &names {

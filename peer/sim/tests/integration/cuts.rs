@@ -37,7 +37,8 @@ fn start_all(mut world: World) -> World {
 /// Clusters whose peers have the addresses that an operator gives them. The last one only dials out.
 fn clusters(seed: u64, regions: u8, size: usize, exposed: u16) -> World {
     let geography = Geography { regions, exposed, closed: 1, ..Geography::default() };
-    let (mut world, peers) = (new_world(seed, geography), usize::from(regions) * size);
+    let mut world = new_world(seed, geography);
+    let peers = usize::from(regions) * size;
     for peer in 0..peers {
         let own_site = (geography.region(peer)..peers).step_by(regions.into()).take(2);
         let partners = (0..peers).filter(|other| geography.is_exposed(*other));
@@ -93,8 +94,8 @@ fn assert_pushes_reach_all(world: &mut World, case: &str) {
 #[test]
 fn three_clusters_push_to_each_other_again() {
     for (site, seconds) in (0..3).flat_map(|site| CUT_SECONDS.map(|seconds| (site, seconds))) {
-        let (mut world, case) =
-            (clusters(seconds, 3, 3, 1), format!("site {site} was cut off for {seconds} s"));
+        let mut world = clusters(seconds, 3, 3, 1);
+        let case = format!("site {site} was cut off for {seconds} s");
         cut_for(&mut world, seconds, |peer| peer % 3 == site);
         assert_all_known(&mut world, 30..=40, &case);
         assert_pushes_reach_all(&mut world, &case);
@@ -104,8 +105,8 @@ fn three_clusters_push_to_each_other_again() {
 #[test]
 fn one_cluster_of_many_learns_of_all_others_again() {
     for (site, seconds) in [(0, 26), (0, 120), (5, 22), (5, 120)] {
-        let (mut world, case) =
-            (clusters(seconds, 6, 8, 2), format!("site {site} was cut off for {seconds} s"));
+        let mut world = clusters(seconds, 6, 8, 2);
+        let case = format!("site {site} was cut off for {seconds} s");
         cut_for(&mut world, seconds, |peer| peer % 6 == site);
         assert_all_known(&mut world, 30..=40, &case);
         assert_pushes_reach_all(&mut world, &case);

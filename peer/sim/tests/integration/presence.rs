@@ -31,7 +31,8 @@ fn network() -> World {
 /// `None` if the peer does not run.
 fn observe(world: &World, peer: usize) -> Option<(PresenceRules, Vec<PeerView>)> {
     let machine = &world.state.machines[peer];
-    let (view, now) = (machine.core.as_ref()?.view(), machine.now(world.state.now));
+    let view = machine.core.as_ref()?.view();
+    let now = machine.now(world.state.now);
     let heartbeat = world.state.settings.config.heartbeat_interval;
     Some((PresenceRules::new(&view.status(), heartbeat, now.wall), view.peers(now)))
 }
@@ -83,7 +84,8 @@ fn a_silent_crash_shows_everywhere_after_one_heartbeat_and_ends_with_the_restart
 
 #[test]
 fn each_side_of_a_partition_shows_the_other_as_away() {
-    let (mut world, sides) = (network(), [0, 0, 1, 1, 0, 1]);
+    let mut world = network();
+    let sides = [0, 0, 1, 1, 0, 1];
     world.set_partition(Partition::new(sides.to_vec(), false));
     wait_for_pings(&mut world);
     for at in 0..PEERS {

@@ -43,8 +43,10 @@ fn json_and_yaml_carry_the_figures_of_the_table() {
 fn a_scenario_file_is_run_judged_and_drawn_and_a_bad_one_is_refused() {
     let directory = std::env::temp_dir().join(format!("sorcha-scenario-{}", std::process::id()));
     std::fs::create_dir_all(&directory).expect("a directory");
-    let (file, picture) = (directory.join("a.yaml"), directory.join("a.svg"));
-    let (file_text, picture_text) = (file.display().to_string(), picture.display().to_string());
+    let file = directory.join("a.yaml");
+    let picture = directory.join("a.svg");
+    let file_text = file.display().to_string();
+    let picture_text = picture.display().to_string();
     let good = "name: tiny\npeers: [3]\ndelayMs: [20]\ntransactions: 1\nwarmUp: 0\nseeds: 2\nrepairRounds: 0\n\
                 bars: [{ p95Ms: BAR }]\n";
     for (bar, code, expected_text) in [("500", 0, "met (<= 500 ms, 2 seeds)"), ("1", 1, "MISSED: p95")] {
@@ -86,7 +88,8 @@ fn two_processes_make_the_same_run_of_one_seed_and_write_the_same_trace() {
         let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("the output is JSON");
         (report["runs"][0]["trace"].clone(), std::fs::read(file).expect("the trace was written"))
     };
-    let (one, other) = (run("one"), run("other"));
+    let one = run("one");
+    let other = run("other");
     std::fs::remove_dir_all(&directory).expect("removed");
     assert!(one.0.is_string() && !one.1.is_empty());
     assert!(one == other, "{} and {}", one.0, other.0);

@@ -380,7 +380,8 @@ fn private_transactions_do_not_change_how_often_a_non_member_reconciles() {
         }
         world.state.ledger.traffic.expect("it is counted")[&2]
     };
-    let (unused, used) = (traffic_of_non_member(false), traffic_of_non_member(true));
+    let unused = traffic_of_non_member(false);
+    let used = traffic_of_non_member(true);
     assert!(used < unused * 11 / 10, "{used} bytes, and {unused} without transactions");
 }
 
@@ -473,7 +474,8 @@ fn a_peer_with_one_of_a_hundred_registers_takes_at_most_three_percent_of_disk_an
     };
     let traffic = |peer| world.state.ledger.traffic.as_ref().expect("it is counted")[&peer];
     for (what, bytes) in [("disk", &disk as &dyn Fn(usize) -> u64), ("traffic", &traffic)] {
-        let (partial, full) = (bytes(FULL), (0..FULL).map(bytes).min().expect("there are some"));
+        let partial = bytes(FULL);
+        let full = (0..FULL).map(bytes).min().expect("there are some");
         println!("{what}: {partial} of {full} bytes, {:.2} %", 100.0 * partial as f64 / full as f64);
         assert!(partial * 100 <= full * 3, "{what}: {partial} of {full} bytes");
     }

@@ -124,7 +124,8 @@ fn peers_that_are_far_apart_and_name_no_site_get_faster_within_a_minute() {
         let geography = Geography { regions: 16, unlabelled: true, ..Geography::default() };
         Reach { geography, spacing_ms, transactions: 24, seed: 2, ..reach(200) }.run().reach_90_ms.p95
     };
-    let (before, after) = (p95_ms(100), p95_ms(10_000));
+    let before = p95_ms(100);
+    let after = p95_ms(10_000);
     assert!(after < 0.95 * before, "{before} ms, then {after} ms");
 }
 
@@ -145,8 +146,10 @@ fn sites_that_are_closed_lost_or_claimed_falsely_lose_nothing() {
 #[test]
 fn a_peer_that_is_silent_between_two_heartbeats_still_gets_pushes() {
     let mut scenario = reach(50);
-    (scenario.transactions, scenario.spacing_ms) = (60, 730);
-    (scenario.delay_ms, scenario.sigma) = (20.0, 0.1);
+    scenario.transactions = 60;
+    scenario.spacing_ms = 730;
+    scenario.delay_ms = 20.0;
+    scenario.sigma = 0.1;
     let report = scenario.run();
     let asked = report.kinds.iter().find(|kind| kind.kind == "fetch").map(|kind| kind.frames_per_peer);
     assert_eq!((report.accepted, asked), (60, Some(0.0)), "nobody had to ask for a body: {report:?}");
@@ -159,8 +162,10 @@ fn a_peer_with_27_links_sends_at_most_250_bytes_a_second_at_rest() {
     // Five minutes, and two hours in which records are renewed.
     for (transactions, seconds) in [(1, 300), (12, 600)] {
         let mut scenario = reach(50);
-        (scenario.transactions, scenario.spacing_ms) = (transactions, seconds * 1_000);
-        (scenario.delay_ms, scenario.sigma) = (20.0, 0.1);
+        scenario.transactions = transactions;
+        scenario.spacing_ms = seconds * 1_000;
+        scenario.delay_ms = 20.0;
+        scenario.sigma = 0.1;
         let report = scenario.run();
         let at_rest = report.kinds.iter().filter(|kind| !["push", "announce"].contains(&kind.kind.as_str()));
         let bytes: f64 =
@@ -296,8 +301,10 @@ fn certificates_by_reference_halve_small_pushes() {
         holds_everything(&report);
         report
     };
-    let (whole, referring) = (run(None), run(Some(Duration::ZERO)));
-    let (before, after) = (push_bytes(&whole), push_bytes(&referring));
+    let whole = run(None);
+    let referring = run(Some(Duration::ZERO));
+    let before = push_bytes(&whole);
+    let after = push_bytes(&referring);
     println!("a push of 256 bytes takes {before:.0} bytes whole, {after:.0} by reference");
     assert!(after < 0.55 * before, "{after:.0} of {before:.0} bytes");
     assert!(referring.copies_sent < 1.01 * whole.copies_sent, "{referring:?}");
@@ -310,7 +317,8 @@ fn newcomers_and_peers_that_lack_a_record_lose_nothing_to_references() {
         let mut scenario = reach(40);
         scenario.cold = cold;
         scenario.repair_rounds = 2;
-        (scenario.faults.views, scenario.faults.newcomers) = (views, newcomers);
+        scenario.faults.views = views;
+        scenario.faults.newcomers = newcomers;
         scenario.settings.through_wire = true;
         scenario.settings.config.references_after = Some(Duration::ZERO);
         let report = scenario.run();
@@ -334,7 +342,8 @@ fn a_warm_start_makes_the_links_that_the_network_would_have_made() {
         scenario.run()
     };
     for nat in [0.0, 0.3] {
-        let (warm, linked) = (run(true, nat), run(false, nat));
+        let warm = run(true, nat);
+        let linked = run(false, nat);
         holds_everything(&warm);
         assert!((warm.links_mean / linked.links_mean - 1.0).abs() < 0.1, "{warm:?}\n{linked:?}");
         assert!((warm.copies_sent / linked.copies_sent - 1.0).abs() < 0.1, "{warm:?}\n{linked:?}");

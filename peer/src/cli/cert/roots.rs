@@ -65,8 +65,10 @@ fn is_retired(directory: &Path, authority: &Authority) -> bool {
 
 /// Returns warnings.
 fn add_root(directory: &Path, authority: &Authority) -> Result<Vec<String>, files::FileError> {
-    let (path, mut warnings) = (directory.join(TRUST_FILE), Vec::new());
-    let (shown, domain) = (path.display(), authority.trust_domain());
+    let path = directory.join(TRUST_FILE);
+    let mut warnings = Vec::new();
+    let shown = path.display();
+    let domain = authority.trust_domain();
     let before = files::read_optional(&path);
     let roots = match before.as_deref().map(TrustBundle::from_pem) {
         Ok(Ok(bundle)) if bundle.roots().any(|root| root.der() == authority.certificate()) => {

@@ -184,7 +184,8 @@ mod tests {
     #[test]
     fn an_invitation_names_only_peers_that_were_dialled_directly() {
         let is_named = |path: &str, address: &str| {
-            let (path, address) = (path.to_owned(), address.to_owned());
+            let path = path.to_owned();
+            let address = address.to_owned();
             can_newcomer_dial(&PeerInfo { linked: true, dialled: true, path, address, ..PeerInfo::default() })
         };
         assert!(is_named("direct", "depot.example:7450"));
@@ -197,11 +198,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_that_leads_nowhere_gets_a_warning() {
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         // The resolver refuses an empty label without asking a server.
         let advertise = ["ofice..invalid:7450".to_owned(), "192.0.2.7:7450".to_owned()];
         report_reach(&advertise, 7450, &mut Console::plain("sorcha-peer", &mut out, &mut err)).await.unwrap();
-        let (out, err) = (String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap());
+        let out = String::from_utf8(out).unwrap();
+        let err = String::from_utf8(err).unwrap();
         assert!(out.contains("No connection was tested"), "{out}");
         assert!(err.contains("invalid:7450 cannot be resolved") && err.lines().count() == 1, "{err}");
         assert!(judge_lookup(&[IpAddr::from([127, 0, 1, 1])]).unwrap().contains("loopback"));

@@ -81,14 +81,17 @@ pub(in crate::cli) async fn audit(
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (since, membership) = (parse_since(&args.since, console)?, args.config.membership()?);
-    let (roster, client) = (membership.files.roster()?, running_peer::connect(&membership.config).await?);
+    let since = parse_since(&args.since, console)?;
+    let membership = args.config.membership()?;
+    let roster = membership.files.roster()?;
+    let client = running_peer::connect(&membership.config).await?;
     let (transaction_count, transactions) =
         find_transactions(&client, since, args.limit, |certificate| roster.former_machine(certificate))
             .await?;
     let registers = running_peer::read_registers(&client).await?;
     warn_of_pending_removals(&registers, console)?;
-    let (erased, role_changes) = (find_erased(&client, &roster).await?, find_role_changes(registers, since));
+    let erased = find_erased(&client, &roster).await?;
+    let role_changes = find_role_changes(registers, since);
     let report = AuditReport { transaction_count, transactions, erased, role_changes };
     if format == Format::Table {
         print_report(&report, since, console)
@@ -169,7 +172,9 @@ pub(super) async fn find_transactions(
     find_signer: impl Fn(&[u8]) -> Option<(String, FormerMachine)>,
 ) -> Result<(usize, Vec<AuditedTransaction>), Failure> {
     let until = client.answer(client.backup().describe(DescribeSourceRequest::default())).await?.head;
-    let (mut after, mut count, mut found) = (0, 0, Vec::new());
+    let mut after = 0;
+    let mut count = 0;
+    let mut found = Vec::new();
     while after < until {
         let request = ReadTransactionsRequest {
             after,
@@ -200,7 +205,8 @@ pub(super) async fn find_transactions(
 }
 
 async fn find_erased(client: &Client, roster: &Roster) -> Result<Vec<AuditedTransaction>, Failure> {
-    let (mut page, mut found) = (String::new(), Vec::new());
+    let mut page = String::new();
+    let mut found = Vec::new();
     loop {
         let request = ReadRecordsRequest { kind: Kind::Erasures.into(), page };
         let records = client.answer(client.backup().read_records(request)).await?;

@@ -19,7 +19,8 @@ pub(in crate::cli) struct ConnectArgs {
 
 pub(in crate::cli) async fn connect(args: &ConnectArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let membership = args.config.membership()?;
-    let (files, address) = (&membership.files, &args.address);
+    let files = &membership.files;
+    let address = &args.address;
     if addresses::without_undialable(std::slice::from_ref(address), console)?.is_empty() {
         return Err(Failure::Usage(format!(
             "{address} does not identify a machine: give the address of a member"

@@ -73,7 +73,8 @@ pub(super) fn warn_of_variables(config: &Path, console: &mut Console<'_>) -> Res
     for setting in PEER.settings.iter().filter(|setting| !setting.key.starts_with("proxy.")) {
         let variable = PEER.variable(setting);
         if read_variable(&variable).is_some() {
-            let (key, config) = (setting.key, config.display());
+            let key = setting.key;
+            let config = config.display();
             writeln!(console.err, "The service does not get {variable}: set {key} in {config}.")?;
         }
     }

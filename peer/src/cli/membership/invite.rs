@@ -116,7 +116,8 @@ fn cancel(
         membership
             .files
             .change_roster(|roster| Ok(issuer.cancel(roster, invitation, Timestamp::now())?))?;
-        let (id, name) = (hex::encode(invitation.id), invitation.uri.peer());
+        let id = hex::encode(invitation.id);
+        let name = invitation.uri.peer();
         let action = format!("cancelled the invitation {id} for {name}");
         admin_log::record(&membership.config.state_directory, "invitation.cancelled", action, console);
         writeln!(console.out, "The invitation {id} for {name} is cancelled.")?;
@@ -133,7 +134,8 @@ async fn create(
     if let Err(error) = membership.issuer()?.check_clock(Timestamp::now()) {
         writeln!(console.err, "Warning: no machine can join, because {error}.")?;
     }
-    let (config, files) = (&membership.config, &membership.files);
+    let config = &membership.config;
+    let files = &membership.files;
     let uri = SpiffeId::new(&config.trust_domain, &config.network_id, name);
     let uri = uri.map_err(Failure::usage)?;
     if name == config.name {

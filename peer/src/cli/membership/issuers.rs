@@ -81,8 +81,10 @@ pub(super) fn check_clock(roster: &Roster, now: Timestamp) -> Result<(), Failure
 
 pub(in crate::cli) fn promote(args: &PromoteArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let membership = args.config.membership()?;
-    let (files, config) = (&membership.files, &membership.config);
-    let (roster, now) = (files.roster()?, Timestamp::now());
+    let files = &membership.files;
+    let config = &membership.config;
+    let roster = files.roster()?;
+    let now = Timestamp::now();
     check_clock(&roster, now)?;
     if membership.issuer().is_ok_and(|issuer| {
         issuer.check_clock(now).is_ok() && now + ROOT_REPLACED_BEFORE < issuer.not_after()
@@ -97,7 +99,8 @@ pub(in crate::cli) fn promote(args: &PromoteArgs, console: &mut Console<'_>) -> 
     if args.confirm.confirm(console, &effect)?.is_dry_run() {
         return Ok(());
     }
-    let (network, now) = ((config.trust_domain.as_str(), config.network_id.as_str()), Timestamp::now());
+    let network = (config.trust_domain.as_str(), config.network_id.as_str());
+    let now = Timestamp::now();
     // A root that this machine has is of no use: it is removed, about to expire, dated ahead, or was never announced.
     let issuer = files.create_new_issuer(now)?;
     owner::give_to_owner(&config.state_directory)?;

@@ -34,7 +34,8 @@ pub(super) struct LostNetwork {
 impl LostNetwork {
     /// Verifies the series of a backup against the network's public key.
     pub(super) fn verify(all: &[BackedUpNetwork], network_key: [u8; 32]) -> Result<Self, Failure> {
-        let (mut roster, mut ignored) = (Roster::new(network_key), Vec::new());
+        let mut roster = Roster::new(network_key);
+        let mut ignored = Vec::new();
         let (mut usable, with_roster): (Vec<&BackedUpNetwork>, Vec<&BackedUpNetwork>) =
             all.iter().partition(|series| series.roster.is_empty());
         let rosters: Vec<&Bytes> = with_roster.iter().map(|series| &series.roster).collect();
@@ -100,7 +101,8 @@ mod tests {
 
     /// The public key of a new network, and the backup of its only issuer.
     fn back_up(name: &str, written_unix_ms: u64) -> ([u8; 32], BackedUpNetwork) {
-        let (key, now) = (RecoveryCode::generate().unwrap().network_key(), Timestamp::now());
+        let key = RecoveryCode::generate().unwrap().network_key();
+        let now = Timestamp::now();
         let authority = Issuer::generate_root("acme", now).unwrap();
         let mut roster = Roster::new(key.public_key());
         roster.set_issuer(&key, (name, authority.certificate()), false, now).unwrap();
@@ -116,7 +118,8 @@ mod tests {
 
     #[test]
     fn the_code_selects_its_own_network_and_confirms_no_other_root() {
-        let ((key, own), (_, other)) = (back_up("office", 1), back_up("trial", 2));
+        let (key, own) = back_up("office", 1);
+        let (_, other) = back_up("trial", 2);
         let other_roots = other.roots.clone();
         let lost = LostNetwork::verify(&[own, other], key).unwrap();
         assert_eq!((lost.uri.peer(), lost.written_unix_ms), ("office", 1));
@@ -126,7 +129,8 @@ mod tests {
 
     #[test]
     fn the_series_of_a_removed_issuer_removes_no_member_in_any_order() {
-        let (key, now) = (RecoveryCode::generate().unwrap().network_key(), Timestamp::now());
+        let key = RecoveryCode::generate().unwrap().network_key();
+        let now = Timestamp::now();
         let mut honest = Roster::new(key.public_key());
         let [office, paris] = ["office", "paris"].map(|name| {
             let issuer = Issuer::new(Issuer::generate_root("acme", now).unwrap()).unwrap();

@@ -48,7 +48,8 @@ pub(super) fn undoing_command(roster: &Roster, name: &str) -> &'static str {
 
 pub(in crate::cli) async fn readmit(args: &ReadmitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let membership = args.config.membership()?;
-    let (config, name) = (&membership.config, args.name.to_ascii_lowercase());
+    let config = &membership.config;
+    let name = args.name.to_ascii_lowercase();
     let uri = SpiffeId::new(&config.trust_domain, &config.network_id, &name).map_err(Failure::usage)?;
     let issuer = membership.issuer()?;
     let before = membership.files.roster()?;
@@ -102,7 +103,8 @@ async fn report_lost_roles(
     uri: &SpiffeId,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (own, name) = (&membership.config.name, uri.peer());
+    let own = &membership.config.name;
+    let name = uri.peer();
     let registers = match running_peer::ask_within(
         &membership.config,
         READ_TIMEOUT,
@@ -141,7 +143,9 @@ async fn report_lost_roles(
 /// The commands that give a peer its roles in one register again, each with the machine to run it on. `own`: the name of this peer.
 fn list_steps(roles: RegisterRoles<'_>, uri: &SpiffeId, own: &str) -> Vec<String> {
     let Some((lost, is_certain)) = roles.lost_by(uri.as_str()) else { return Vec::new() };
-    let (register, name, owners) = (&roles.register.name, uri.peer(), roles.owners());
+    let register = &roles.register.name;
+    let name = uri.peer();
+    let owners = roles.owners();
     if roles.is_of_operator() {
         return vec![format!(
             "in the manifest: take {name} out of the members of {register}, apply it, and add {name} again"
@@ -204,7 +208,9 @@ async fn await_roster_of(
 fn report_doubtful_removals(roster: &Roster, console: &mut Console<'_>) -> Result<(), Failure> {
     for member in roster.members().filter(|member| member.is_removal_doubtful) {
         // A thief may have chosen the name.
-        let (name, by, since) = (escape::text(&member.name), &member.by, member.since);
+        let name = escape::text(&member.name);
+        let by = &member.by;
+        let since = member.since;
         writeln!(
             console.err,
             "Warning: {name} is out of the network: the removed issuer {by} removed it at {since:.0}. If a thief did: sorcha-peer {} {name}",

@@ -199,7 +199,8 @@ impl RecoveryPlan<'_> {
     }
 
     fn print_members(&self, console: &mut Console<'_>) -> Result<(), Failure> {
-        let (network, written) = (self.lost.uri.network(), text::second(self.lost.written_unix_ms));
+        let network = self.lost.uri.network();
+        let written = text::second(self.lost.written_unix_ms);
         let caveat = if self.has_problems {
             "Later removals are unknown, and earlier ones may be lost."
         } else {
@@ -297,7 +298,8 @@ impl RecoveryPlan<'_> {
 
     /// Writes this machine's key, its new root and the roster.
     fn write_membership(&self, files: &MemberFiles, key: &NetworkKey) -> Result<(), MembersError> {
-        let (mut roster, now) = (self.lost.roster.clone(), Timestamp::now());
+        let mut roster = self.lost.roster.clone();
+        let now = Timestamp::now();
         // As the root of a removed issuer, a root reaches every later member, and verifies only old transactions.
         for (fingerprint, root) in self.lost.unverified_roots() {
             if self.trusted_roots.contains(fingerprint) {

@@ -46,7 +46,9 @@ pub(in crate::cli) struct RemoveArgs {
 
 pub(in crate::cli) async fn remove(args: &RemoveArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let membership = args.config.membership()?;
-    let (files, config, name) = (&membership.files, &membership.config, args.name.to_ascii_lowercase());
+    let files = &membership.files;
+    let config = &membership.config;
+    let name = args.name.to_ascii_lowercase();
     if name == config.name {
         return Err(Failure::Refused(format!("{name} is this peer itself: run this command on another one")));
     }
@@ -185,7 +187,8 @@ impl RemovalPlan<'_> {
             lines.push(format!("Warning: `readmit` cannot undo this removal. {removed} can return only with a new invitation."));
         }
         for member in before.members().filter(|member| member.name != removed) {
-            let (name, since) = (&member.name, member.since);
+            let name = &member.name;
+            let since = member.since;
             match (&member.key, after.key_of(name)) {
                 (Some(_), None) => lines.push(format!("Warning: {name} is removed too, because {removed} alone admitted it, at {since:.0}.")),
                 (Some(old), Some(new)) if old != new => lines.push(format!("Warning: the machine that has been {name} since {since:.0} loses that name to the earlier one.")),
@@ -210,7 +213,8 @@ impl RemovalPlan<'_> {
                 .iter()
                 .filter(|peer| before.of(peer).is_some() && after.of(peer).is_none());
             lines.extend(leaving.map(|peer| {
-                let (peer, writer) = (name_of(peer), name_of(&pending.writer));
+                let peer = name_of(peer);
+                let writer = name_of(&pending.writer);
                 format!("Warning: transactions of {writer} in {name} that only {peer} holds will reach no member, unless {peer} becomes one again.")
             }));
         }
@@ -265,7 +269,8 @@ fn report_decisions_of(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     for member in before.members().filter(|member| member.name != issuer) {
-        let (name, since) = (&member.name, member.since);
+        let name = &member.name;
+        let since = member.since;
         match (&member.key, after.key_of(name)) {
             (Some(_), None) => {
                 writeln!(console.out, "{name} was removed with it: {issuer} alone had admitted it.")?;

@@ -50,7 +50,8 @@ impl<'a> RegisterRoles<'a> {
     /// The roles that a peer has lost through its last removal from the network. With them comes whether that is certain: an owner may
     /// have taken the peer out just before.
     pub(super) fn lost_by(self, peer: &str) -> Option<(MemberRoles, bool)> {
-        let (last, removed) = (self.last_change(peer, "member")?, self.removed_at(peer)?);
+        let last = self.last_change(peer, "member")?;
+        let removed = self.removed_at(peer)?;
         if last.action == "granted" {
             return (last.at_unix_ms <= removed).then(|| (self.until(peer, None), true));
         }

@@ -93,7 +93,8 @@ impl Service {
 
     /// Lets the service write to the state directory: its unit makes all others read-only.
     pub(super) fn allow_state(state: &Path) -> Result<(), Failure> {
-        let (path, state) = (Path::new(DROP_IN_DIRECTORY).join(STATE_DROP_IN), state.canonicalize()?);
+        let path = Path::new(DROP_IN_DIRECTORY).join(STATE_DROP_IN);
+        let state = state.canonicalize()?;
         if state != Path::new(STATE_DEFAULT) {
             public_files::write(&path, &state_drop_in(&state))?;
         } else if std::fs::remove_file(&path).is_err() {

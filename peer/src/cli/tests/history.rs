@@ -31,7 +31,8 @@ async fn tail_prints_the_last_matching_transactions_and_follows_on_request() {
 #[tokio::test]
 async fn the_admin_log_keeps_a_stated_name_apart_and_escapes_it() {
     let peer = TestPeer::start().await;
-    let (log, actor) = (AdminLog::new(peer.state()), Actor::new(Source::Administrator, "user 7"));
+    let log = AdminLog::new(peer.state());
+    let actor = Actor::new(Source::Administrator, "user 7");
     for _ in 0..11 {
         log.add(Entry::new(actor.clone().with_stated_user("root\u{202e}"), "ban.set", "banned".to_owned()));
     }

@@ -70,7 +70,8 @@ async fn a_silent_peer_fails_the_status_of_its_network_unless_it_is_muted() {
 
 #[tokio::test]
 async fn a_mute_at_another_peer_applies_to_a_local_network() {
-    let (broken, other) = (start_duplicate().await, TestPeer::start().await);
+    let broken = start_duplicate().await;
+    let other = TestPeer::start().await;
     let file = other.state().join("endpoints.json").display().to_string();
     let peers = json!([{"name": "test-peers-0", "api": broken.api}, {"name": "other", "api": other.api}]);
     std::fs::write(&file, json!({"network": "test", "peers": peers}).to_string()).unwrap();

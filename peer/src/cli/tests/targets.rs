@@ -7,7 +7,8 @@ use sorcha_peer_api::testing::TestPeer;
 use super::{endpoints, offline, run};
 
 async fn init(name: &str, config: &Path, state: &Path, code: u8, message: &str) {
-    let (config, state) = (config.to_str().unwrap(), state.to_str().unwrap());
+    let config = config.to_str().unwrap();
+    let state = state.to_str().unwrap();
     let args = [
         "init",
         "acme",
@@ -26,7 +27,8 @@ async fn init(name: &str, config: &Path, state: &Path, code: u8, message: &str) 
 
 #[tokio::test]
 async fn a_command_on_files_refuses_the_address_of_another_peer() {
-    let (other, directory) = (TestPeer::start().await, tempfile::tempdir().unwrap());
+    let other = TestPeer::start().await;
+    let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("peer.yaml");
     let config = file.to_str().unwrap();
     offline(&["invite", "paris", "--config", config], 2, "sudo sorcha-peer init NETWORK").await;
@@ -75,7 +77,8 @@ async fn an_option_without_effect_gets_a_warning() {
 
 #[tokio::test]
 async fn init_and_join_leave_the_state_of_another_peer_alone() {
-    let (running, directory) = (TestPeer::start().await, tempfile::tempdir().unwrap());
+    let running = TestPeer::start().await;
+    let directory = tempfile::tempdir().unwrap();
     let [first, second, state] = ["one.yaml", "two.yaml", "state"].map(|name| directory.path().join(name));
     init("one", &first, &state, 0, "Created").await;
     let certificate = std::fs::read(state.join("tls/tls.crt")).unwrap();

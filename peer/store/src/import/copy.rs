@@ -143,8 +143,8 @@ impl<'a> Copier<'a> {
 
     /// Copies the rest of the database, and applies the journal.
     pub(super) fn copy_state(&mut self, old: &mut OldStore) -> Result<(), OpenError> {
-        let (state, kept) =
-            (std::mem::take(&mut old.state), self.shared.contents.lock().state.positions.kept());
+        let state = std::mem::take(&mut old.state);
+        let kept = self.shared.contents.lock().state.positions.kept();
         let mut summary = state.summary;
         // The repair of a released peer may have taken other rows for starts.
         summary.starts.retain(|head, last| *last < *head && kept.range_cardinality(*last + 1..=*head) == 0);
@@ -262,10 +262,12 @@ mod tests {
             (vec![group(13, Some(40), true), group(15, None, true)], 40),
             (vec![JournalGroup { operations: vec![None], ..group(11, None, false) }], 31),
         ] {
-            let ((directory, closed), mut old) = (store_without_threads(3), open_empty_store());
+            let (directory, closed) = store_without_threads(3);
+            let mut old = open_empty_store();
             let folder = Folder::new(closed.folder.path().to_owned(), MIB, None);
             let (shared, _) = open_folder(folder, &Settings::default(), None).expect("the store opens");
-            (old.state.group, old.journal) = (10, journal);
+            old.state.group = 10;
+            old.journal = journal;
             old.state.summary =
                 Summary { head: 30, starts: [(2, 1), (9, 3), (20, 20)].into(), ..Summary::default() };
             Copier::new(&shared, directory.path()).copy_state(&mut old).expect("copied");

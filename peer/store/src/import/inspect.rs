@@ -43,7 +43,9 @@ impl Census {
 
 /// Both reports. What the journal's declarations would set aside or restore is not counted.
 pub(crate) fn inspect(mut old: OldStore) -> Result<(CheckReport, StatsReport), OpenError> {
-    let (mut census, mut keys, mut state) = (Census::default(), 0, State::default());
+    let mut census = Census::default();
+    let mut keys = 0;
+    let mut state = State::default();
     old.visit_transactions((0, 0), |transaction, placement, _| {
         census.add(&transaction.envelope, placement.is_set_aside);
         Ok(())
@@ -60,7 +62,9 @@ pub(crate) fn inspect(mut old: OldStore) -> Result<(CheckReport, StatsReport), O
     let mut registers: BTreeMap<Vec<u8>, bool> =
         old.state.registers.iter().map(|record| (record.id.to_vec(), !record.name.is_empty())).collect();
 
-    let (stored, mut new_ids, mut new_keys) = (census.ids.len(), BTreeSet::new(), BTreeSet::new());
+    let stored = census.ids.len();
+    let mut new_ids = BTreeSet::new();
+    let mut new_keys = BTreeSet::new();
     for operation in old.journal.iter().flat_map(|group| &group.operations).flatten() {
         match operation {
             WriteOperation::Persist { envelope, source, .. } => {

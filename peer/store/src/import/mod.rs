@@ -108,7 +108,8 @@ pub(crate) fn prepare(
     settings: &Settings,
     progress: &mut dyn FnMut(ImportProgress),
 ) -> Result<Findings, OpenError> {
-    let (store, failed) = (directory.join(STORE_FOLDER), |error| OpenError::of_directory(directory, &error));
+    let store = directory.join(STORE_FOLDER);
+    let failed = |error| OpenError::of_directory(directory, &error);
     let has_database = directory.join(DATABASE_FILE).symlink_metadata().is_ok();
     if store.exists() && marker::exists(directory) {
         // A kill may have come between the marker and these.
@@ -158,8 +159,8 @@ fn import(
     settings: &Settings,
     progress: &mut dyn FnMut(ImportProgress),
 ) -> Result<Findings, OpenError> {
-    let (new, failed) =
-        (directory.join(NEW_STORE_FOLDER), |error| OpenError::of_directory(directory, &error));
+    let new = directory.join(NEW_STORE_FOLDER);
+    let failed = |error| OpenError::of_directory(directory, &error);
     let fingerprint = old.fingerprint();
     let is_of_old =
         |file| std::fs::read(new.join(file)).is_ok_and(|content| content == fingerprint.as_bytes());
@@ -205,7 +206,8 @@ fn import(
 fn lack_of_room(directory: &Path, needed_bytes: u64) -> OpenError {
     let free = DiskSpace::at(directory).map_or(0, |space| space.free_bytes) / MIB;
     let is_moved = directory.join(DATABASE_FILE).is_symlink();
-    let (directory, needed) = (directory.display(), needed_bytes.div_ceil(MIB));
+    let directory = directory.display();
+    let needed = needed_bytes.div_ceil(MIB);
     let advice = if is_moved {
         "make room and try again; its old files are unchanged, where the links in the directory lead"
             .to_owned()
@@ -221,9 +223,10 @@ fn lack_of_room(directory: &Path, needed_bytes: u64) -> OpenError {
 
 /// Creates and opens an empty store, if the disk has room for the import.
 fn begin(directory: &Path, old: &OldStore, settings: &Settings) -> Result<Arc<Shared>, OpenError> {
-    let (new, failed) =
-        (directory.join(NEW_STORE_FOLDER), |error| OpenError::of_directory(directory, &error));
-    let (needed_bytes, fingerprint) = (needed_bytes(old), old.fingerprint());
+    let new = directory.join(NEW_STORE_FOLDER);
+    let failed = |error| OpenError::of_directory(directory, &error);
+    let needed_bytes = needed_bytes(old);
+    let fingerprint = old.fingerprint();
     ignore_missing(std::fs::remove_dir_all(&new)).map_err(failed)?;
     if DiskSpace::at(directory).is_some_and(|space| space.free_bytes < needed_bytes) {
         return Err(lack_of_room(directory, needed_bytes));
@@ -259,7 +262,9 @@ fn copy(
     old: &mut OldStore,
     progress: &mut dyn FnMut(ImportProgress),
 ) -> Result<(), OpenError> {
-    let (new, total, mut may_resume) = (directory.join(NEW_STORE_FOLDER), old.state.transactions, true);
+    let new = directory.join(NEW_STORE_FOLDER);
+    let total = old.state.transactions;
+    let mut may_resume = true;
     let mut forbid_resuming = || {
         let removed = std::mem::take(&mut may_resume)
             .then(|| std::fs::remove_file(new.join(COPYING_FILE)).and_then(|()| sync_directory(&new)));
@@ -308,7 +313,8 @@ mod tests {
     #[test]
     fn a_database_a_link_or_a_folder_is_a_store_and_only_a_lone_database_needs_room() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (path, database) = (directory.path(), directory.path().join(DATABASE_FILE));
+        let path = directory.path();
+        let database = directory.path().join(DATABASE_FILE);
         let examine = || (has_store(path), estimate_import_bytes(path));
         assert_eq!(examine(), (false, None));
         std::os::unix::fs::symlink(path.join("missing"), &database).expect("linked");

@@ -88,19 +88,22 @@ impl Detour {
 
     /// Fails if the folder has another file of this name, which may be all that is left of the store.
     fn check_unused(&self, file: &str) -> Result<(), OpenError> {
-        let (original, moved) = (self.directory.join(file), self.folder.join(file));
+        let original = self.directory.join(file);
+        let moved = self.folder.join(file);
         if !moved.exists() || have_same_content(&original, &moved).unwrap_or(false) {
             return Ok(());
         }
-        let (original, moved) = (original.display(), moved.display());
+        let original = original.display();
+        let moved = moved.display();
         Err(OpenError::Unusable(format!(
             "an earlier import has moved a store to {moved}, and {original} is another one: to import the moved one, replace {original} with a link to it; otherwise delete the moved one"
         )))
     }
 
     fn move_file(&self, file: &str) -> io::Result<()> {
-        let (original, unfinished, copy) =
-            (self.directory.join(file), self.unfinished_copy(file), self.folder.join(file));
+        let original = self.directory.join(file);
+        let unfinished = self.unfinished_copy(file);
+        let copy = self.folder.join(file);
         sorcha_pki::files::make_directory(&self.folder).map_err(io::Error::other)?;
         let mut written = open_or_create(&unfinished, true)?;
         io::copy(&mut File::open(&original)?, &mut written)?;
@@ -143,7 +146,8 @@ impl Detour {
 }
 
 fn have_same_content(one: &Path, other: &Path) -> io::Result<bool> {
-    let (one, other) = (File::open(one)?, File::open(other)?);
+    let one = File::open(one)?;
+    let other = File::open(other)?;
     let read = |file: &File| {
         let mut bytes = Vec::new();
         file.take(COMPARED_BYTES).read_to_end(&mut bytes).map(|_| bytes)

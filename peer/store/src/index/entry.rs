@@ -83,7 +83,8 @@ pub(crate) struct EntryMaker(HashMap<(PeerId, u64, Option<RegisterId>), LabelsBy
 impl EntryMaker {
     /// The entry of a transaction that was written at `extent`.
     pub(crate) fn written(&mut self, transaction: &Transaction, extent: Extent) -> Entry {
-        let (envelope, header) = (&transaction.envelope, transaction.envelope.header());
+        let envelope = &transaction.envelope;
+        let header = transaction.envelope.header();
         let row = Row {
             position: transaction.position,
             key: envelope.key(),
@@ -210,8 +211,10 @@ impl EntryCollector {
     pub(crate) fn add(&mut self, scanned: &Scanned) {
         match scanned {
             Scanned::Transaction(found) => {
-                let (entry, record) = (self.maker.scanned(found), &found.record);
-                let (received, id) = (WallTime::from_unix_ms(record.received_unix_ms), entry.row.key.id);
+                let entry = self.maker.scanned(found);
+                let record = &found.record;
+                let received = WallTime::from_unix_ms(record.received_unix_ms);
+                let id = entry.row.key.id;
                 let accepted = key_accepted_at(&found.header, received);
                 let key = record.key_digest[..].try_into().ok();
                 self.candidates.push(Candidate {
@@ -230,7 +233,8 @@ impl EntryCollector {
 
     /// The entries of the whole transactions, and the rows of those whose body, certificate or signature is damaged.
     pub(crate) fn finish(self, scan: &ScanResult) -> (Entries, Vec<Row>) {
-        let (mut entries, mut incomplete) = (self.entries, Vec::new());
+        let mut entries = self.entries;
+        let mut incomplete = Vec::new();
         let shared_bytes =
             |name, kind| Some(scan.shared.get(&name).filter(|frame| frame.kind == kind)?.content.len());
         for Candidate { mut entry, key, has_body, certificate, signature_end } in self.candidates {

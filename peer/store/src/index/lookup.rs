@@ -125,7 +125,8 @@ struct Tree {
 impl Tree {
     /// Opens the tree, or creates it.
     fn open(path: PathBuf, cache_bytes: u64) -> Result<Self, StoreError> {
-        let (next, visible) = (SequenceNumberCounter::default(), SequenceNumberCounter::default());
+        let next = SequenceNumberCounter::default();
+        let visible = SequenceNumberCounter::default();
         let filter = Arc::new(StaleFilterFactory::default());
         // Filters and block indices are read in small parts through the cache, so that memory does not grow with the store.
         let config = Config::new(&path, next.clone(), visible.clone())
@@ -276,14 +277,16 @@ impl Lookup {
 
     /// Adds what another lookup has of the segments after `segment`.
     pub(crate) fn add_later(&self, other: &Self, segment: u64) {
-        let (other, mut recent) = (other.recent.lock(), self.recent.lock());
+        let other = other.recent.lock();
+        let mut recent = self.recent.lock();
         recent.ids.extend(other.ids.iter().filter(|(_, (_, number))| *number > segment));
         recent.keys.extend(other.keys.iter().filter(|(_, (_, number))| *number > segment));
     }
 
     /// Where a transaction probably is. Without `in_tree` only the segments after [`Self::covered`] are asked.
     pub(crate) fn position_of(&self, id: &TxId, in_tree: bool) -> Result<Option<u64>, StoreError> {
-        let (short, recent) = (shorten(id), self.recent.lock());
+        let short = shorten(id);
+        let recent = self.recent.lock();
         if let Some((position, _)) = recent.ids.get(&short) {
             return Ok(Some(*position));
         }
@@ -298,10 +301,11 @@ impl Lookup {
         prefix: &[u8],
         mut visit: impl FnMut(u64) -> Result<bool, StoreError>,
     ) -> Result<(), StoreError> {
-        let (prefix, recent) = (&prefix[..prefix.len().min(size_of::<ShortId>())], self.recent.lock());
+        let prefix = &prefix[..prefix.len().min(size_of::<ShortId>())];
+        let recent = self.recent.lock();
         let matching = recent.ids.iter().filter(|(id, _)| id.starts_with(prefix));
-        let (positions, tree): (Vec<u64>, _) =
-            (matching.map(|(_, (position, _))| *position).collect(), recent.tree.clone());
+        let positions: Vec<u64> = matching.map(|(_, (position, _))| *position).collect();
+        let tree = recent.tree.clone();
         drop(recent);
         for position in positions {
             if !visit(position)? {
@@ -352,8 +356,8 @@ impl Lookup {
             .keys
             .values()
             .filter(|(key, number)| *number <= segment && key.accepted >= needed.keys_from);
-        let (mut keys, tree): (Vec<IdempotencyKey>, _) =
-            (keys.map(|(key, _)| *key).collect(), recent.tree.clone());
+        let mut keys: Vec<IdempotencyKey> = keys.map(|(key, _)| *key).collect();
+        let tree = recent.tree.clone();
         drop(recent);
         ids.retain(|(_, position)| needed.positions.contains(*position));
         self.room
@@ -381,7 +385,8 @@ impl Lookup {
         let mut recent = self.recent.lock();
         recent.ids.retain(|_, (_, number)| *number > segment);
         recent.keys.retain(|_, (_, number)| *number > segment);
-        (recent.tree, recent.covered) = (Some(tree), segment);
+        recent.tree = Some(tree);
+        recent.covered = segment;
         Ok(())
     }
 

@@ -138,7 +138,8 @@ impl<'a> Matcher<'a> {
                 count += matching.filter(|position| unread.contains(*position)).count() as u64;
                 continue;
             }
-            let (table, labels) = (part.table(), self.labels(part.table())?);
+            let table = part.table();
+            let labels = self.labels(part.table())?;
             if labels.rows == table.positions.len() {
                 count += unread.len();
             } else if labels.rows == 0 || unread.len() == table.positions.len() {
@@ -160,8 +161,8 @@ impl<'a> Matcher<'a> {
         limit: usize,
         is_backward: bool,
     ) -> Result<Vec<u64>, StoreError> {
-        let (mut parts, mut found): (Vec<&Part>, Vec<u64>) =
-            (view.parts().iter().map(|part| &**part).collect(), Vec::new());
+        let mut parts: Vec<&Part> = view.parts().iter().map(|part| &**part).collect();
+        let mut found: Vec<u64> = Vec::new();
         if is_backward {
             parts.reverse();
         }
@@ -191,9 +192,11 @@ impl<'a> Matcher<'a> {
         if let Some(matching) = self.match_entries(part, (from, to)) {
             return Ok(matching.filter(|position| part.held.contains(*position)).collect());
         }
-        let (table, mut found) = (part.table(), Vec::new());
+        let table = part.table();
+        let mut found = Vec::new();
         let is_cheap = self.is_by_name() || table.label_count() <= LABELS_AT_ONCE_MAX;
-        let (labels, mut cache) = (is_cheap.then(|| self.labels(table)).transpose()?, LabelCache::new(table));
+        let labels = is_cheap.then(|| self.labels(table)).transpose()?;
+        let mut cache = LabelCache::new(table);
         let limit = labels.as_ref().map_or(limit, |labels| limit.min(labels.rows as usize));
         let mut steps = Table::scan_steps(table.slots(from, to));
         while found.len() < limit

@@ -169,8 +169,8 @@ mod tests {
 
     #[test]
     fn registers_beyond_the_limit_are_left_out_until_a_recount_has_room_for_them() {
-        let (mut totals, id) =
-            (OpenTotals::default(), |number: usize| RegisterId((number as u128).to_le_bytes()));
+        let mut totals = OpenTotals::default();
+        let id = |number: usize| RegisterId((number as u128).to_le_bytes());
         for number in 0..=OPEN_REGISTERS_MAX {
             totals.insert(id(number), "", OpenTotal::default());
         }

@@ -84,7 +84,8 @@ impl Pages {
             Self::Memory(content) => return Ok(content.slice(range)),
             Self::File(file) => file,
         };
-        let (first, last) = (range.start / PAGE_CONTENT_BYTES, (range.end - 1) / PAGE_CONTENT_BYTES);
+        let first = range.start / PAGE_CONTENT_BYTES;
+        let last = (range.end - 1) / PAGE_CONTENT_BYTES;
         let skipped = range.start % PAGE_CONTENT_BYTES;
         Ok(match last - first {
             0 => file.page(first)?.slice(skipped..skipped + range.len()),

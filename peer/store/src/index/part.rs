@@ -119,18 +119,22 @@ impl Part {
             ..Self::empty(segment)
         };
         if !part.is_whole() {
-            let (mut totals, mut times, private) = (Totals::default(), Times::EMPTY, table.private_labels()?);
+            let mut totals = Totals::default();
+            let mut times = Times::EMPTY;
+            let private = table.private_labels()?;
             part.scan_kept(|row, label| {
                 totals.add(&row, private.contains(&label));
                 times.add(row.key.published, private.contains(&label));
             })?;
-            (part.totals, part.times) = (totals, times);
+            part.totals = totals;
+            part.times = times;
         }
         Ok(part)
     }
 
     fn widen(&mut self, Entry { row, .. }: &Entry) {
-        (self.first, self.last) = (self.first.min(row.position), self.last.max(row.position));
+        self.first = self.first.min(row.position);
+        self.last = self.last.max(row.position);
     }
 
     fn keep(&mut self, Entry { row, label }: &Entry, is_set_aside: bool) {
@@ -254,7 +258,8 @@ impl Part {
 
     /// The ranks of the open transactions in [`Order::Time`], without the first ones that have left.
     pub(crate) fn open_ranks(&self) -> Result<Range<u32>, StoreError> {
-        let (table, oldest) = (self.table(), first_key_at(self.times.oldest_open));
+        let table = self.table();
+        let oldest = first_key_at(self.times.oldest_open);
         let ranks = table.ranks(Order::Time);
         Ok(if self.is_whole() {
             ranks
@@ -301,7 +306,8 @@ impl Part {
     }
 
     fn add_up(&self, order: Order, ranks: Range<u32>) -> Result<Fingerprint, StoreError> {
-        let (table, mut fingerprint) = (self.table(), Fingerprint::default());
+        let table = self.table();
+        let mut fingerprint = Fingerprint::default();
         for slot in table.slots_in(order, ranks)? {
             let (row, _) = table.row(slot)?;
             if self.held.contains(row.position) {
@@ -316,9 +322,11 @@ impl Part {
         if let Some(sums) = cell.get() {
             return Ok(sums);
         }
-        let (table, mut ids) = (self.table(), Vec::new());
+        let table = self.table();
+        let mut ids = Vec::new();
         table.scan(0, u64::MAX, |row, _| ids.push(self.held.contains(row.position).then_some(row.key.id)))?;
-        let (mut sums, mut sum) = (vec![Fingerprint::default()], Fingerprint::default());
+        let mut sums = vec![Fingerprint::default()];
+        let mut sum = Fingerprint::default();
         for slots in table.slots_in(order, table.ranks(order))?.chunks_exact(SUM_INTERVAL as usize) {
             slots.iter().filter_map(|slot| ids[*slot as usize]).for_each(|id| sum.add(&id));
             sums.push(sum);

@@ -96,7 +96,8 @@ fn find_spans(
     query: &RangeQuery,
     selection: Option<&[Selected]>,
 ) -> Result<Vec<(Span, Fingerprint)>, StoreError> {
-    let (lower, upper) = (query.lower, query.upper);
+    let lower = query.lower;
+    let upper = query.upper;
     let Some(selection) = selection else {
         let span = Span {
             register: None,
@@ -185,7 +186,8 @@ impl Span {
         let (order, mut ranks, oldest, total) = match self.register {
             None => (Order::Time, part.open_ranks()?, part.times.oldest_open, Some(part.totals.open)),
             Some(register) => {
-                let (labels, mut total) = (part.labels_of(register)?, Fingerprint::default());
+                let labels = part.labels_of(register)?;
+                let mut total = Fingerprint::default();
                 for label in &labels {
                     total.merge(&label.fingerprint);
                 }
@@ -236,7 +238,8 @@ fn first_rows(
 ) -> Result<Vec<(Span, Row)>, StoreError> {
     let mut all = Vec::new();
     for (span, _) in spans.iter().filter(|(_, fingerprint)| fingerprint.count > 0) {
-        let (wanted, mut rows) = (limit - all.len(), Vec::<Row>::new());
+        let wanted = limit - all.len();
+        let mut rows = Vec::<Row>::new();
         if wanted == 0 {
             break;
         }
@@ -271,9 +274,12 @@ fn split(
     let tolerance = count / (4 * wanted);
     let mut ends = (1..wanted).map(|part| count * part / wanted).peekable();
     // `before`: the transactions in `parts` and `part`.
-    let (mut parts, mut part, mut before) = (Vec::new(), Fingerprint::default(), 0);
+    let mut parts = Vec::new();
+    let mut part = Fingerprint::default();
+    let mut before = 0;
     for (span, fingerprint) in spans {
-        let (mut rest, mut slices) = (*fingerprint, None);
+        let mut rest = *fingerprint;
+        let mut slices = None;
         while let Some(end) = ends.next_if(|end| end + tolerance < before + rest.count) {
             let bound = if end <= before + tolerance {
                 span.from
@@ -311,7 +317,8 @@ fn take_first(
         let mut middles = middles.collect::<Result<Vec<_>, _>>()?;
         let median = middles.len() / 2;
         let pivot = *middles.select_nth_unstable(median).1;
-        let (mut cuts, mut below) = (Vec::with_capacity(slices.len()), 0);
+        let mut cuts = Vec::with_capacity(slices.len());
+        let mut below = 0;
         for (slice, window) in slices.iter().zip(&windows) {
             let cut = slice.part.table().rank_of(slice.order, window.clone(), pivot)?;
             below += slice.count_before(cut)?;
@@ -332,7 +339,8 @@ fn take_first(
             }
         }
     };
-    let (mut taken, mut last) = (Fingerprint::default(), first_key_at(WallTime::default()));
+    let mut taken = Fingerprint::default();
+    let mut last = first_key_at(WallTime::default());
     for (slice, cut) in slices.iter_mut().zip(cuts).filter(|(slice, cut)| *cut > slice.ranks.start) {
         let fingerprint = slice.fingerprint_before(cut)?;
         last = last.max(slice.key_at(cut - 1)?);

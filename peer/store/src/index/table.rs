@@ -87,7 +87,8 @@ impl Table {
     /// Writes the table of a segment, and returns one that reads the file.
     pub(crate) fn write(&self, folder: &Arc<Folder>, name: FileName) -> Result<Self, StoreError> {
         let pages = self.pages.write(folder, name, self.section(Section::Certificates).end)?;
-        let (header, positions) = (self.header.clone(), self.positions.clone());
+        let header = self.header.clone();
+        let positions = self.positions.clone();
         Ok(Self { pages, header, sections_start: self.sections_start, positions })
     }
 

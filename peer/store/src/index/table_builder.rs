@@ -81,7 +81,9 @@ fn describe_labels(
     labels: &[&Label],
     label_of_slot: &[u32],
 ) -> (Vec<LabelRow>, Vec<u8>) {
-    let (mut rows, mut names, mut name) = (Vec::with_capacity(labels.len()), Vec::new(), 0..0);
+    let mut rows = Vec::with_capacity(labels.len());
+    let mut names = Vec::new();
+    let mut name = 0..0;
     for label in labels {
         if names[name.start as usize..] != *label.name.as_bytes() {
             name = names.len() as u32..(names.len() + label.name.len()) as u32;
@@ -113,7 +115,8 @@ fn describe_labels(
 }
 
 fn sums(transactions: &[Entry], order: &[u32]) -> Vec<Fingerprint> {
-    let (mut sums, mut sum) = (vec![Fingerprint::default()], Fingerprint::default());
+    let mut sums = vec![Fingerprint::default()];
+    let mut sum = Fingerprint::default();
     for slots in order.chunks_exact(SUM_INTERVAL as usize) {
         for slot in slots {
             sum.add(&transactions[*slot as usize].row.key.id);
@@ -126,14 +129,17 @@ fn sums(transactions: &[Entry], order: &[u32]) -> Vec<Fingerprint> {
 fn sequence_runs(transactions: &[Entry]) -> Vec<SequenceRun> {
     let mut numbers = SequenceSet::default();
     for Entry { row, label } in transactions.iter().filter(|entry| !entry.label.register.is_private) {
-        let (origin, incarnation) = (label.origin, label.incarnation);
+        let origin = label.origin;
+        let incarnation = label.incarnation;
         numbers.add(SequenceRun { origin, incarnation, from: row.sequence, to: row.sequence });
     }
     numbers.into_runs()
 }
 
 fn add_totals(header: &mut TableHeader, entries: &Entries) {
-    let (mut totals, mut times, mut positions) = (Totals::default(), Times::EMPTY, RoaringTreemap::new());
+    let mut totals = Totals::default();
+    let mut times = Times::EMPTY;
+    let mut positions = RoaringTreemap::new();
     for Entry { row, label } in &entries.transactions {
         totals.add(row, label.register.is_private);
         times.add(row.key.published, label.register.is_private);
@@ -142,10 +148,12 @@ fn add_totals(header: &mut TableHeader, entries: &Entries) {
     }
     header.positions = (&positions).into();
     header.open = encode([totals.open]);
-    (header.open_bytes, header.private_bytes) = (totals.open_bytes, totals.private_bytes);
+    header.open_bytes = totals.open_bytes;
+    header.private_bytes = totals.private_bytes;
     header.oldest_unix_ms = times.oldest.as_unix_ms();
     header.oldest_open_unix_ms = times.oldest_open.as_unix_ms();
     header.newest_unix_ms = times.newest.as_unix_ms();
-    (header.transaction_bytes, header.change_bytes) = (entries.transaction_bytes, entries.change_bytes);
+    header.transaction_bytes = entries.transaction_bytes;
+    header.change_bytes = entries.change_bytes;
     header.newest_key_unix_ms = entries.keys.iter().map(|key| key.accepted.as_unix_ms()).max().unwrap_or(0);
 }

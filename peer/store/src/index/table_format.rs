@@ -299,7 +299,8 @@ impl Times {
         Self { oldest: Self::NEVER, oldest_open: Self::NEVER, newest: WallTime::from_unix_ms(0) };
 
     pub(super) fn add(&mut self, published: WallTime, is_private: bool) {
-        (self.oldest, self.newest) = (self.oldest.min(published), self.newest.max(published));
+        self.oldest = self.oldest.min(published);
+        self.newest = self.newest.max(published);
         if !is_private {
             self.oldest_open = self.oldest_open.min(published);
         }

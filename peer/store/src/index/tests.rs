@@ -139,7 +139,8 @@ fn all_runs() -> impl Iterator<Item = (u64, u64)> {
 fn a_filter_finds_and_counts_the_held_transactions_that_match_it() {
     for view in both_views(&sample(), 6, &[2], &[16]) {
         for filter in filters() {
-            let (matcher, mut wanted) = (Matcher::wide(&filter, private_id), sample());
+            let matcher = Matcher::wide(&filter, private_id);
+            let mut wanted = sample();
             wanted.retain(|it| filter.matches(&it.label.origin, &it.label.name));
             wanted.retain(|it| ![2, 16].contains(&it.row.position));
             for (from, to) in all_runs() {
@@ -165,9 +166,11 @@ fn the_skipped_numbers_are_those_of_wanted_origins_in_other_open_registers() {
         for filter in filters() {
             let matcher = Matcher::exact(&filter, private_id);
             for (from, to) in all_runs() {
-                let (mut numbers, mut has_reconciled) = (SequenceSet::default(), false);
+                let mut numbers = SequenceSet::default();
+                let mut has_reconciled = false;
                 for Entry { row, label } in &list[from as usize - 1..to as usize] {
-                    let (origin, is_open) = (label.origin, !label.register.is_private);
+                    let origin = label.origin;
+                    let is_open = !label.register.is_private;
                     if is_open && filter.matches_origin(&origin) && !filter.matches(&origin, &label.name) {
                         numbers.add(SequenceRun {
                             origin,
@@ -213,7 +216,8 @@ fn a_written_table_has_the_joined_entries_and_the_facts_of_its_segment() {
         ..collect_entries(&sample())
     });
     let facts = SegmentFacts { bytes: 5000, is_damaged: true, substitutes: [(3, 4)].into() };
-    let (built, name) = (Table::build(&Entries::join(halves.iter()), facts), FileName::new(1, 1));
+    let built = Table::build(&Entries::join(halves.iter()), facts);
+    let name = FileName::new(1, 1);
     assert!(built.write(&folder, name).expect("written").is_written() && !built.is_written());
 
     let table = Table::open(&folder, name).expect("readable");
@@ -295,7 +299,9 @@ fn a_private_register_counts_held_transactions_apart_from_those_set_aside() {
 #[test]
 fn a_view_follows_removals_and_refuses_a_replacement_that_has_missed_them() {
     for mut view in both_views(&sample(), 6, &[], &[]) {
-        let (before, first, secret) = (view.clone(), entry(1, "orders"), entry(13, "secret"));
+        let before = view.clone();
+        let first = entry(1, "orders");
+        let secret = entry(13, "secret");
         assert_eq!([view.set_aside(&secret), view.set_aside(&secret)], [true, false]);
         assert_eq!([&secret, &first, &first].map(|it| view.remove(it)), [Some(true), Some(false), None]);
         assert_eq!((view.totals().open_bytes, view.totals().private_bytes), (1400, 200));
@@ -333,7 +339,8 @@ fn the_oldest_transactions_are_found_in_parts_whose_times_overlap() {
         let mut short = *id(5).as_bytes();
         short[8..].fill(0);
         for (ids, bound) in [(vec![id(4)], [0; 32]), (vec![id(4), id(1)], short)] {
-            let (listed, until) = (ListedPositions::default(), SyncBound::open(at(5), bound));
+            let listed = ListedPositions::default();
+            let until = SyncBound::open(at(5), bound);
             let answer = inspect(&view, &query_all(ids.len() as u32, 0), None, &listed).expect("readable");
             assert_eq!(answer.detail, RangeDetail::First { ids, until });
             assert_eq!(listed.positions_of(&[id(4), id(5)]), [Some(4), None]);
@@ -353,7 +360,8 @@ fn each_part_of_a_split_range_ends_within_a_quarter_part_of_its_even_end() {
             let answer = inspect(&view, &query_all(0, wanted), None, &ListedPositions::default());
             let RangeDetail::Parts(parts) = answer.expect("readable").detail else { panic!("not split") };
             assert_eq!(parts.len(), wanted as usize);
-            let (even, mut end) = (120 / u64::from(wanted), 0_u64);
+            let even = 120 / u64::from(wanted);
+            let mut end = 0_u64;
             for (number, (_, part)) in (1_u64..).zip(parts) {
                 end += part.count;
                 assert!(end.abs_diff(number * even) <= even / 4, "part {number} of {wanted} ends at {end}");
@@ -395,7 +403,8 @@ fn two_million_transactions_in_20_000_open_registers_are_counted_once_and_then_l
     let segments = sorcha_test_size::scale(50);
     let view = View::new(vec![part.expect("readable"); segments as usize]);
 
-    let (mut cache, counting) = (OpenTotalsCache::Counting(Vec::new()), Stopwatch::start());
+    let mut cache = OpenTotalsCache::Counting(Vec::new());
+    let counting = Stopwatch::start();
     cache.finish_count(OpenTotals::count(&view).expect("readable"));
     assert!(counting.elapsed_without_load() < Duration::from_secs(segments), "even without optimisation");
 

@@ -74,7 +74,8 @@ impl View {
 
     /// Replaces the parts of some segments, if they are still those of `expected`. Returns whether they were.
     pub(crate) fn replace(&mut self, expected: &Self, segments: &[FileName], new: Vec<Part>) -> bool {
-        let (old, current) = (expected.parts_of(segments), self.parts_of(segments));
+        let old = expected.parts_of(segments);
+        let current = self.parts_of(segments);
         if !old.map(Arc::as_ptr).eq(current.map(Arc::as_ptr)) {
             return false;
         }
@@ -106,7 +107,8 @@ impl View {
 
     /// The positions that some segments hold, and those that are set aside in them.
     pub(crate) fn kept_in(&self, segments: &[FileName]) -> (RoaringTreemap, RoaringTreemap) {
-        let (mut held, mut set_aside) = (RoaringTreemap::new(), RoaringTreemap::new());
+        let mut held = RoaringTreemap::new();
+        let mut set_aside = RoaringTreemap::new();
         for part in self.parts_of(segments) {
             held |= &part.held;
             set_aside |= &part.set_aside;
@@ -144,17 +146,20 @@ impl View {
 
     /// Reads the transactions at ascending positions. Skips positions that have none.
     pub(crate) fn read(&self, positions: &[u64]) -> Result<Vec<Transaction>, StoreError> {
-        let (mut located, mut last): (Vec<(&Arc<Segment>, Extent)>, Option<&Part>) = (Vec::new(), None);
+        let mut located: Vec<(&Arc<Segment>, Extent)> = Vec::new();
+        let mut last: Option<&Part> = None;
         for position in positions {
             last = last.filter(|part| part.keeps(*position)).or_else(|| self.part_at(*position));
             if let Some(part) = last {
                 located.push((&part.segment, part.row(*position)?.extent));
             }
         }
-        let (mut transactions, mut rest) = (Vec::with_capacity(located.len()), &located[..]);
+        let mut transactions = Vec::with_capacity(located.len());
+        let mut rest = &located[..];
         while let Some((segment, first)) = rest.first() {
             let is_near = |pair: &&[(&Arc<Segment>, Extent)]| {
-                let (previous, (next_segment, next)) = (pair[0].1, pair[1]);
+                let previous = pair[0].1;
+                let (next_segment, next) = pair[1];
                 next_segment.name == segment.name
                     && next.offset.checked_sub(previous.end()).is_some_and(|gap| gap <= READ_GAP_BYTES_MAX)
                     && next.end() - first.offset <= READ_BYTES_MAX
@@ -227,7 +232,8 @@ impl View {
 
     /// The held transactions that an update does not allow, and those set aside that it allows, each by position.
     pub(crate) fn changed_by(&self, update: &RegisterUpdate) -> Result<(Vec<Entry>, Vec<Entry>), StoreError> {
-        let (mut invalid, mut valid) = (Vec::new(), Vec::new());
+        let mut invalid = Vec::new();
+        let mut valid = Vec::new();
         for part in self.parts() {
             let labels = part.labels_of(RegisterKey::private(update.id))?;
             if part.set_aside.is_empty()
@@ -331,7 +337,9 @@ fn read_register(
     labels: &[LabelRow],
     is_wanted: impl Fn(u64) -> bool,
 ) -> Result<Vec<Entry>, StoreError> {
-    let (mut ranks, mut reader, mut entries) = (Table::ranks_of(labels), LabelReader::default(), Vec::new());
+    let mut ranks = Table::ranks_of(labels);
+    let mut reader = LabelReader::default();
+    let mut entries = Vec::new();
     while let Some(found) = part.next_row(Order::Register, &mut ranks, &is_wanted)? {
         entries.push(reader.entry(part.table(), found)?);
     }

@@ -67,7 +67,8 @@ pub(crate) struct PositionSet {
 
 impl From<&RoaringTreemap> for PositionSet {
     fn from(positions: &RoaringTreemap) -> Self {
-        let (mut positions, mut bitmap) = (positions.clone(), Vec::new());
+        let mut positions = positions.clone();
+        let mut bitmap = Vec::new();
         positions.optimize();
         positions.serialize_into(&mut bitmap).expect("a vector has room");
         Self { bitmap }

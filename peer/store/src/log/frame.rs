@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn a_frame_verifies_only_unchanged_at_its_offset_in_its_file() {
-        let (framing, mut frame) = (Framing { seed: 7 }, Vec::new());
+        let framing = Framing { seed: 7 };
+        let mut frame = Vec::new();
         framing.append(&mut frame, 100, (Kind::Piece, true), |content| content.extend(b"content"));
         assert_eq!(framing.verify(100, &frame), Some(Kind::Piece));
         assert_eq!((framing.verify(101, &frame), Framing { seed: 8 }.verify(100, &frame)), (None, None));

@@ -36,7 +36,8 @@ impl FileName {
     /// `None` for a file with another extension, or one that is not of a store.
     pub(crate) fn parse(text: &str, extension: &str) -> Option<Self> {
         let mut parts = text.split('.');
-        let (number, revision) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let number = parts.next()?.parse().ok()?;
+        let revision = parts.next()?.parse().ok()?;
         let name = Self { number, revision, store: u64::from_str_radix(parts.next()?, 16).ok()? };
         (name.with_extension(extension) == text).then_some(name)
     }

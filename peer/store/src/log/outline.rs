@@ -48,7 +48,8 @@ impl OutlineItem {
             }
             Record::Transaction(transaction) => {
                 let Placement { enters_outbox, is_set_aside, moved_from } = transaction.placement;
-                let (position, id) = (transaction.position, transaction.envelope.id().as_bytes().to_vec());
+                let position = transaction.position;
+                let id = transaction.envelope.id().as_bytes().to_vec();
                 Some(Self { position, id, enters_outbox, is_set_aside, moved_from, ..item })
             }
         }
@@ -95,7 +96,8 @@ impl Outline {
     /// Reads the groups within the first `segment_bytes` of a segment. An outline that is missing or unreadable is empty.
     pub(crate) fn read(folder: &Folder, name: FileName, segment_bytes: u64) -> Self {
         let bytes = folder.read_file(&name.with_extension(OUTLINE)).unwrap_or_default();
-        let (framing, mut outline) = (framing_of(name), Self::default());
+        let framing = framing_of(name);
+        let mut outline = Self::default();
         let group_at = |offset: u64| {
             let rest = &bytes[offset as usize..];
             let frame = rest.get(..framing.header(offset, rest)?.bytes)?;
@@ -122,8 +124,8 @@ pub(crate) struct OutlineWriter {
 impl OutlineWriter {
     /// Continues the outline of a segment that has this length.
     pub(crate) fn resume(folder: &Arc<Folder>, name: FileName, segment_bytes: u64) -> Self {
-        let (file_name, file_bytes) =
-            (name.with_extension(OUTLINE), Outline::read(folder, name, segment_bytes).file_bytes);
+        let file_name = name.with_extension(OUTLINE);
+        let file_bytes = Outline::read(folder, name, segment_bytes).file_bytes;
         let file = folder.open_writer(&file_name).and_then(|file| file.truncate(file_bytes).map(|()| file));
         // What could not be cut off would describe other records.
         let file = file.inspect_err(|_| drop(folder.remove(&file_name))).ok();

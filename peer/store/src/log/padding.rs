@@ -41,7 +41,8 @@ impl Padding {
         if self.is_finished || self.small_groups < SMALL_GROUPS_MIN || group.end <= self.end {
             return Ok(());
         }
-        (self.end, self.may_be_on_disk) = (group.end, true);
+        self.end = group.end;
+        self.may_be_on_disk = true;
         // Page by page: Linux caches a larger write as one folio, and would count all of it as dirty for each group.
         for _ in 0..PADDING_BYTES_MAX / PAGE_BYTES as u64 {
             let rest_of_page = &[FILLER; PAGE_BYTES][self.end as usize % PAGE_BYTES..];
@@ -53,7 +54,8 @@ impl Padding {
 
     /// Notes that a failed group is cut off with the padding. Its retry gets none, because the disk may be full.
     pub(super) fn reset(&mut self) {
-        (self.small_groups, self.end) = (0, 0);
+        self.small_groups = 0;
+        self.end = 0;
     }
 
     /// Durably cuts off the padding after the records, and adds none from now on.

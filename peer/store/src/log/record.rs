@@ -122,7 +122,8 @@ impl IdempotencyKey {
     pub(crate) const DISK_BYTES: u64 = 220;
 
     pub(crate) fn to_bytes(self) -> Vec<u8> {
-        let (accepted, position) = (self.accepted.as_unix_ms().to_le_bytes(), self.position.to_le_bytes());
+        let accepted = self.accepted.as_unix_ms().to_le_bytes();
+        let position = self.position.to_le_bytes();
         [&self.digest[..], &accepted, self.id.as_bytes(), &position].concat()
     }
 
@@ -264,8 +265,8 @@ impl Transaction {
             }
             None => record.signature.clone(),
         };
-        let (again, certificate) =
-            (record.again(), segment.read_shared(record.certificate, Kind::Certificate)?);
+        let again = record.again();
+        let certificate = segment.read_shared(record.certificate, Kind::Certificate)?;
         Ok(Self {
             position: record.position,
             received: WallTime::from_unix_ms(record.received_unix_ms),
@@ -286,7 +287,8 @@ impl Transaction {
     /// At most `length` bytes of the body from `start`; empty beyond its end. `None`: the body is erased.
     pub(crate) fn read_body(&self, start: u64, length: u64) -> Result<Option<Bytes>, StoreError> {
         let body_bytes = self.envelope.header().body_bytes;
-        let (start, end) = (start.min(body_bytes), start.saturating_add(length).min(body_bytes));
+        let end = start.saturating_add(length).min(body_bytes);
+        let start = start.min(body_bytes);
         Ok(match &self.body {
             StoredBody::Small(body) => Some(body.slice(start as usize..end as usize)),
             StoredBody::Unwritten(body) => Some(body.bytes().slice(start as usize..end as usize)),
@@ -308,7 +310,8 @@ impl Transaction {
 
     /// The idempotency key in this record.
     pub(crate) fn idempotency_key(&self) -> Option<IdempotencyKey> {
-        let (id, position) = (self.envelope.id(), self.position);
+        let id = self.envelope.id();
+        let position = self.position;
         let accepted = key_accepted_at(self.envelope.header(), self.received);
         self.key.map(|digest| IdempotencyKey { digest, accepted, id, position })
     }

@@ -76,9 +76,12 @@ pub(crate) fn scan(
         unreadable_pages: BTreeSet::new(),
         has_read: false,
     };
-    let (framing, mut result) = (Framing { seed: name.seed() }, ScanResult::default());
+    let framing = Framing { seed: name.seed() };
+    let mut result = ScanResult::default();
     // `intact_end`: where the last intact frame ends. `pieces_from`: where the unbroken run of pieces before `offset` begins.
-    let (mut offset, mut intact_end, mut pieces_from) = (0, 0, 0);
+    let mut offset = 0;
+    let mut intact_end = 0;
+    let mut pieces_from = 0;
     while offset < length {
         let Some((header, kind, content)) = window.frame_at(framing, offset)? else {
             offset += 1;

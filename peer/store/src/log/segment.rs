@@ -45,7 +45,8 @@ pub(crate) struct Segment {
 
 impl Segment {
     pub(crate) fn new(folder: &Arc<Folder>, name: FileName, substitutes: BTreeMap<u32, u32>) -> Arc<Self> {
-        let (file, framing) = (folder.reader(name.with_extension(SEGMENT)), Framing { seed: name.seed() });
+        let file = folder.reader(name.with_extension(SEGMENT));
+        let framing = Framing { seed: name.seed() };
         Arc::new(Self { name, file, framing, substitutes })
     }
 

@@ -61,8 +61,8 @@ struct TestSegment {
 
 impl TestSegment {
     fn new() -> Self {
-        let (directory, disk) =
-            (tempfile::tempdir().expect("a directory"), Arc::new(RecordingDisk::default()));
+        let directory = tempfile::tempdir().expect("a directory");
+        let disk = Arc::new(RecordingDisk::default());
         let interceptor = Arc::clone(&disk) as Arc<dyn Interceptor>;
         let folder = Arc::new(Folder::new(directory.path().to_owned(), 8 << 20, Some(interceptor)));
         let writer =
@@ -75,8 +75,10 @@ impl TestSegment {
     }
 
     fn find_frames(&self, kind: Kind) -> Vec<Range<usize>> {
-        let (bytes, framing) = (self.read_file(), Framing { seed: NAME.seed() });
-        let (mut frames, mut start) = (Vec::new(), 0_usize);
+        let bytes = self.read_file();
+        let framing = Framing { seed: NAME.seed() };
+        let mut frames = Vec::new();
+        let mut start = 0_usize;
         while let Some(header) = framing.header(start as u64, &bytes[start..]) {
             let end = start + header.bytes;
             if framing.verify(start as u64, &bytes[start..end]) == Some(kind) {
@@ -94,7 +96,8 @@ impl TestSegment {
 
 /// All transactions have the same certificate, and the same signature of a batch.
 fn transaction(position: u64, body_bytes: usize) -> Transaction {
-    let (body, received) = (Body::new(Bytes::from(vec![1_u8; body_bytes])), WallTime::from_unix_ms(1000));
+    let body = Body::new(Bytes::from(vec![1_u8; body_bytes]));
+    let received = WallTime::from_unix_ms(1000);
     let header = Header {
         network: "test".to_owned(),
         origin: PeerId::of_uri("spiffe://test/test/origin"),
@@ -173,7 +176,8 @@ fn sealing_adds_a_last_copy_and_an_empty_group_costs_no_call() {
 
 #[test]
 fn a_group_whose_sync_has_failed_leaves_no_trace() {
-    let (mut failing, mut healthy) = (TestSegment::new(), TestSegment::new());
+    let mut failing = TestSegment::new();
+    let mut healthy = TestSegment::new();
     for _ in 0..2 {
         *failing.disk.failure.lock() = Some((Call::Sync, 0, Errno::IO));
         failing.writer.commit(&transactions(5)).expect_err("refused");
@@ -195,7 +199,8 @@ fn a_large_body_is_written_and_scanned_a_megabyte_at_a_time() {
 
 #[test]
 fn a_scan_counts_the_bytes_that_were_estimated_before_the_write() {
-    let (mut segment, mut collector) = (TestSegment::new(), EntryCollector::default());
+    let mut segment = TestSegment::new();
+    let mut collector = EntryCollector::default();
     let records = [keys(1), vec![change()], transactions(4)].concat();
     let estimates: Vec<u64> = records.iter().map(Record::estimate_bytes).collect();
     let extents = segment.writer.append(&records).expect("written");
@@ -217,7 +222,8 @@ fn a_transaction_counts_its_header_signature_body_and_chunk_tree() {
 
 #[test]
 fn a_scan_gives_up_only_the_records_on_an_unreadable_page() {
-    let (mut segment, mut damage) = (TestSegment::new(), Vec::new());
+    let mut segment = TestSegment::new();
+    let mut damage = Vec::new();
     segment.writer.append(&keys(200)).expect("written");
     *segment.disk.failure.lock() = Some((Call::Read, 5000, Errno::IO));
     let result = scan(&segment.folder, NAME, segment.writer.len(), |scanned| {
@@ -235,7 +241,9 @@ fn a_scan_gives_up_only_the_records_on_an_unreadable_page() {
 #[test]
 fn records_that_lie_close_together_are_read_with_one_call() {
     for (count, keys_between, reads) in [(3, 0, 1), (3, 101, 1), (3, 102, 3), (150, 90, 2)] {
-        let (mut segment, mut view, mut records) = (TestSegment::new(), View::default(), Vec::new());
+        let mut segment = TestSegment::new();
+        let mut view = View::default();
+        let mut records = Vec::new();
         for record in transactions(count) {
             records.push(record);
             records.extend(keys(keys_between));
@@ -268,7 +276,8 @@ fn an_outline_has_the_transactions_and_changes_within_the_length_of_its_segment(
     assert_eq!([999, 1000, 2000].map(|bytes| read(bytes).len()), [0, 2, 4]);
     OutlineWriter::resume(&segment.folder, NAME, 1000).append(&records[..1], &extents, 1500);
 
-    let (items, id) = (read(2000), transaction(1, 10).envelope.id());
+    let items = read(2000);
+    let id = transaction(1, 10).envelope.id();
     let found: Vec<_> =
         items.iter().map(|it| (it.position, it.transaction_id(), it.as_change().is_some())).collect();
     assert_eq!(found, [(1, Some(id), false), (0, None, true), (1, Some(id), false)]);

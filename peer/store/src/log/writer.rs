@@ -252,7 +252,8 @@ impl SegmentWriter {
         }
         names.insert(content.to_vec(), name);
         self.append_shared(kind, name, content);
-        let (content, far_from) = (content.to_vec(), self.len() + COPY_DISTANCE_BYTES);
+        let content = content.to_vec();
+        let far_from = self.len() + COPY_DISTANCE_BYTES;
         let last_from = far_from + if kind == Kind::Certificate { COPY_DISTANCE_BYTES } else { 0 };
         self.pending_copies.push(PendingCopy {
             kind,
@@ -275,7 +276,8 @@ impl SegmentWriter {
     /// A shared frame gets a copy at the end of its group. If that is too near, it gets another with the first group that is far enough.
     fn append_due_copies(&mut self) {
         for copy in std::mem::take(&mut self.pending_copies) {
-            let (is_far, is_last) = (self.len() >= copy.far_from, self.len() >= copy.last_from);
+            let is_far = self.len() >= copy.far_from;
+            let is_last = self.len() >= copy.last_from;
             if is_far || !copy.has_near_copy {
                 self.append_shared(copy.kind, copy.name, &copy.content);
             }

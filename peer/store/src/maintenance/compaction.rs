@@ -70,8 +70,9 @@ impl Compactor {
     ) -> Result<Option<Instant>, StoreError> {
         self.undeleted.retain(|name| delete(shared, &[*name]).is_err());
         self.finish_cut(shared)?;
-        let (now, keys_from, (view, open)) =
-            (Instant::now(), shared.keys_from(), shared.view_and_open_segment());
+        let now = Instant::now();
+        let keys_from = shared.keys_from();
+        let (view, open) = shared.view_and_open_segment();
         let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
         let mut segments: Vec<Usage> = segments.map(|parts| Usage::of(parts, keys_from)).collect();
         drop(view);
@@ -125,8 +126,10 @@ impl Compactor {
         if shared.folder.room.is_full() {
             self.hurries_until = Some(now + FULL_DISK_HURRY);
         }
-        let (is_full, is_nearly_full) = (self.hurries_until > Some(now), shared.folder.room.is_nearly_full());
-        let (earlier, mut waiting) = (std::mem::take(&mut self.waiting_since), Vec::new());
+        let is_full = self.hurries_until > Some(now);
+        let is_nearly_full = shared.folder.room.is_nearly_full();
+        let earlier = std::mem::take(&mut self.waiting_since);
+        let mut waiting = Vec::new();
         for (index, usage) in segments.iter().enumerate() {
             let is_sealed = usage.number() < open_segment;
             let obsolete_bytes_min =
@@ -247,7 +250,9 @@ impl Compactor {
 
 /// The files of the last of these segments, and of the small ones before it; and the room for their copy.
 fn choose_inputs(shared: &Shared, segments: &[Usage], room_bytes: u64) -> (Vec<FileName>, u64) {
-    let (mut names, mut bytes, mut entries) = (Vec::new(), 0, 0);
+    let mut names = Vec::new();
+    let mut bytes = 0;
+    let mut entries = 0;
     for usage in segments.iter().rev() {
         let fits = usage.needed_bytes <= SMALL_SEGMENT_BYTES.max(2 * bytes)
             && bytes + usage.needed_bytes <= shared.limits.segment_bytes
@@ -258,7 +263,8 @@ fn choose_inputs(shared: &Shared, segments: &[Usage], room_bytes: u64) -> (Vec<F
             break;
         }
         names.extend(&usage.names);
-        (bytes, entries) = (bytes + usage.needed_bytes, entries + usage.entries);
+        bytes = bytes + usage.needed_bytes;
+        entries = entries + usage.entries;
     }
     names.sort_unstable();
     (names, estimate_copy_bytes(bytes))
@@ -290,7 +296,8 @@ mod tests {
     #[test]
     fn a_rewrite_takes_in_earlier_segments_while_they_are_small_and_fit() {
         let (_directory, mut shared) = store_without_threads(0);
-        (shared.limits.segment_bytes, shared.limits.segment_entries) = (MIB, 9);
+        shared.limits.segment_bytes = MIB;
+        shared.limits.segment_entries = 9;
         let room_for_two = 2 * estimate_copy_bytes(30);
         for (sizes, room_bytes, left_out) in [
             (vec![64 * KIB, 1], AMPLE, 0),
@@ -312,8 +319,10 @@ mod tests {
 
     #[test]
     fn a_segment_waits_in_proportion_to_its_remainder_unless_the_disk_is_full() {
-        let ((_directory, mut shared), now) = (store_without_threads(0), Instant::now());
-        let (sealed, open) = (1, 2);
+        let (_directory, mut shared) = store_without_threads(0);
+        let now = Instant::now();
+        let sealed = 1;
+        let open = 2;
         // The needed, removed and obsolete KiB of a segment, and the seconds that it waits.
         for case @ (room_bytes, number, [needed, removed, obsolete], seconds) in [
             (AMPLE, sealed, [16, 1, 0], Some(60)),
@@ -349,9 +358,10 @@ mod tests {
 
     #[test]
     fn damage_never_waits_and_the_hurry_of_a_full_disk_ends() {
-        let ((_directory, mut shared), start) = (store_without_threads(0), Instant::now());
-        let (mut compactor, mut segments) =
-            (Compactor::default(), [1, 2, 3].map(|number| segment(number, KIB)));
+        let (_directory, mut shared) = store_without_threads(0);
+        let start = Instant::now();
+        let mut compactor = Compactor::default();
+        let mut segments = [1, 2, 3].map(|number| segment(number, KIB));
         segments[0].names.push(FileName { revision: 1, ..FileName::new(7, 1) });
         segments[1].removed_bytes = KIB;
         segments[2].is_damaged = true;
@@ -369,10 +379,12 @@ mod tests {
     #[test]
     fn a_split_that_lacked_room_is_tried_again_once_the_room_or_the_remainder_has_changed() {
         for (removed_since, lacking_mib, is_split) in [(0, 4, false), (1, 4, true), (0, 0, true)] {
-            let (store, mut compactor) = (ManualStore::with_sealed(&[3]), Compactor::default());
-            let (shared, name) = (&store.shared, store.name(1));
-            let (usage, output) =
-                (Usage { names: vec![name], ..segment(1, AMPLE) }, FileName { revision: 1, ..name });
+            let store = ManualStore::with_sealed(&[3]);
+            let mut compactor = Compactor::default();
+            let shared = &store.shared;
+            let name = store.name(1);
+            let usage = Usage { names: vec![name], ..segment(1, AMPLE) };
+            let output = FileName { revision: 1, ..name };
             assert!(matches!(compactor.split(shared, &usage, output, 0), Ok(Attempt::Blocked(_))));
             let (needed_bytes, room_bytes) = compactor.unsplit[&name];
             compactor.unsplit.insert(name, (needed_bytes + removed_since, room_bytes + lacking_mib * MIB));

@@ -35,7 +35,8 @@ impl FileWatch {
     /// Writes back what is deleted and can still be read. Returns the segments that have lost bytes.
     pub(super) fn check(&mut self, shared: &Shared, snapshot_segment: u64) -> BTreeSet<Suspect> {
         // Before the listing, which then has every segment of the view.
-        let ((view, open), mut suspects) = (shared.view_and_open_segment(), BTreeSet::new());
+        let (view, open) = shared.view_and_open_segment();
+        let mut suspects = BTreeSet::new();
         self.next_check = Instant::now() + CHECK_INTERVAL;
         let files = match shared.folder.list() {
             Ok(files) => files,
@@ -49,7 +50,8 @@ impl FileWatch {
         self.next_check += Duration::from_millis(files.len() as u64);
         let mut unsaved = None;
         for parts in view.parts().chunk_by(|one, next| one.segment.name == next.segment.name) {
-            let (last, name) = (&parts[parts.len() - 1], parts[0].segment.name);
+            let last = &parts[parts.len() - 1];
+            let name = parts[0].segment.name;
             let file = name.with_extension(SEGMENT);
             let expected = parts.iter().map(|part| expected_bytes(part)).max().unwrap_or(0);
             if files.get(&file).copied().unwrap_or(0) >= expected {
@@ -125,7 +127,8 @@ fn lacks_snapshot(files: &BTreeMap<String, u64>, open: FileName, snapshot_segmen
 
 fn hold_segments(shared: &Shared) {
     let contents = shared.contents.lock();
-    let (view, outbox) = (contents.view.clone(), contents.state.outbox.clone());
+    let view = contents.view.clone();
+    let outbox = contents.state.outbox.clone();
     drop(contents);
     // The writer holds a segment from its beginning, and it stays held until it has a table.
     let mut sealed: Vec<_> = view.parts().iter().rev().filter(|part| part.entries().is_none()).collect();
@@ -159,7 +162,8 @@ mod tests {
     #[test]
     fn a_segment_that_lacks_one_byte_is_suspect() {
         let (_directory, shared) = store_without_threads(3);
-        let (mut watch, began) = (FileWatch::new(&shared), Instant::now());
+        let mut watch = FileWatch::new(&shared);
+        let began = Instant::now();
         assert!(watch.check(&shared, 1).is_empty() && watch.warning().is_none());
         assert!(watch.next_check > began + CHECK_INTERVAL);
         let (view, open) = shared.view_and_open_segment();

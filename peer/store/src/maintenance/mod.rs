@@ -57,9 +57,11 @@ pub(crate) struct Maintenance {
 
 impl Maintenance {
     pub(crate) fn new(shared: Arc<Shared>, snapshot_segment: u64) -> Self {
-        let (suspects, compactor) = (BTreeSet::new(), Compactor::default());
+        let suspects = BTreeSet::new();
+        let compactor = Compactor::default();
         let lookup_checked_at = shared.contents.lock().open_segment.name.number;
-        let (repairer, file_watch) = (Repairer::default(), FileWatch::new(&shared));
+        let repairer = Repairer::default();
+        let file_watch = FileWatch::new(&shared);
         Self {
             shared,
             snapshot_segment,
@@ -76,7 +78,9 @@ impl Maintenance {
 
     /// Runs until the store is closed.
     pub(crate) fn run(mut self) {
-        let (mut next_pass, mut has_failed, mut damage_in_a_row) = (Instant::now() + IDLE_INTERVAL, false, 0);
+        let mut next_pass = Instant::now() + IDLE_INTERVAL;
+        let mut has_failed = false;
+        let mut damage_in_a_row = 0;
         loop {
             let requests = self.watch_files_until(next_pass);
             self.snapshot = requests.snapshot.or(self.snapshot.take());
@@ -92,8 +96,9 @@ impl Maintenance {
             self.shared.measure_size();
             let fault = match result {
                 Ok(due) => {
-                    (has_failed, damage_in_a_row, next_pass) =
-                        (false, 0, due.unwrap_or_else(|| Instant::now() + IDLE_INTERVAL));
+                    has_failed = false;
+                    damage_in_a_row = 0;
+                    next_pass = due.unwrap_or_else(|| Instant::now() + IDLE_INTERVAL);
                     if next_pass > Instant::now() {
                         self.shared.tasks.answer(requests.number, None);
                     }
@@ -103,7 +108,8 @@ impl Maintenance {
                     if damage_in_a_row < REPAIRS_IN_A_ROW_MAX && !self.repairer.is_postponed(suspect) =>
                 {
                     self.suspects.insert(suspect);
-                    (damage_in_a_row, next_pass) = (damage_in_a_row + 1, Instant::now());
+                    damage_in_a_row = damage_in_a_row + 1;
+                    next_pass = Instant::now();
                     continue;
                 }
                 Err(error) => error.to_fault(),
@@ -112,8 +118,9 @@ impl Maintenance {
             if !std::mem::replace(&mut has_failed, true) && !self.shared.tasks.is_closed() {
                 tracing::warn!(error = %fault, "the store could not index or compact its log: trying again");
             }
-            (self.compactor.compacts_all, damage_in_a_row, next_pass) =
-                (false, 0, Instant::now() + RETRY_INTERVAL);
+            self.compactor.compacts_all = false;
+            damage_in_a_row = 0;
+            next_pass = Instant::now() + RETRY_INTERVAL;
             self.shared.tasks.answer(requests.number, Some(fault));
         }
     }
@@ -217,7 +224,8 @@ impl Maintenance {
 
     /// Writes a run of the lookup after a segment was sealed, if enough has been collected, and takes one step of merging.
     fn update_lookup(&mut self) -> Result<(), StoreError> {
-        let (lookup, (_, open)) = (self.shared.lookup(), self.shared.view_and_open_segment());
+        let lookup = self.shared.lookup();
+        let (_, open) = self.shared.view_and_open_segment();
         if open.number > self.lookup_checked_at && lookup.recent_len() >= self.shared.limits.run_entries {
             let needed = self.shared.needed_in_lookup();
             lookup.write_run(open.number - 1, &needed)?;
@@ -230,7 +238,8 @@ impl Maintenance {
 
     /// Merges the whole lookup if most of it is stale. Without new runs nothing else drops the entries of removed transactions and expired keys.
     fn shrink_lookup(&self) -> Result<(), StoreError> {
-        let (lookup, view) = (self.shared.lookup(), self.shared.view());
+        let lookup = self.shared.lookup();
+        let view = self.shared.view();
         let entries: u64 =
             view.parts().iter().map(|part| part.held.len() + part.set_aside.len() + part.key_count()).sum();
         let run_entries = self.shared.limits.run_entries as u64;

@@ -61,8 +61,9 @@ impl Repairer {
 
     /// Scans a segment. `None`: its repair is postponed.
     fn scan(&mut self, shared: &Shared, name: FileName) -> Result<Option<ScannedSegment>, StoreError> {
-        let (now, patience, file) =
-            (Instant::now(), shared.limits.read_patience, name.with_extension(SEGMENT));
+        let now = Instant::now();
+        let patience = shared.limits.read_patience;
+        let file = name.with_extension(SEGMENT);
         if self.postponed.get(&name).is_some_and(|postponed| now < postponed.next_scan) {
             return Ok(None);
         }
@@ -115,7 +116,8 @@ fn takes_writes(shared: &Shared) -> bool {
 }
 
 fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> Result<(), StoreError> {
-    let (folder, mut findings) = (&shared.folder, Findings::default());
+    let folder = &shared.folder;
+    let mut findings = Findings::default();
     findings.add_damage(name, &scanned.damage, scanned);
     if findings.faults.is_empty() {
         let message =
@@ -123,7 +125,8 @@ fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> 
         findings.add_fault(FaultKind::Index, message);
     }
     // The old table knows the ids of the lost transactions, so it is read before the new one takes its name.
-    let (table, view) = (scanned.build_table(), shared.view());
+    let table = scanned.build_table();
+    let view = shared.view();
     let (held, set_aside) = view.kept_in(&[name]);
     for position in (held | set_aside) - &table.positions {
         if let Some(Ok(row)) = view.part_at(position).map(|part| part.row(position)) {
@@ -195,7 +198,8 @@ mod tests {
 
     #[test]
     fn a_postponed_segment_is_scanned_again_only_when_that_is_due() {
-        let (store, mut repairer) = (ManualStore::with_sealed(&[1]), Repairer::default());
+        let store = ManualStore::with_sealed(&[1]);
+        let mut repairer = Repairer::default();
         for (seconds, is_due) in [(3600, false), (0, true)] {
             let next_scan = Instant::now() + Duration::from_secs(seconds);
             repairer

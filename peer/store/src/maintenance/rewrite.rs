@@ -24,7 +24,8 @@ type CopiedRecords<'a> = (View, &'a RoaringTreemap, BTreeSet<IdempotencyKey>);
 /// Writes what is needed of some files into a new one, which takes their place. The caller deletes them.
 pub(super) fn rewrite(shared: &Shared, inputs: &[FileName], name: FileName) -> Result<(), StoreError> {
     let view = shared.view();
-    let ((held, set_aside), keys) = (view.kept_in(inputs), read_needed_keys(shared, &view, inputs)?);
+    let (held, set_aside) = view.kept_in(inputs);
+    let keys = read_needed_keys(shared, &view, inputs)?;
     write_copy(shared, name, (view, &(held | set_aside), keys), |table| {
         install(shared, inputs, Some((name, table)), |_, _, _| ())
     })
@@ -36,7 +37,8 @@ pub(super) fn read_needed_keys(
     view: &View,
     names: &[FileName],
 ) -> Result<BTreeSet<IdempotencyKey>, StoreError> {
-    let (mut keys, keys_from) = (BTreeSet::new(), shared.keys_from());
+    let mut keys = BTreeSet::new();
+    let keys_from = shared.keys_from();
     for part in view.parts_of(names) {
         keys.extend(part.table().keys()?.into_iter().filter(|key| key.accepted >= keys_from));
     }
@@ -51,7 +53,8 @@ pub(super) fn write_copy(
     install: impl FnOnce(Table) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let folder = &shared.folder;
-    let (file, unfinished) = (name.with_extension(SEGMENT), name.with_extension(SEGMENT) + UNFINISHED_SUFFIX);
+    let file = name.with_extension(SEGMENT);
+    let unfinished = name.with_extension(SEGMENT) + UNFINISHED_SUFFIX;
     let mut writer = SegmentWriter::new(folder.create(&unfinished)?, name, 0);
     let copied = append_records(shared, records, &mut writer).and_then(|entries| {
         writer.seal()?;
@@ -79,8 +82,8 @@ fn append_records(
         }
         let place = |stored: Transaction| {
             // A start reads these only if it has no snapshot.
-            let (enters_outbox, is_set_aside) =
-                (outbox.contains(stored.position), set_aside.contains(stored.position));
+            let enters_outbox = outbox.contains(stored.position);
+            let is_set_aside = set_aside.contains(stored.position);
             let placement = Placement { enters_outbox, is_set_aside, moved_from: None };
             // A key stays in the record of its transaction. A record of its own would make the copy larger than the original.
             let mut copy = Transaction { placement, key: digests.get(&stored.position).copied(), ..stored };

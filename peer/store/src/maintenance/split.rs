@@ -61,7 +61,8 @@ impl Cut {
         let keys: BTreeSet<_> = read_own_keys(shared, &view, name)?.iter().map(|key| key.digest).collect();
         let key_bytes = |digest: &[u8]| if keys.contains(digest) { IdempotencyKey::RECORD_BYTES } else { 0 };
         // The ends of records, each with the bytes that are needed before it.
-        let (mut ends, mut needed_bytes) = (vec![(0, 0)], 0);
+        let mut ends = vec![(0, 0)];
+        let mut needed_bytes = 0;
         let length = shared.folder.length(&name.with_extension(SEGMENT))?;
         scan_segment(&shared.folder, name, length, |scanned| {
             let (extent, bytes): (Option<Extent>, u64) = match scanned {
@@ -95,8 +96,10 @@ impl Cut {
 
     /// Moves what is needed behind the cut into a new file. [`Self::truncate`] must follow.
     pub(super) fn move_end(self, shared: &Shared, piece: FileName) -> Result<(), StoreError> {
-        let (view, front) = (shared.view(), scan_segment(&shared.folder, self.name, self.offset, |_| ())?);
-        let (mut moved, mut keys) = (read_kept(&view, self.name)?, read_own_keys(shared, &view, self.name)?);
+        let view = shared.view();
+        let front = scan_segment(&shared.folder, self.name, self.offset, |_| ())?;
+        let mut moved = read_kept(&view, self.name)?;
+        let mut keys = read_own_keys(shared, &view, self.name)?;
         for entry in &front.entries.transactions {
             moved.remove(&(entry.row.position, entry.row.extent.offset));
         }

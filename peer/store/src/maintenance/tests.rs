@@ -24,7 +24,9 @@ fn maintain(store: &ManualStore) -> Maintenance {
 #[test]
 fn a_table_without_room_is_retried_and_any_other_error_is_reported() {
     let store = ManualStore::with_sealed(&[3]);
-    let (mut maintenance, table, start) = (maintain(&store), store.path(1, TABLE), Instant::now());
+    let mut maintenance = maintain(&store);
+    let table = store.path(1, TABLE);
+    let start = Instant::now();
     store.set_room(0);
     assert!(maintenance.pass().expect("no error") >= Some(start + RETRY_INTERVAL));
     assert_eq!(Vec::from_iter(store.list_files().outlines), [store.name(2)]);
@@ -163,7 +165,8 @@ fn a_rewrite_needs_only_the_keys_that_have_not_expired() {
 
 #[test]
 fn a_rewrite_keeps_a_key_in_the_record_of_its_transaction() {
-    let (mut store, mut original) = (ManualStore::empty(), open_record(1));
+    let mut store = ManualStore::empty();
+    let mut original = open_record(1);
     store.shared.contents.lock().state.key_age_ms = 1000;
     original.received = store.shared.keys_from();
     let digest = original.key.expect("a key");

@@ -33,7 +33,8 @@ impl Usage {
                 let newest_key = entries.keys.last().map(|key| key.accepted).unwrap_or_default();
                 (entries.transaction_bytes, entries.change_bytes, entries.keys.len() as u64, newest_key)
             } else {
-                let (table, header) = (part.table(), &part.table().header);
+                let table = part.table();
+                let header = &part.table().header;
                 usage.is_damaged |= header.is_damaged;
                 (
                     header.transaction_bytes,
@@ -75,10 +76,12 @@ mod tests {
     #[test]
     fn the_bytes_of_keys_are_needed_until_the_newest_has_expired() {
         let (_directory, shared) = store_without_threads(3);
-        let (view, accepted) = (shared.view(), (shared.clock)().as_unix_ms());
+        let view = shared.view();
+        let accepted = (shared.clock)().as_unix_ms();
         let [fresh, expired] =
             [accepted, accepted + 1].map(|ms| Usage::of(view.parts(), WallTime::from_unix_ms(ms)));
-        let (live_bytes, key_bytes) = (shared.stats().live_bytes, 3 * IdempotencyKey::RECORD_BYTES);
+        let live_bytes = shared.stats().live_bytes;
+        let key_bytes = 3 * IdempotencyKey::RECORD_BYTES;
         assert_eq!((fresh.entries, fresh.removed_bytes, fresh.needed_bytes), (3, 0, live_bytes + key_bytes));
         assert_eq!(
             (expired.needed_bytes, expired.garbage_bytes()),

@@ -53,7 +53,8 @@ fn read_at_hints(
     body_bytes_max: u64,
 ) -> Result<Vec<Option<StoredTransaction>>, StoreError> {
     // Other peers ask for neighbours, which are then read with one call.
-    let (view, sorted) = (shared.view(), hints.iter().flatten().copied().collect::<BTreeSet<u64>>());
+    let view = shared.view();
+    let sorted = hints.iter().flatten().copied().collect::<BTreeSet<u64>>();
     let is_held = |position: &u64| view.part_at(*position).is_some_and(|part| part.held.contains(*position));
     let found = view.read(&sorted.into_iter().filter(is_held).collect::<Vec<_>>())?;
     let select = |(id, hint): (&TxId, Option<u64>)| {
@@ -73,7 +74,8 @@ pub(crate) fn read_chunk(shared: &Shared, id: &TxId, index: u32) -> Result<Optio
     else {
         return Ok(None);
     };
-    let (index, chunk_bytes) = (u64::from(index), CHUNK_BYTES as u64);
+    let index = u64::from(index);
+    let chunk_bytes = CHUNK_BYTES as u64;
     let Some(data) = transaction.read_body(index * chunk_bytes, chunk_bytes)? else { return Ok(None) };
     Ok(Some((data, transaction.read_proof(index)?, transaction.envelope.header().private)))
 }
@@ -96,7 +98,8 @@ pub(crate) fn read_returned(
 }
 
 pub(crate) fn find_ids_with_prefix(shared: &Shared, prefix: &[u8]) -> Result<Vec<TxId>, StoreError> {
-    let (view, mut found) = (shared.view(), BTreeSet::new());
+    let view = shared.view();
+    let mut found = BTreeSet::new();
     shared.lookup().visit_prefix(prefix, |position| {
         if let Some(part) = view.part_at(position).filter(|part| part.held.contains(position)) {
             found.extend(Some(part.row(position)?.key.id).filter(|id| id.as_bytes().starts_with(prefix)));

@@ -26,7 +26,8 @@ pub(crate) fn read_around(
     count: usize,
 ) -> Result<Vec<StoredTransaction>, StoreError> {
     let contents = shared.contents.lock();
-    let (view, held) = (contents.view.clone(), &contents.state.positions.held);
+    let view = contents.view.clone();
+    let held = &contents.state.positions.held;
     let mut positions: Vec<u64> = up_to(held, position).take(before).collect();
     positions.reverse();
     positions.extend(after(held, position).take(count));
@@ -53,7 +54,8 @@ pub(crate) fn read_after(
 /// At most `limit` transactions after `position`, and the gaps before, between and after them.
 pub(crate) fn read_items(shared: &Shared, position: u64, limit: usize) -> Result<Vec<LogItem>, StoreError> {
     let contents = shared.contents.lock();
-    let (view, state) = (contents.view.clone(), &contents.state.positions);
+    let view = contents.view.clone();
+    let state = &contents.state.positions;
     let positions: Vec<u64> = after(&state.held, position).take(limit).collect();
     // The gap before each transaction, and the one at the end of the log.
     let ends =
@@ -68,7 +70,8 @@ pub(crate) fn read_items(shared: &Shared, position: u64, limit: usize) -> Result
     };
     let gaps = starts.zip(ends).map(describe).collect::<Result<Vec<_>, _>>()?;
     drop(contents);
-    let (mut items, mut gaps) = (Vec::with_capacity(positions.len()), gaps.into_iter());
+    let mut items = Vec::with_capacity(positions.len());
+    let mut gaps = gaps.into_iter();
     for transaction in read(&view, &positions)? {
         items.extend(gaps.next().into_iter().flatten());
         items.push(LogItem::Transaction(transaction));
@@ -84,8 +87,10 @@ pub(crate) fn read_filtered(
     limit: usize,
     (filter, with_numbers): (&CursorFilter, bool),
 ) -> Result<Option<FilteredLog>, StoreError> {
-    let (contents, from) = (shared.contents.lock(), position + 1);
-    let (view, state) = (contents.view.clone(), &contents.state);
+    let contents = shared.contents.lock();
+    let from = position + 1;
+    let view = contents.view.clone();
+    let state = &contents.state;
     let next_start =
         state.positions.unassigned((from, u64::MAX)).next().map_or(u64::MAX, |(first, _)| first - 1);
     let last_part = view
@@ -119,8 +124,8 @@ pub(crate) fn read_last_matching(
     filter: &CursorFilter,
 ) -> Result<Vec<StoredTransaction>, StoreError> {
     let contents = shared.contents.lock();
-    let (view, matcher) =
-        (contents.view.clone(), Matcher::wide(filter, |name| contents.state.registers.id_of(name)));
+    let view = contents.view.clone();
+    let matcher = Matcher::wide(filter, |name| contents.state.registers.id_of(name));
     drop(contents);
     let mut positions = matcher.find(&view, (0, position), limit, true)?;
     positions.reverse();

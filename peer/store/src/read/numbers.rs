@@ -57,7 +57,8 @@ pub(crate) fn read_highest(
     limit: usize,
 ) -> Result<BTreeMap<Stream, DatedNumber>, StoreError> {
     let contents = shared.contents.lock();
-    let (view, removed) = (contents.view.clone(), Arc::clone(&contents.state.removed.ranges));
+    let view = contents.view.clone();
+    let removed = Arc::clone(&contents.state.removed.ranges);
     drop(contents);
     let mut highest: BTreeMap<Stream, DatedNumber> = BTreeMap::new();
     let mut raise = |stream: Stream, sequence: u64, published: WallTime| {
@@ -91,7 +92,8 @@ pub(crate) fn read_held(
     shared: &Shared,
     mut last_numbers: BTreeMap<Stream, u64>,
 ) -> Result<BTreeMap<Stream, CursorState>, StoreError> {
-    let (view, mut held) = (shared.view(), BTreeMap::<Stream, CursorState>::new());
+    let view = shared.view();
+    let mut held = BTreeMap::<Stream, CursorState>::new();
     for part in view.parts() {
         if last_numbers.is_empty() {
             break;
@@ -122,7 +124,8 @@ fn stream_of(label: &LabelRow) -> Stream {
 /// The positions of the first `limit` transactions in these ascending runs, and a view that has them.
 fn find_positions(shared: &Shared, runs: &[Run], limit: usize) -> Result<(View, Vec<u64>), StoreError> {
     let contents = shared.contents.lock();
-    let (view, held) = (contents.view.clone(), &contents.state.positions.held);
+    let view = contents.view.clone();
+    let held = &contents.state.positions.held;
     let within =
         |&(from, to): &Run| after(held, from.saturating_sub(1)).take_while(move |position| *position <= to);
     let positions: Vec<u64> = runs.iter().flat_map(within).take(limit).collect();

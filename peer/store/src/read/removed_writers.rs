@@ -29,7 +29,8 @@ pub(crate) fn read_transactions(
     limit: usize,
 ) -> Result<Vec<RemovedWriterTransaction>, StoreError> {
     let view = shared.view();
-    let (mut void, mut late) = (Vec::new(), Vec::new());
+    let mut void = Vec::new();
+    let mut late = Vec::new();
     // The writers that may have further transactions from after their removal.
     let mut open_writers = removed_at.clone();
     let mut parts: Vec<_> = view.parts().iter().collect();
@@ -40,7 +41,8 @@ pub(crate) fn read_transactions(
             continue;
         }
         for entry in read_newest_first(part, register, |origin| open_writers.contains_key(origin))? {
-            let (position, origin) = (entry.row.position, entry.label.origin);
+            let position = entry.row.position;
+            let origin = entry.label.origin;
             let is_void = part.set_aside.contains(position);
             let list = if is_void { &mut void } else { &mut late };
             if list.len() >= limit || !is_void && !open_writers.contains_key(&origin) {

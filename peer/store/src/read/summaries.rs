@@ -69,9 +69,10 @@ pub(crate) fn read_last_numbers(
     register: RegisterId,
 ) -> Result<Vec<(PeerId, TransactionNumber)>, StoreError> {
     let contents = shared.contents.lock();
-    let (view, mut highest) = (contents.view.clone(), contents.state.removed.numbers_of(register));
-    let (update, is_empty) =
-        (contents.state.registers.last_update(register), contents.private.get(register).is_empty());
+    let view = contents.view.clone();
+    let mut highest = contents.state.removed.numbers_of(register);
+    let update = contents.state.registers.last_update(register);
+    let is_empty = contents.private.get(register).is_empty();
     drop(contents);
     for (origin, number) in if is_empty { BTreeMap::new() } else { view.highest_numbers(register)? } {
         let known = highest.entry(origin).or_default();
@@ -89,7 +90,8 @@ pub(crate) fn read_last_numbers(
 /// The lag of a cursor, if it exists.
 pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<CursorLag>, StoreError> {
     let contents = shared.contents.lock();
-    let (state, positions) = (&contents.state, &contents.state.positions);
+    let state = &contents.state;
+    let positions = &contents.state.positions;
     let Some(cursor) = state.cursors.get(name).cloned() else { return Ok(None) };
     let has_lost = positions.count_unacknowledged(&cursor.state, positions.before_oldest()) > 0;
     let ahead =
@@ -100,8 +102,8 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
     let (behind, has_gap) =
         if let Some(filter) = cursor.filter.as_ref().filter(|filter| !filter.matches_all()) {
             let has_gap = has_lost && state.may_have_removed(cursor.state.position + 1, filter);
-            let (view, matcher) =
-                (contents.view.clone(), Matcher::exact(filter, |name| state.registers.id_of(name)));
+            let view = contents.view.clone();
+            let matcher = Matcher::exact(filter, |name| state.registers.id_of(name));
             drop(contents);
             (matcher.count_unacknowledged(&view, &cursor.state)?, has_gap)
         } else {
@@ -118,7 +120,8 @@ pub(crate) fn visit_open_registers_of(
     visit: &mut impl FnMut(&str) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
     let contents = shared.contents.lock();
-    let (view, removed) = (contents.view.clone(), contents.state.removed.open_registers_of(origin));
+    let view = contents.view.clone();
+    let removed = contents.state.removed.open_registers_of(origin);
     drop(contents);
     if removed.iter().try_for_each(|name| visit(name)).is_break() {
         return Ok(());

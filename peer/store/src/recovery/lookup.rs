@@ -25,7 +25,9 @@ pub(crate) fn catch_up(
     limits: &Limits,
     needed: Needed,
 ) -> Result<(), StoreError> {
-    let (covered, mut runs, mut may_write) = (lookup.covered(), 0, true);
+    let covered = lookup.covered();
+    let mut runs = 0;
+    let mut may_write = true;
     let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
     for parts in segments.filter(|parts| (covered + 1..=last_segment).contains(&parts[0].segment.name.number))
     {

@@ -71,7 +71,8 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     let snapshot_segment = snapshot.as_ref().map_or(1, |(number, _)| *number);
     let mut tables = Vec::new();
     let mut replay = Replay::new(folder, listing, snapshot, &mut findings);
-    let (mut open, mut last_scanned) = (None, None);
+    let mut open = None;
+    let mut last_scanned = None;
     for (name, length) in &listing.segments {
         if name.number < snapshot_segment {
             tables.push((*name, open_table(folder, listing, (*name, *length), rescan, replay.findings)?));
@@ -95,7 +96,8 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     };
 
     // The last record of a position counts, so the last segment chooses first.
-    let (mut held, mut set_aside) = (state.positions.held.clone(), state.positions.set_aside.clone());
+    let mut held = state.positions.held.clone();
+    let mut set_aside = state.positions.set_aside.clone();
     let open_segment = Segment::new(folder, name, BTreeMap::new());
     let mut parts = vec![Part::open(Arc::clone(&open_segment), entries, &mut held, &mut set_aside)];
     for (name, table) in tables.into_iter().rev() {
@@ -157,7 +159,8 @@ fn read_snapshot(
 ) -> Result<Option<(u64, State)>, StoreError> {
     let numbers: BTreeSet<u64> = listing.snapshots.iter().map(|name| name.number).collect();
     for number in numbers.into_iter().rev() {
-        let (mut state, mut error) = (None, None);
+        let mut state = None;
+        let mut error = None;
         for name in listing.snapshots.iter().filter(|name| name.number == number) {
             let file = name.with_extension(SNAPSHOT);
             match folder.read_file(&file).map(|bytes| snapshot::decode(*name, &bytes)) {

@@ -112,7 +112,8 @@ impl<'a> Replay<'a> {
     pub(super) fn segment(&mut self, name: FileName, length: u64) -> Result<ScannedSegment, StoreError> {
         self.note_missing_segments(name.number);
         self.group = (0, self.state.positions.head);
-        let (mut offset, mut moves) = (0, Vec::new());
+        let mut offset = 0;
+        let mut moves = Vec::new();
         let scanned = scan_segment(self.folder, name, length, |scanned| match scanned {
             Scanned::GroupBegin(at) => self.group = (*at, self.state.positions.head),
             Scanned::Damage(range) => {
@@ -121,7 +122,8 @@ impl<'a> Replay<'a> {
                 self.apply_outline(name, range.clone());
             }
             Scanned::Transaction(found) => {
-                let (to, placement) = (found.record.position, found.record.placement());
+                let to = found.record.position;
+                let placement = found.record.placement();
                 self.claim_up_to(to.saturating_sub(1), offset);
                 let was_missing =
                     placement.moved_from.is_some_and(|from| self.state.losses.missing.contains(from));
@@ -141,7 +143,8 @@ impl<'a> Replay<'a> {
         })?;
         self.apply_outline(name, length..u64::MAX);
         let has_read_errors = !scanned.unreadable_pages.is_empty();
-        (self.next_segment, self.previous_bytes) = (name.number + 1, Some(length));
+        self.next_segment = name.number + 1;
+        self.previous_bytes = Some(length);
         let incomplete: BTreeSet<u64> = scanned.incomplete.iter().map(|row| row.position).collect();
         self.incomplete_moves.extend(moves.into_iter().filter(|moved| incomplete.contains(&moved.to)));
 
@@ -224,7 +227,8 @@ impl<'a> Replay<'a> {
     fn note_missing_segments(&mut self, number: u64) {
         let count = number.saturating_sub(self.next_segment);
         if count > 0 && self.has_history {
-            let (first, last) = (self.next_segment, number - 1);
+            let first = self.next_segment;
+            let last = number - 1;
             let message = if count == 1 {
                 format!("segment {first} is missing")
             } else {
@@ -339,7 +343,8 @@ mod tests {
         let folder = Arc::new(Folder::new(directory.path().to_owned(), 0, None));
         let listing =
             Listing { tail: Some(tail), ..Listing::read(&folder, directory.path()).expect("listed") };
-        let (mut state, mut findings) = (State::default(), Findings::default());
+        let mut state = State::default();
+        let mut findings = Findings::default();
         state.positions.raise_head(10);
         let mut replay = Replay::new(&folder, &listing, Some((3, state)), &mut findings);
         replay.note_cut(2, 1000, 1000 + cut_bytes);

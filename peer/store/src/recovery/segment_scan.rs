@@ -32,7 +32,8 @@ pub(crate) fn scan_segment(
     bytes: u64,
     mut visit: impl FnMut(&Scanned),
 ) -> Result<ScannedSegment, StoreError> {
-    let (mut collector, mut damage) = (EntryCollector::default(), Vec::new());
+    let mut collector = EntryCollector::default();
+    let mut damage = Vec::new();
     let result = scan(folder, name, bytes, |scanned| {
         visit(&scanned);
         collector.add(&scanned);

@@ -64,7 +64,8 @@ mod tests {
             (AMPLE_BYTES, CACHE_AGE_MAX, 0),
             (AMPLE_BYTES - 1, Duration::ZERO, 0),
         ] {
-            let (cache, now) = (SpaceCache::default(), Instant::now());
+            let cache = SpaceCache::default();
+            let now = Instant::now();
             assert_eq!(cache.get_or_measure(now, || space(first)), space(first));
             assert_eq!(cache.get_or_measure(now + age, || space(0)), space(expected));
         }

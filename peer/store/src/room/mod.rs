@@ -202,7 +202,8 @@ impl Room {
     /// Fits the reserve to a store of this size.
     pub(crate) fn note_store_size(&self, store_bytes: u64, segment_bytes: u64) {
         let mut account = self.account.lock();
-        (account.store_bytes, account.segment_bytes) = (store_bytes, segment_bytes);
+        account.store_bytes = store_bytes;
+        account.segment_bytes = segment_bytes;
         account.file.measure();
         self.refill_reserve(&mut account);
     }

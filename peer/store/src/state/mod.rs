@@ -81,15 +81,16 @@ impl State {
             Change::BeginSegment(begin) => self.positions.raise_head(begin.head),
             Change::BeginRun(run) => {
                 self.positions.begin_run(run.last_position, run.head);
-                (self.incarnation, self.key_age_ms) = (self.incarnation.max(run.incarnation), run.key_age_ms);
+                self.incarnation = self.incarnation.max(run.incarnation);
+                self.key_age_ms = run.key_age_ms;
                 self.outbox |= run.outbox.decode_positions();
                 self.is_outbox_lost = false;
                 self.losses.unseen.clear();
             }
             Change::Remove(removal) => {
                 self.remove(&removal.positions.decode_positions());
-                (self.floor, self.is_floor_unrecorded) =
-                    (WallTime::from_unix_ms(removal.floor_unix_ms), false);
+                self.floor = WallTime::from_unix_ms(removal.floor_unix_ms);
+                self.is_floor_unrecorded = false;
                 self.removed.add(&removal.labels, &removal.numbers, removal.ranges.as_ref());
             }
             Change::Lose(positions) => self.lose(&positions.decode_positions()),
@@ -128,7 +129,8 @@ impl State {
             }
             Change::SaveConfirmations(encoded) => self.erasures.save_confirmations(encoded),
             Change::AcceptExpired(unix_ms) => {
-                (self.floor, self.is_floor_unrecorded) = (WallTime::default(), false);
+                self.floor = WallTime::default();
+                self.is_floor_unrecorded = false;
                 self.accepts_expired_before = WallTime::from_unix_ms(*unix_ms);
             }
             Change::Restore(summary) => self.restore(summary),
@@ -209,7 +211,8 @@ impl State {
             Change::SavePeer(PeerRecord { peer: peer.as_bytes().to_vec(), record: record.to_vec() })
         };
         let register = |register| {
-            let (set_aside, returned) = (PositionSet::default(), PositionSet::default());
+            let set_aside = PositionSet::default();
+            let returned = PositionSet::default();
             Change::SaveRegister(Box::new(RegisterChange { register, set_aside, returned }))
         };
         // The summary raises the floor again.

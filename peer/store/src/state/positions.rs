@@ -137,7 +137,8 @@ impl Positions {
 
     /// The end of the consecutive transactions after `position`, at most `limit`; `position` if the next one is empty.
     pub(crate) fn held_until(&self, position: u64, limit: u64) -> u64 {
-        let (mut low, mut high) = (position, limit);
+        let mut low = position;
+        let mut high = limit;
         while low < high {
             let middle = high - (high - low) / 2;
             if self.held.contains_range(position + 1..=middle) {
@@ -168,7 +169,8 @@ impl Positions {
             self.unassigned((from, to)).filter(|(first, _)| *first >= from).collect();
         harmless.extend(to_runs(after(&self.vacated, from - 1).take_while(|position| *position <= to)));
         harmless.sort_unstable();
-        let (mut items, mut next) = (Vec::new(), from);
+        let mut items = Vec::new();
+        let mut next = from;
         for (first, last) in harmless {
             if first > next {
                 items.push(LogItem::Removed { from: next, to: first - 1 });
@@ -186,7 +188,8 @@ impl Positions {
 
     /// How many positions up to `to` a cursor has not acknowledged, without unassigned and vacated ones.
     pub(crate) fn count_unacknowledged(&self, state: &CursorState, to: u64) -> u64 {
-        let (mut state, run) = (state.clone(), (state.position.saturating_add(1), to));
+        let run = (state.position.saturating_add(1), to);
+        let mut state = state.clone();
         if run.0 > to {
             return 0;
         }

@@ -23,7 +23,8 @@ pub(crate) struct ReasonFiles {
 
 impl ReasonFiles {
     pub(super) fn note_reason(&mut self) {
-        (self.has_any, self.is_in_open_segment) = (true, true);
+        self.has_any = true;
+        self.is_in_open_segment = true;
     }
 
     pub(crate) fn note_sealed(&mut self, segment: u64) {

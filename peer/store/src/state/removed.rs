@@ -186,7 +186,8 @@ mod tests {
 
     #[test]
     fn registers_beyond_the_limit_are_merged_and_none_is_forgotten() {
-        let (mut removed, last) = (Removed::default(), LABELS_MAX as u64 + 1);
+        let mut removed = Removed::default();
+        let last = LABELS_MAX as u64 + 1;
         for position in 1..=last {
             removed.add_label(PeerId::of_uri("a"), &position.to_string(), false, position, 0);
         }

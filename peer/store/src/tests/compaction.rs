@@ -41,7 +41,8 @@ fn segments_of_which_nothing_is_left_are_deleted_without_waiting() {
         &(1..=320).map(|number| transaction(number, number, SECRET)).collect::<Vec<_>>(),
     );
     store.compact().expect("the indices are written");
-    let (before, bytes_before) = (files_with_extension(directory.path(), SEGMENT), store.stats().bytes);
+    let before = files_with_extension(directory.path(), SEGMENT);
+    let bytes_before = store.stats().bytes;
     assert!(before.len() >= 6, "{before:?}");
     assert_eq!(expire(&store, 250, u64::MAX, u64::MAX).0, 249);
     wait_until("the old segments are deleted", || {
@@ -115,9 +116,11 @@ fn an_erased_body_leaves_the_disk_and_its_header_stays() {
     for (open, number) in BOTH_SIZES.into_iter().flat_map(|open| [(open, 1), (open, 10)]) {
         let directory = tempfile::tempdir().expect("a directory");
         let (store, _) = open(directory.path());
-        let (kept, register): (Vec<_>, _) = ((100..200).map(small).collect(), id_of("example.org/erased"));
+        let kept: Vec<_> = (100..200).map(small).collect();
+        let register = id_of("example.org/erased");
         let erased = with_header(secret(number), |header| {
-            (header.register, header.private) = ("example.org/erased".to_owned(), Some(register));
+            header.register = "example.org/erased".to_owned();
+            header.private = Some(register);
         });
         let id = erased.0.id();
         persist_in_groups(&store, &kept[..50]);
@@ -133,8 +136,8 @@ fn an_erased_body_leaves_the_disk_and_its_header_stays() {
             [true, false, false]
         );
         assert_eq!(persist(&store, erased.clone()), Ok(51), "another peer does not bring the body back");
-        let (segment, old_store) =
-            (directory.path().join("damaged/1.log"), directory.path().join("store.redb.damaged-1"));
+        let segment = directory.path().join("damaged/1.log");
+        let old_store = directory.path().join("store.redb.damaged-1");
         std::fs::create_dir(directory.path().join("damaged")).expect("a folder");
         for copy in [&segment, &old_store] {
             std::fs::write(copy, SECRET).expect("written");
@@ -166,7 +169,8 @@ fn the_outbox_private_registers_and_idempotency_keys_survive_a_compaction() {
     for open in BOTH_SIZES {
         let directory = tempfile::tempdir().expect("a directory");
         let (store, _) = open(directory.path());
-        let (mut own, mut lasting) = (Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut lasting = Vec::new();
         for round in 1..=10 {
             own.push(transaction(1000 + round, round, "not delivered"));
             lasting.push(private("test/archive", OTHER, round, round));

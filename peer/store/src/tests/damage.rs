@@ -81,8 +81,8 @@ fn file_name(path: &str) -> &str {
 
 /// Where the transactions of a store lie, by position.
 fn find_places(directory: &Path) -> BTreeMap<u64, (String, Range<usize>)> {
-    let (folder, mut places) =
-        (Arc::new(Folder::new(directory.join(STORE_FOLDER), 0, None)), BTreeMap::new());
+    let folder = Arc::new(Folder::new(directory.join(STORE_FOLDER), 0, None));
+    let mut places = BTreeMap::new();
     for (file, length) in folder.list().expect("listed") {
         let Some(name) = FileName::parse(&file, SEGMENT) else { continue };
         let scanned = scan(&folder, name, length, |scanned| {
@@ -105,7 +105,8 @@ fn flip_bit(directory: &Path, file: &str, offset: usize) {
 
 impl Fixture {
     fn new() -> Self {
-        let (disk, mut transactions) = (FaultyDisk::empty(0), BTreeMap::new());
+        let disk = FaultyDisk::empty(0);
+        let mut transactions = BTreeMap::new();
         let store = disk.open(&settings(SEGMENT_ENTRIES)).expect("the store opens");
         for number in 1..=TRANSACTIONS {
             let size = match number {
@@ -118,8 +119,8 @@ impl Fixture {
             assert_eq!(answer, Ok(Ok(number)));
             transactions.insert(number, one);
             if number == CURSOR {
-                let (name, state) =
-                    ("billing".to_owned(), CursorState { position: CURSOR, ahead: Vec::new() });
+                let name = "billing".to_owned();
+                let state = CursorState { position: CURSOR, ahead: Vec::new() };
                 store
                     .shared
                     .write(WriteOperation::Acknowledge { name, state, filter: None })
@@ -134,14 +135,16 @@ impl Fixture {
 
     /// The stopped store with one changed bit in the middle of a transaction.
     fn with_damage_at(&self, position: u64) -> Arc<FaultyDisk> {
-        let (directory, (file, bytes)) = (self.stopped.restore(), &self.places[&position]);
+        let directory = self.stopped.restore();
+        let (file, bytes) = &self.places[&position];
         flip_bit(directory.path(), file, bytes.start.midpoint(bytes.end));
         FaultyDisk::over(directory, 0)
     }
 
     /// Damages files. Returns the positions of the transactions whose bytes it has hit.
     fn damage(&self, disk: &FaultyDisk, target: Target, way: Way, rng: &mut StdRng) -> BTreeSet<u64> {
-        let (image, mut hit) = (Image::read(disk.path()), BTreeSet::new());
+        let image = Image::read(disk.path());
+        let mut hit = BTreeSet::new();
         let mut files = image.names(match target {
             Target::OpenSegment | Target::SealedSegment => ".log",
             Target::Table => ".index",
@@ -159,8 +162,10 @@ impl Fixture {
             _ => files = vec![files.remove(rng.random_range(0..files.len()))],
         }
         for file in files {
-            let (old, path) = (&image.0[&file], disk.path().join(&file));
-            let (mut new, offset) = (old.clone(), rng.random_range(0..old.len().max(1)));
+            let old = &image.0[&file];
+            let path = disk.path().join(&file);
+            let mut new = old.clone();
+            let offset = rng.random_range(0..old.len().max(1));
             let page =
                 offset / PAGE_BYTES * PAGE_BYTES..old.len().min((offset + 1).next_multiple_of(PAGE_BYTES));
             match way {
@@ -285,7 +290,8 @@ fn lost_positions(report: &RepairReport) -> BTreeSet<u64> {
 /// Asserts that a check names exactly these positions as lost, and changes nothing.
 #[track_caller]
 fn assert_check_names(directory: &Path, positions: &BTreeSet<u64>) {
-    let (before, faults) = (Image::read(directory), check(directory).expect("checked").faults);
+    let before = Image::read(directory);
+    let faults = check(directory).expect("checked").faults;
     let named = faults.iter().filter_map(|fault| {
         fault.message.split_once(" is lost")?.0.rsplit_once(" at position ")?.1.parse::<u64>().ok()
     });
@@ -304,15 +310,16 @@ fn assert_nothing_to_repair(directory: &Path, transactions: u64) {
 
 /// Damages these kinds of files in each way that applies to them.
 fn run_cases(targets: &[Target], ways: &[Way]) {
-    let (fixture, mut failed) = (Fixture::new(), Vec::new());
+    let fixture = Fixture::new();
+    let mut failed = Vec::new();
     let finders = [Finder::StartAfterKill, Finder::RepairAfterStop, Finder::RunningStore];
     let damages = targets.iter().flat_map(|target| ways.iter().map(|way| (*target, *way)));
     let cases: Vec<_> =
         damages.flat_map(|(target, way)| finders.map(|finder| (target, way, finder))).collect();
     for seed in seeds(2) {
         for (number, case) in (0..).zip(&cases) {
-            let (name, mut rng) =
-                (format!("seed {seed}, {case:?}"), StdRng::seed_from_u64((seed << 16) + number));
+            let name = format!("seed {seed}, {case:?}");
+            let mut rng = StdRng::seed_from_u64((seed << 16) + number);
             // The message of a panic has the name of its thread.
             std::thread::scope(|scope| {
                 let thread = std::thread::Builder::new().name(name.clone());
@@ -369,11 +376,13 @@ fn every_reader_waits_for_a_damaged_transaction_and_gets_it_at_its_position() {
     let mut patient = settings(SEGMENT_ENTRIES);
     patient.limits.refetch_wait = TIMEOUT;
     for (position, read) in reads {
-        let (disk, one) = (FaultyDisk::over(fixture.stopped.restore(), 0), &fixture.transactions[&position]);
-        let (store, (file, bytes)) =
-            (disk.open(&patient).expect("the store opens"), &fixture.places[&position]);
+        let disk = FaultyDisk::over(fixture.stopped.restore(), 0);
+        let one = &fixture.transactions[&position];
+        let store = disk.open(&patient).expect("the store opens");
+        let (file, bytes) = &fixture.places[&position];
         flip_bit(disk.path(), file, bytes.start.midpoint(bytes.end));
-        let (other_peer, sent) = (store.clone(), one.clone());
+        let other_peer = store.clone();
+        let sent = one.clone();
         store.on_damaged_transaction(move |_| drop(submit(&other_peer, sent.clone(), "")));
         assert!(read(&store, one), "position {position}");
         assert_eq!(read_position(&store, one), Some(position));
@@ -387,8 +396,10 @@ fn every_reader_waits_for_a_damaged_transaction_and_gets_it_at_its_position() {
 #[test]
 fn a_transaction_that_no_peer_sends_is_reported_and_returns_under_a_new_position() {
     let fixture = Fixture::new();
-    let (disk, one) = (fixture.with_damage_at(2), &fixture.transactions[&2]);
-    let (store, id) = (Fixture::start(&disk, false).0, one.0.id());
+    let disk = fixture.with_damage_at(2);
+    let one = &fixture.transactions[&2];
+    let store = Fixture::start(&disk, false).0;
+    let id = one.0.id();
     let message = store.transaction(&id).expect_err("it is missing").to_string();
     assert!(message.contains(&format!("transaction {id} was damaged on the disk of this peer")), "{message}");
     let items = store.log_after(0, 100).expect("readable");
@@ -417,7 +428,8 @@ fn a_repair_names_a_lost_only_copy_and_keeps_its_damaged_segment() {
 fn a_damaged_certificate_is_read_from_its_copy() {
     let fixture = Fixture::new();
     for position in [1, TRANSACTIONS] {
-        let (directory, file) = (fixture.stopped.restore(), &fixture.places[&position].0);
+        let directory = fixture.stopped.restore();
+        let file = &fixture.places[&position].0;
         let first = fixture.stopped.0[file].windows(11).position(|window| window == b"certificate");
         flip_bit(directory.path(), file, first.expect("a certificate"));
         let (store, _) = open(directory.path());
@@ -472,7 +484,8 @@ fn a_loss_at_the_end_of_the_log_after_a_kill_is_reported() {
     let (store, _) = Store::open(&options(directory.path())).expect("the store opens");
     let positions: Vec<u64> =
         (1..=50).map(|number| persist(&store, small(number)).expect("durable")).collect();
-    let (killed, places) = (Image::read(directory.path()), find_places(directory.path()));
+    let killed = Image::read(directory.path());
+    let places = find_places(directory.path());
     store.close();
     let (file, last) = &places[&positions[49]];
     for kept in [0, 25, 49] {
@@ -483,7 +496,8 @@ fn a_loss_at_the_end_of_the_log_after_a_kill_is_reported() {
             25 => bytes.truncate(places[&positions[25]].1.start),
             _ => bytes[last.end - 1] ^= 1,
         }
-        let (repaired, started) = (image.restore(), image.restore());
+        let repaired = image.restore();
+        let started = image.restore();
         let lost: BTreeSet<u64> = positions[kept..].iter().copied().collect();
         assert_check_names(repaired.path(), &lost);
         let report = repair(repaired.path()).expect("repaired");

@@ -85,8 +85,8 @@ fn emptied_segments_are_reported_as_lost_and_later_transactions_are_durable() {
 #[test]
 fn a_store_refuses_transactions_while_its_folder_is_away() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (store, [here, away]) =
-        (open_idle(directory.path()), ["store", "away"].map(|name| directory.path().join(name)));
+    let store = open_idle(directory.path());
+    let [here, away] = ["store", "away"].map(|name| directory.path().join(name));
     assert_eq!(persist(&store, small(1)), Ok(1));
     std::fs::rename(&here, &away).expect("moved");
     persist(&store, small(2)).expect_err("refused");

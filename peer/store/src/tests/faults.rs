@@ -42,9 +42,11 @@ fn large(number: u64) -> Transaction {
 
 #[test]
 fn a_reply_comes_after_the_sync_of_its_group() {
-    let ((disk, store), all) = (start(&settings(3)), (1..=8).map(small).collect::<Vec<_>>());
+    let (disk, store) = start(&settings(3));
+    let all = (1..=8).map(small).collect::<Vec<_>>();
     for (count, (envelope, body)) in (1..).zip(all.clone()) {
-        let ((sender, answer), disk) = (mpsc::sync_channel(1), Arc::clone(&disk));
+        let (sender, answer) = mpsc::sync_channel(1);
+        let disk = Arc::clone(&disk);
         let reply = Box::new(move |result| drop(sender.send((result, disk.synced_image()))));
         store.persist(envelope, body, Source::Peer, WallTime::default(), reply);
         let (result, image) = answer.recv_timeout(TIMEOUT).expect("an answer comes");
@@ -95,7 +97,8 @@ fn a_refused_transaction_leaves_neither_its_key_nor_its_bytes() {
 
 #[test]
 fn a_failing_call_for_any_kind_of_file_loses_nothing() {
-    let (full, all) = (Errno::NOSPC, (1..=16).map(small).collect::<Vec<_>>());
+    let full = Errno::NOSPC;
+    let all = (1..=16).map(small).collect::<Vec<_>>();
     let mut cases = vec![(Call::Write, "tail", full), (Call::SyncFolder, "", Errno::IO)];
     for name in [".log", ".index", ".snapshot"] {
         cases.extend([(Call::Create, name, full), (Call::Write, name, full), (Call::Sync, name, Errno::IO)]);
@@ -103,7 +106,8 @@ fn a_failing_call_for_any_kind_of_file_loses_nothing() {
     cases.extend([(Call::Finish, ".index", full), (Call::Finish, ".snapshot", full)]);
     cases.push((Call::Remove, ".snapshot", Errno::IO));
     for (call, name, errno) in cases {
-        let ((disk, store), mut held) = (start(&settings(3)), 0);
+        let (disk, store) = start(&settings(3));
+        let mut held = 0;
         let mut persist_up_to = |count: usize| {
             while held < count && persist(&store, all[held].clone()).is_ok() {
                 held += 1;
@@ -152,7 +156,8 @@ fn a_compaction_that_fails_keeps_the_old_segment() {
 }
 
 fn expire(store: &Store, before_ms: u64) -> Result<u64, StoreFault> {
-    let (before, keep_from) = (WallTime::from_unix_ms(before_ms), WallTime::from_unix_ms(u64::MAX));
+    let before = WallTime::from_unix_ms(before_ms);
+    let keep_from = WallTime::from_unix_ms(u64::MAX);
     let limits = RetentionLimits { before, bytes_max: u64::MAX, keep_from, ..RetentionLimits::default() };
     let (sender, answer) = mpsc::sync_channel(1);
     store.apply_retention(limits, Vec::new(), Box::new(move |result| drop(sender.send(result))));
@@ -164,7 +169,8 @@ fn fill(reports_capacity: bool) -> (Arc<FaultyDisk>, Store, u64) {
     let (disk, store) = start(&settings(4));
     let capacity = 2 * MIB + if reports_capacity { RESERVE_BYTES } else { 0 };
     disk.control(|controls| {
-        (controls.capacity_bytes, controls.reports_capacity) = (Some(capacity), reports_capacity);
+        controls.capacity_bytes = Some(capacity);
+        controls.reports_capacity = reports_capacity;
     });
     let refusal = (1..30).find_map(|number| Some((number - 1, persist(&store, large(number)).err()?)));
     let (held, fault) = refusal.expect("the disk fills up");
@@ -238,7 +244,8 @@ fn reads_that_fail_for_a_while_lose_nothing() {
 
 #[test]
 fn a_segment_whose_length_cannot_be_read_is_not_taken_for_empty() {
-    let ((disk, store), all) = (start(&settings(3)), (1..=8).map(small).collect::<Vec<_>>());
+    let (disk, store) = start(&settings(3));
+    let all = (1..=8).map(small).collect::<Vec<_>>();
     persist_all(&store, &all);
     store.close();
     let segment = disk.path().join(&Image::read(disk.path()).names(".log")[0]);
@@ -263,7 +270,8 @@ fn a_segment_that_could_not_be_deleted_is_deleted_later() {
     let first = Image::read(disk.path()).names(".log").remove(0);
     let name = first.rsplit('/').next().expect("a name");
     disk.set_failures([Failure { times: 1, ..Failure::of(Call::Remove, name) }]);
-    let (before, keep_from) = (all[7].0.header().published, WallTime::from_unix_ms(u64::MAX));
+    let before = all[7].0.header().published;
+    let keep_from = WallTime::from_unix_ms(u64::MAX);
     let limits = RetentionLimits { before, bytes_max: u64::MAX, keep_from, ..RetentionLimits::default() };
     assert_eq!(wait(|reply| store.apply_retention(limits, Vec::new(), reply)).removed, 7);
     store.compact().or_else(|_| store.compact()).and_then(|()| store.compact()).expect("compacted");

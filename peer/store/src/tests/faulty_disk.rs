@@ -172,7 +172,8 @@ impl Inode {
 
     /// What a power failure leaves if each unsynced change is kept with this probability.
     fn after_power_failure(&self, rng: &mut StdRng, kept: f64) -> Vec<u8> {
-        let (mut left, current) = (self.synced.clone(), self.content());
+        let mut left = self.synced.clone();
+        let current = self.content();
         if current == left {
             return left;
         }
@@ -231,7 +232,8 @@ impl State {
     }
 
     fn cut_power(&mut self, kept: f64) -> Image {
-        let (current, prefix) = (self.list(), format!("{STORE_FOLDER}/"));
+        let current = self.list();
+        let prefix = format!("{STORE_FOLDER}/");
         // The marker and the lookup are not written through the folder, and stay as they are.
         let mut image = Image::read(self.folder.parent().expect("a state directory"));
         image.0.retain(|path, _| path.strip_prefix(&prefix).is_none_or(|name| name.contains('/')));

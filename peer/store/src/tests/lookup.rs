@@ -124,7 +124,8 @@ fn ids_with_a_prefix_are_visited_until_the_caller_has_enough() {
 
 #[test]
 fn runs_and_merges_ask_for_room_by_the_number_of_their_entries() {
-    let (directory, free) = (temporary_directory(), Arc::new(AtomicU64::new(0)));
+    let directory = temporary_directory();
+    let free = Arc::new(AtomicU64::new(0));
     let measured = Arc::clone(&free);
     let gauge = move || Some(DiskSpace { size_bytes: 1 << 30, free_bytes: measured.load(Ordering::Relaxed) });
     let room = Arc::new(Room::new(directory.path(), Box::new(gauge)));

@@ -71,7 +71,8 @@ fn lost_transactions_are_missing_until_they_return_and_are_not_delivered_twice()
     ];
     for (segment_entries, restarts) in [(100, 0), (100, 2), (15, 0), (15, 2)] {
         for (number, damage) in damages.iter().enumerate() {
-            let (directory, case) = (store_orders(segment_entries), (segment_entries, restarts, number));
+            let directory = store_orders(segment_entries);
+            let case = (segment_entries, restarts, number);
             damage(directory.path());
             (0..restarts).for_each(|_| start(directory.path(), segment_entries).close());
             let store = start(directory.path(), segment_entries);
@@ -152,8 +153,8 @@ fn a_loss_counts_across_restarts_until_it_is_accepted() {
 fn a_segment_that_is_put_back_yields_its_transactions() {
     for segment_entries in [15, 100] {
         let directory = store_orders(segment_entries);
-        let (path, away) =
-            (files_with_extension(directory.path(), "log").remove(0), directory.path().join("away"));
+        let path = files_with_extension(directory.path(), "log").remove(0);
+        let away = directory.path().join("away");
         std::fs::rename(&path, &away).expect("moved");
         open_idle(directory.path()).close();
         std::fs::rename(&away, &path).expect("moved");
@@ -179,7 +180,8 @@ fn neighbouring_pages_do_not_cost_all_transactions_of_a_certificate() {
 
 #[test]
 fn a_cut_does_not_bring_back_a_removed_writer() {
-    let (directory, register) = (store_orders(100), "test/orders");
+    let directory = store_orders(100);
+    let register = "test/orders";
     let store = start(directory.path(), 100);
     save(&store, update(register, &[(OTHER, 1)]));
     store.close();

@@ -242,8 +242,10 @@ fn with_header((envelope, body): Transaction, change: impl FnOnce(&mut Header)) 
 
 /// The envelope of a later publication, at `published` ms.
 fn published_again(envelope: &Envelope, published: u64) -> Arc<Envelope> {
-    let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
-    let (signature, certificate) = (Bytes::from_static(b"again"), Bytes::from_static(b"renewed"));
+    let header = envelope.header().clone();
+    let signed = envelope.signed().clone();
+    let signature = Bytes::from_static(b"again");
+    let certificate = Bytes::from_static(b"renewed");
     Arc::new(Envelope::published_again(header, signed, Some(at(published)), signature, certificate))
 }
 
@@ -251,7 +253,8 @@ fn published_again(envelope: &Envelope, published: u64) -> Arc<Envelope> {
 fn private(name: &str, origin: &str, number: u64, published: u64) -> Transaction {
     let body = vec![number as u8; if number == 3 { 200_000 } else { 10 }];
     with_header(transaction(number, published, body), |header| {
-        (header.register, header.private) = (name.to_owned(), Some(id_of(name)));
+        header.register = name.to_owned();
+        header.private = Some(id_of(name));
         header.origin = PeerId::of_uri(origin);
     })
 }
@@ -275,7 +278,8 @@ fn erase(store: &Store, register: RegisterId, id: TxId, reply: Reply<bool>) {
         reason: "a test".to_owned(),
         ids: vec![*id.as_bytes()],
     };
-    let (signature, certificate) = (Bytes::from_static(b"signature"), Bytes::from_static(b"certificate"));
+    let signature = Bytes::from_static(b"signature");
+    let certificate = Bytes::from_static(b"certificate");
     let signed =
         sorcha_registers::SignedErasure { signed: erasure.encode(), erasure, signature, certificate };
     store.erase(Arc::new(signed), at(1), reply);
@@ -369,10 +373,12 @@ fn persist_in_groups(store: &Store, transactions: &[Transaction]) {
 
 /// Runs all steps of retention. Returns the number of removed transactions and of steps.
 fn run_retention(store: &Store, limits: RetentionLimits, private: &[(RegisterId, WallTime)]) -> (u64, usize) {
-    let (mut removed, mut steps) = (0, 0);
+    let mut removed = 0;
+    let mut steps = 0;
     loop {
         let step = wait(|reply| store.apply_retention(limits, private.to_vec(), reply));
-        (removed, steps) = (removed + step.removed, steps + 1);
+        removed = removed + step.removed;
+        steps = steps + 1;
         if !step.more {
             return (removed, steps);
         }

@@ -28,7 +28,8 @@ fn replace(store: &Store, envelope: &Envelope, at: u64) -> Arc<Envelope> {
 }
 
 fn try_replace(store: &Store, envelope: &Envelope, at: u64) -> (Arc<Envelope>, Result<u64, StoreFault>) {
-    let (again, (sender, receiver)) = (published_again(envelope, at), mpsc::sync_channel(1));
+    let again = published_again(envelope, at);
+    let (sender, receiver) = mpsc::sync_channel(1);
     store.replace(again.clone(), Box::new(move |result| drop(sender.send(result))));
     (again, receiver.recv_timeout(TIMEOUT).expect("an answer"))
 }

@@ -25,7 +25,8 @@ fn start_on(capacity_bytes: u64, reports_capacity: bool) -> (Arc<FaultyDisk>, St
     let store = disk.open(&settings(100)).expect("the store opens");
     store.compact().expect("idle");
     disk.control(|controls| {
-        (controls.capacity_bytes, controls.reports_capacity) = (Some(capacity_bytes), reports_capacity);
+        controls.capacity_bytes = Some(capacity_bytes);
+        controls.reports_capacity = reports_capacity;
     });
     for _ in 0..SMALL_GROUPS_MIN {
         let records = vec![Record::Change(Change::AcceptExpired(1))];

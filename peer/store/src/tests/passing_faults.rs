@@ -73,8 +73,10 @@ fn choose_failure(rng: &mut StdRng) -> Failure {
 
 /// Returns how many calls have failed.
 fn run_history(seed: u64) -> u64 {
-    let (mut rng, mut model) = (StdRng::seed_from_u64(seed), Model::default());
-    let (disk, settings) = (FaultyDisk::empty(seed), patient(10, TIMEOUT / 4));
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut model = Model::default();
+    let disk = FaultyDisk::empty(seed);
+    let settings = patient(10, TIMEOUT / 4);
     let mut store = disk.open(&settings).expect("the store opens");
     for number in 1..=150 {
         if rng.random_bool(0.2) {
@@ -98,7 +100,8 @@ fn run_history(seed: u64) -> u64 {
             16 => {
                 model.expired_below = model.expired_below.max(earlier / 2);
                 store.remove_from_outbox((1..earlier / 2).map(|number| order(number).0.key()).collect());
-                let (before, keep_from) = (at(earlier / 2), at(u64::MAX));
+                let before = at(earlier / 2);
+                let keep_from = at(u64::MAX);
                 let limits = RetentionLimits { before, keep_from, bytes_max: u64::MAX, ..Default::default() };
                 let _may_fail =
                     store.shared.write(WriteOperation::ApplyRetention { limits, private: Vec::new() });

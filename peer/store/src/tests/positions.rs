@@ -10,7 +10,8 @@ fn start(directory: &Path) -> Store {
 
 /// The positions and gaps that a reader at this position gets.
 fn read(store: &Store, after: u64) -> (Vec<u64>, Vec<(u64, u64)>) {
-    let (mut positions, mut gaps) = (Vec::new(), Vec::new());
+    let mut positions = Vec::new();
+    let mut gaps = Vec::new();
     for item in store.log_after(after, 100).expect("readable") {
         match item {
             LogItem::Transaction(stored) => positions.push(stored.position),
@@ -51,7 +52,8 @@ fn a_restart_is_no_gap_and_does_not_count_as_lag() {
 
 #[test]
 fn a_reader_of_an_earlier_disk_gets_a_gap_and_then_everything() {
-    let (old, new) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let old = tempfile::tempdir().expect("a directory");
+    let new = tempfile::tempdir().expect("a directory");
     let store = start(old.path());
     let last = add(&store, 1..=5)[4];
     store.close();
@@ -101,7 +103,8 @@ fn a_store_whose_positions_began_with_1_continues_them() {
 #[test]
 fn copies_of_a_store_that_once_had_a_wrong_clock_share_no_position() {
     let now = sorcha_peer_system::clock::wall_now().as_unix_ms();
-    let (year, unset) = (365 * 86_400_000, 60_000);
+    let year = 365 * 86_400_000;
+    let unset = 60_000;
     for (first, later) in [(now + year, now), (unset, now), (unset, unset), (now, unset), (now, now - 5000)] {
         let run = |directory: &Path, clock, numbers| {
             let (store, _) = Store::open_at(&options(directory), Some(at(clock))).expect("the store opens");
@@ -112,7 +115,8 @@ fn copies_of_a_store_that_once_had_a_wrong_clock_share_no_position() {
         let disk = tempfile::tempdir().expect("a directory");
         run(disk.path(), first, 1..=2);
         let copy = copy_state(disk.path());
-        let ((_, given), (restored, _)) = (run(disk.path(), later, 3..=4), run(copy.path(), later, 5..=8));
+        let (_, given) = run(disk.path(), later, 3..=4);
+        let (restored, _) = run(copy.path(), later, 5..=8);
         assert!(!given.iter().any(|position| restored.has_assigned(*position)), "{first}, then {later}");
     }
 }

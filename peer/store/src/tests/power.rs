@@ -42,7 +42,8 @@ enum Step {
 }
 
 fn plan_steps(seed: u64) -> Vec<Step> {
-    let (mut rng, mut number) = (StdRng::seed_from_u64(seed), 0);
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut number = 0;
     let mut group = |count: usize| {
         let sizes = [10, 10, 900, 3000, PUSH_BODY_BYTES_MAX + 1];
         let next = |_| {
@@ -55,7 +56,8 @@ fn plan_steps(seed: u64) -> Vec<Step> {
     };
     let members = [1, 2, 4].map(|number| (private(REGISTER, OTHER, number, 100 + number), String::new()));
     let erased = with_header(transaction(100, 100, vec![100; 5000]), |header| {
-        (header.register, header.private) = (ERASED_REGISTER.to_owned(), Some(id_of(ERASED_REGISTER)));
+        header.register = ERASED_REGISTER.to_owned();
+        header.private = Some(id_of(ERASED_REGISTER));
     });
     vec![
         group(1),
@@ -106,7 +108,8 @@ fn run_step(store: &Store, step: &Step) {
             assert_eq!(wait(|reply| store.list_outbox(100, reply)).len, 0);
         }
         Step::ExpireBefore(ms) => {
-            let (before, keep_from) = (WallTime::from_unix_ms(*ms), WallTime::from_unix_ms(u64::MAX));
+            let before = WallTime::from_unix_ms(*ms);
+            let keep_from = WallTime::from_unix_ms(u64::MAX);
             let limits =
                 RetentionLimits { before, bytes_max: u64::MAX, keep_from, ..RetentionLimits::default() };
             assert!(wait(|reply| store.apply_retention(limits, Vec::new(), reply)).removed > 0);
@@ -120,15 +123,19 @@ fn run_step(store: &Store, step: &Step) {
 }
 
 fn observe(store: &Store, steps: &[Step]) -> Result<Facts, StoreFault> {
-    let (mut facts, outbox) = (Facts::new(), wait(|reply| store.list_outbox(100, reply)));
+    let mut facts = Facts::new();
+    let outbox = wait(|reply| store.list_outbox(100, reply));
     let groups =
         steps.iter().filter_map(|step| if let Step::Submit(group) = step { Some(group) } else { None });
     for ((envelope, body), key) in groups.flatten() {
-        let (id, header) = (envelope.id(), envelope.header());
-        let (stored, found) = (store.transaction(&id)?, store.body(&id)?);
+        let id = envelope.id();
+        let header = envelope.header();
+        let stored = store.transaction(&id)?;
+        let found = store.body(&id)?;
         assert!(stored.as_ref().is_none_or(|stored| stored.envelope == *envelope), "a wrong envelope");
         assert!(found.as_ref().is_none_or(|found| found == body.bytes()), "a wrong body");
-        let (position, has_body) = (stored.map(|stored| stored.position), found.is_some());
+        let position = stored.map(|stored| stored.position);
+        let has_body = found.is_some();
         let has_key = store.find_idempotency_keys(&[key])? == [Some(id)];
         let is_in_outbox = outbox.oldest.iter().any(|item| item.key.id == id);
         let fact = format!("position {position:?}, body {has_body}, key {has_key}, outbox {is_in_outbox}");
@@ -180,7 +187,8 @@ impl History {
         store.close();
         let found = found.map_err(|fault| fault.to_string())?;
         for (subject, fact) in &found {
-            let (before, after) = (&self.facts[*step][subject], &self.facts[step + 1][subject]);
+            let before = &self.facts[*step][subject];
+            let after = &self.facts[step + 1][subject];
             if fact != before && fact != after {
                 return Err(format!("{subject} has ({fact}), neither ({before}) nor ({after})"));
             }

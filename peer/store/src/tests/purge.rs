@@ -15,7 +15,9 @@ const REGISTER: &str = "test/erased";
 const QUOTE: &str = "cannot parse 'Erika Mustermann'";
 
 fn parked(id: TxId, reason: &str) -> CursorReplica {
-    let (state, reason, private) = (ParkedState::Parked, reason.to_owned(), Some(id_of(REGISTER)));
+    let state = ParkedState::Parked;
+    let reason = reason.to_owned();
+    let private = Some(id_of(REGISTER));
     let entry = ParkedEntry { changed: clock(), state, attempts: 2, reason, private };
     CursorReplica { parked: [(id, entry)].into_iter().collect(), ..CursorReplica::default() }
 }
@@ -63,7 +65,8 @@ fn the_reason_of_an_erased_transaction_leaves_all_segments_and_does_not_come_bac
 #[test]
 fn a_reason_that_an_earlier_version_has_kept_takes_back_the_confirmation_until_it_is_purged() {
     let directory = tempfile::tempdir().expect("a directory");
-    let ((store, _), id) = (open(directory.path()), small(1).0.id());
+    let (store, _) = open(directory.path());
+    let id = small(1).0.id();
     wait(|reply| erase(&store, id_of(REGISTER), id, reply));
     let entries = vec![(PeerId::of_uri(OWN), Confirmation { version: 1, count: 1, sum: 7 })];
     store.save_confirmations(&Confirmations { register: id_of(REGISTER), entries });
@@ -85,7 +88,8 @@ fn a_reason_that_an_earlier_version_has_kept_takes_back_the_confirmation_until_i
 
 #[test]
 fn an_erasure_that_the_disk_refuses_counts_for_readers() {
-    let (disk, id) = (FaultyDisk::empty(0), small(1).0.id());
+    let disk = FaultyDisk::empty(0);
+    let id = small(1).0.id();
     let store = disk.open(&settings(100)).expect("the store opens");
     disk.set_failures([Failure::of(Call::Sync, ".log")]);
     let (sender, answer) = mpsc::sync_channel(1);

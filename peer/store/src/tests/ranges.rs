@@ -49,7 +49,8 @@ pub(super) fn check_view(
         RangeDetail::Parts(parts) => {
             assert!(ids.len() > query.ids_max as usize);
             assert_eq!(parts.len(), ids.len().min(query.parts as usize));
-            let (mut lower, even) = (query.lower, (ids.len() / parts.len()) as u64);
+            let mut lower = query.lower;
+            let even = (ids.len() / parts.len()) as u64;
             for (upper, part) in parts {
                 assert!(lower < *upper && (*upper == query.upper || is_selected(upper)));
                 assert_eq!(*part, scan(keys, lower, *upper).0);
@@ -83,8 +84,10 @@ pub(super) fn compare_queries(
             SyncBound { id: [key.id, [0; 32], rng.random()][rng.random_range(0..3)], ..key }
         };
         // The lower bound may be above the upper one.
-        let (lower, upper) = (bound(SyncBound::MIN), bound(SyncBound::MAX));
-        let (ids_max, parts) = (rng.random_range(0..40), rng.random_range(0..24_u32).saturating_sub(4));
+        let lower = bound(SyncBound::MIN);
+        let upper = bound(SyncBound::MAX);
+        let ids_max = rng.random_range(0..40);
+        let parts = rng.random_range(0..24_u32).saturating_sub(4);
         let query = RangeQuery { lower, upper, ids_max, parts, unless: None };
         let view = inspect(query);
         check_view(keys, selection, &query, &view);
@@ -106,7 +109,8 @@ fn a_range_is_answered_as_by_a_scan_of_all_ids() {
     for open in BOTH_SIZES {
         let directory = tempfile::tempdir().expect("a directory");
         let (store, _) = open(directory.path());
-        let (mut rng, mut held) = (StdRng::seed_from_u64(36), Vec::new());
+        let mut rng = StdRng::seed_from_u64(36);
+        let mut held = Vec::new();
         for count in [0, 1, 2, 50, 1200] {
             let before = held.len();
             for number in before as u64..count {

@@ -35,7 +35,8 @@ fn remove_writers(store: &Store) -> Vec<Transaction> {
 /// Asserts the state after [`remove_writers`].
 fn assert_set_aside(store: &Store, all: &[Transaction]) {
     let ids: Vec<_> = all.iter().map(|(envelope, _)| envelope.id()).collect();
-    let (held, absent) = (StoredAs::Private(id_of(ORDERS)), StoredAs::Absent);
+    let held = StoredAs::Private(id_of(ORDERS));
+    let absent = StoredAs::Absent;
     assert_eq!(store.presence(&ids), Ok(vec![held, absent, absent, held, absent, absent]));
     assert_eq!(store.count_private(&[id_of(ORDERS)]), Ok(vec![2]));
     assert_eq!((store.stats().transactions, store.stats().open_transactions), (2, 0));
@@ -182,8 +183,10 @@ fn a_private_transaction_is_published_again() {
     let (store, _) = open(directory.path());
     let (envelope, body) = private(ORDERS, OWN, 1, 5);
     submit(&store, (envelope.clone(), body.clone()), "key");
-    let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
-    let (signature, certificate) = (Bytes::from_static(b"again"), Bytes::from_static(b"renewed"));
+    let header = envelope.header().clone();
+    let signed = envelope.signed().clone();
+    let signature = Bytes::from_static(b"again");
+    let certificate = Bytes::from_static(b"renewed");
     let again = Arc::new(Envelope::published_again(header, signed, Some(at(50)), signature, certificate));
     assert_eq!(wait(|reply| store.replace(again.clone(), reply)), 1);
     assert_eq!(list_outbox(&store), [item(&(again, body), false)]);
@@ -228,7 +231,8 @@ fn a_repair_keeps_declarations_and_transactions_set_aside() {
 #[test]
 fn many_transactions_become_valid_again_in_groups_of_one_segment() {
     let directory = tempfile::tempdir().expect("a directory");
-    let ((store, _), limits) = (open_small(directory.path()), small_settings().limits);
+    let (store, _) = open_small(directory.path());
+    let limits = small_settings().limits;
     let count = 3 * limits.segment_entries as u64;
     let all: Vec<_> = (4..4 + count).map(|number| private(ORDERS, OTHER, number, number)).collect();
     save(&store, update(ORDERS, &[(OTHER, ALL)]));

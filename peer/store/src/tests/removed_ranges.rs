@@ -65,7 +65,8 @@ fn a_partial_peer_remembers_the_numbers_within_each_register() {
 
 #[test]
 fn leaving_a_private_register_forgets_its_removed_numbers() {
-    let (directory, name) = (tempfile::tempdir().expect("a directory"), "test/orders");
+    let directory = tempfile::tempdir().expect("a directory");
+    let name = "test/orders";
     let (store, _) = open(directory.path());
     save(&store, update(name, &[(OWN, 2)]));
     persist_all(&store, &[1, 2].map(|number| private(name, OWN, number, 1_000)));
@@ -78,7 +79,8 @@ fn leaving_a_private_register_forgets_its_removed_numbers() {
 
 #[test]
 fn what_an_earlier_version_has_removed_counts_as_unnumbered() {
-    let (mut original, mut restored) = (State::default(), State::default());
+    let mut original = State::default();
+    let mut restored = State::default();
     let origin = PeerId::of_uri(OWN).as_bytes().to_vec();
     let labels = vec![RemovedLabel { origin, position: 9, ..RemovedLabel::default() }];
     original.apply(&Change::Remove(Box::new(Removal { labels, ..Removal::default() })));

@@ -14,7 +14,8 @@ fn progress(identity: CursorIdentity, number: u64) -> CursorChange {
     let mut update = CursorReplica::empty(identity).claimed_by(own, None);
     let stream = Stream { incarnation: 1, origin: own, series: Series::AllOpen };
     update.acknowledged.add(stream, &[(number, number)]);
-    let (state, reason) = (ParkedState::Parked, "no such article".to_owned());
+    let state = ParkedState::Parked;
+    let reason = "no such article".to_owned();
     let entry = ParkedEntry { changed: clock(), state, attempts: 5, reason, private: None };
     update.parked.extend((number == 3).then(|| (small(number).0.id(), entry)));
     let positions = CursorState { position: number, ahead: Vec::new() };

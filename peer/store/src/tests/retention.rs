@@ -18,7 +18,8 @@ pub(super) fn step(
 ) -> Result<RetentionStep, StoreFault> {
     let (sender, receiver) = mpsc::sync_channel(1);
     let reply = Box::new(move |result| drop(sender.send(result)));
-    let (before, keep_from) = (at(before), at(keep_from));
+    let before = at(before);
+    let keep_from = at(keep_from);
     store.apply_retention(
         RetentionLimits { before, bytes_max, keep_from, ..RetentionLimits::default() },
         Vec::new(),
@@ -29,7 +30,8 @@ pub(super) fn step(
 
 /// Runs all steps. Returns the number of removed transactions, the floor, and the number of steps.
 pub(super) fn expire(store: &Store, before: u64, bytes_max: u64, keep_from: u64) -> (u64, u64, usize) {
-    let (mut removed, mut steps) = (0, 0);
+    let mut removed = 0;
+    let mut steps = 0;
     loop {
         let expired = step(store, before, bytes_max, keep_from).expect("durable");
         removed += expired.removed;
@@ -104,7 +106,8 @@ fn steps_are_bounded_and_other_operations_run_between_them() {
     for open in BOTH_SIZES {
         let directory = tempfile::tempdir().expect("a directory");
         let (store, _) = open(directory.path());
-        let (step_max, count) = (STEP_TRANSACTIONS_MAX as u64, 2 * STEP_TRANSACTIONS_MAX as u64 + 100);
+        let step_max = STEP_TRANSACTIONS_MAX as u64;
+        let count = 2 * STEP_TRANSACTIONS_MAX as u64 + 100;
         persist_in_groups(
             &store,
             &(1..=count).map(|number| transaction(number, number, "body")).collect::<Vec<_>>(),

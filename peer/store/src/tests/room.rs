@@ -25,7 +25,8 @@ impl MixedStore {
     fn new(seed: u64, segment_bytes: u64) -> Self {
         let limits =
             Limits { segment_bytes, compaction_wait_min: Duration::from_secs(3600), ..Limits::default() };
-        let (disk, settings) = (FaultyDisk::empty(seed), Settings { limits, ..usual_settings() });
+        let disk = FaultyDisk::empty(seed);
+        let settings = Settings { limits, ..usual_settings() };
         let store = disk.open(&settings).expect("the store opens");
         save(&store, update(ARCHIVE, &[(OWN, ALL)]));
         Self { disk, store, settings, sent: Vec::new() }
@@ -44,7 +45,8 @@ impl MixedStore {
         let number = self.sent.len() as u64 + 1;
         let one = with_header(transaction(number, number, vec![number as u8; bytes]), |header| {
             if is_private {
-                (header.register, header.private) = (ARCHIVE.to_owned(), Some(id_of(ARCHIVE)));
+                header.register = ARCHIVE.to_owned();
+                header.private = Some(id_of(ARCHIVE));
             }
         });
         submit(&self.store, one.clone(), &format!("key {number}"))
@@ -168,7 +170,8 @@ fn readers_go_on_while_the_disk_is_full_and_do_not_use_up_the_reserve() {
 #[test]
 fn a_segment_is_compacted_in_less_room_than_its_remainder_and_survives_power_cuts() {
     for seed in seeds(1) {
-        let (mut rng, mut mixed) = (StdRng::seed_from_u64(seed), MixedStore::new(seed, MIB));
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut mixed = MixedStore::new(seed, MIB);
         for number in 0..60 {
             mixed.submit(rng.random_range(0..40 * KIB), number % 3 > 0).expect("durable");
         }
@@ -265,7 +268,8 @@ fn an_import_writes_its_keys_before_their_indices() {
     const KEYS: u64 = 20_000;
     let mut mixed = MixedStore::new(0, MIB / 4);
     mixed.restart_without_reserve(2 * MIB);
-    let (shared, id) = (Arc::clone(&mixed.store.shared), small(1).0.id());
+    let shared = Arc::clone(&mixed.store.shared);
+    let id = small(1).0.id();
     let key = |number: u64| {
         Record::IdempotencyKey(IdempotencyKey {
             digest: digest_key(&number.to_string()),

@@ -12,7 +12,8 @@ use super::ranges::{EVERYTHING, check_view};
 use super::*;
 
 fn bound_of((envelope, _): &Transaction) -> SyncBound {
-    let (register, published) = (envelope.header().register_id(), envelope.key().published);
+    let register = envelope.header().register_id();
+    let published = envelope.key().published;
     SyncBound { register, published, id: *envelope.id().as_bytes() }
 }
 
@@ -32,7 +33,8 @@ fn compare(store: &Store, held: &[Transaction], is_open: bool, rng: &mut StdRng)
             registers.iter().any(|(id, floor)| *id == key.register && *floor <= key.published)
         };
         let selected: Vec<SyncBound> = keys.iter().copied().filter(counts).collect();
-        let (one, other) = (keys[rng.random_range(0..keys.len())], keys[rng.random_range(0..keys.len())]);
+        let one = keys[rng.random_range(0..keys.len())];
+        let other = keys[rng.random_range(0..keys.len())];
         let (lower, upper) =
             if round % 3 == 0 { (SyncBound::MIN, SyncBound::MAX) } else { (one.min(other), one.max(other)) };
         let query = RangeQuery {
@@ -123,7 +125,8 @@ fn open_registers_are_answered_as_by_a_scan_also_after_a_restart() {
 
 #[test]
 fn a_private_register_is_answered_without_the_transactions_that_a_repair_has_just_lost() {
-    let (directory, name) = (tempfile::tempdir().expect("a directory"), "test/orders");
+    let directory = tempfile::tempdir().expect("a directory");
+    let name = "test/orders";
     let (store, _) = open_small(directory.path());
     let all: Vec<_> = (1..=100).map(|number| private(name, OTHER, number, number)).collect();
     for one in &all {

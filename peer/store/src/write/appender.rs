@@ -54,13 +54,15 @@ impl Appender {
     /// Continues the open segment after its first `length` bytes, and cuts off what follows.
     pub(crate) fn resume(folder: &Arc<Folder>, contents: &Contents, length: u64) -> Result<Self, StoreError> {
         let name = contents.open_segment.name;
-        let (file, tail) =
-            (folder.open_writer(&name.with_extension(SEGMENT))?, folder.open_writer(TAIL_FILE)?);
+        let file = folder.open_writer(&name.with_extension(SEGMENT))?;
+        let tail = folder.open_writer(TAIL_FILE)?;
         file.truncate(length)?;
         // What a killed peer has written is about to be acknowledged, and may be in the system's cache alone.
         file.sync()?;
         folder.sync()?;
-        let (mut entries, mut newest, mut newest_sealed) = (0, WallTime::default(), WallTime::default());
+        let mut entries = 0;
+        let mut newest = WallTime::default();
+        let mut newest_sealed = WallTime::default();
         for part in contents.view.parts() {
             newest = newest.max(part.times.newest);
             match part.entries().filter(|_| part.segment.name == name) {
@@ -193,8 +195,11 @@ impl Appender {
         contents.state.reasons.note_sealed(self.name.number);
         let snapshot = Snapshot::new(name, &contents.state);
         drop(contents);
-        (self.name, self.writer, self.maker) = (name, writer, EntryMaker::default());
-        (self.entries, self.newest_sealed) = (0, self.newest);
+        self.name = name;
+        self.writer = writer;
+        self.maker = EntryMaker::default();
+        self.entries = 0;
+        self.newest_sealed = self.newest;
         self.write_tail(shared);
         shared.tasks.request(|requests| {
             requests.snapshot = Some(snapshot);

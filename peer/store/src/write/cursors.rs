@@ -28,7 +28,8 @@ impl CursorPlanner<'_> {
     /// The cursor with the changes of this group. Fails if there is none, and no room for it.
     fn find(&self, name: &str) -> Result<Option<Cursor>, StoreFault> {
         let contents = self.shared.contents.lock();
-        let (stored, planned) = (&contents.state.cursors, &self.group.cursors);
+        let stored = &contents.state.cursors;
+        let planned = &self.group.cursors;
         let found = planned.get(name).or_else(|| stored.get(name)).cloned();
         let count = || stored.len() + planned.keys().filter(|name| stored.get(name).is_none()).count();
         if found.is_none() && count() >= CURSORS_MAX {

@@ -129,13 +129,16 @@ impl Group {
         for (register, oldest) in &self.oldest_private {
             contents.private.set_oldest(*register, *oldest);
         }
-        let (segment, part_entries) = (Arc::clone(&contents.open_segment), shared.limits.part_entries);
-        let (mut entries, mut keys, mut last_certificate) = (written.entries.iter(), Vec::new(), None);
+        let segment = Arc::clone(&contents.open_segment);
+        let part_entries = shared.limits.part_entries;
+        let mut entries = written.entries.iter();
+        let mut keys = Vec::new();
+        let mut last_certificate = None;
         for record in &self.records {
             match record {
                 Record::Transaction(transaction) => {
-                    let (placement, certificate) =
-                        (transaction.placement, transaction.envelope.certificate());
+                    let placement = transaction.placement;
+                    let certificate = transaction.envelope.certificate();
                     contents.state.add_transaction(transaction.position, placement);
                     let entry = entries.next().expect("each transaction was written");
                     contents.index(entry.clone(), placement.is_set_aside, part_entries);

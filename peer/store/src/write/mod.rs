@@ -73,7 +73,8 @@ impl Writer {
 
     fn process(&mut self, requests: Vec<Request>) {
         let refusals = find_refusals(&self.shared, &requests);
-        let (mut group, mut replies) = (self.begin_group(), Replies::with_capacity(requests.len()));
+        let mut group = self.begin_group();
+        let mut replies = Replies::with_capacity(requests.len());
         group.records.reserve(requests.len());
         group.ids.reserve(requests.len());
         for ((operation, reply), refusal) in requests.into_iter().zip(refusals) {
@@ -124,15 +125,16 @@ impl Writer {
     fn commit(&mut self, group: Group, mut replies: Replies) -> Option<StoreFault> {
         let mut fault = None;
         if !group.records.is_empty() {
-            let (room, sizes) =
-                (Arc::clone(&self.shared.folder.room), group.records.iter().map(Record::estimate_bytes));
+            let room = Arc::clone(&self.shared.folder.room);
+            let sizes = group.records.iter().map(Record::estimate_bytes);
             let (bytes, largest) =
                 sizes.fold((0, 0), |(sum, largest), bytes| (sum + bytes, bytes.max(largest)));
             if self.shared.limits.needs_own_segment(largest) && self.appender.has_entries() {
                 self.try_to_seal();
             }
             let _loan = room.lend(bytes);
-            let (started, generation) = (Instant::now(), self.shared.tasks.generation());
+            let started = Instant::now();
+            let generation = self.shared.tasks.generation();
             match self.appender.commit(&self.shared, &group.records) {
                 Ok(written) => {
                     group.publish(&self.shared, &written);

@@ -101,7 +101,8 @@ impl Planner<'_> {
         source: &Source,
         received: WallTime,
     ) -> Planned {
-        let (id, accepted) = (envelope.id(), key_accepted_at(envelope.header(), received));
+        let id = envelope.id();
+        let accepted = key_accepted_at(envelope.header(), received);
         // A new transaction is nearly always younger than the sealed segments, so its id is looked up in memory alone.
         let position = match self.shared.find(&id, envelope.header().published <= self.newest_sealed)? {
             Some((_, _, true)) => {
@@ -128,7 +129,8 @@ impl Planner<'_> {
                 let placement =
                     Placement { enters_outbox: source.is_client(), moved_from, ..Placement::default() };
                 let body = body.cloned().map_or(StoredBody::Erased, StoredBody::from);
-                let (envelope, key) = (Arc::clone(envelope), self.new_key(source, &id, accepted)?);
+                let envelope = Arc::clone(envelope);
+                let key = self.new_key(source, &id, accepted)?;
                 self.group.add_transaction(
                     Transaction { position, envelope, received, body, placement, key },
                     None,
@@ -226,7 +228,8 @@ impl Planner<'_> {
 
     fn list_outbox(&self, limit: usize) -> Result<OutboxList, StoreError> {
         let contents = self.shared.contents.lock();
-        let (view, outbox) = (contents.view.clone(), contents.state.outbox.clone());
+        let view = contents.view.clone();
+        let outbox = contents.state.outbox.clone();
         let returned = &outbox & &contents.state.positions.set_aside;
         drop(contents);
         let item = |entry: Entry| OutboxItem {
@@ -241,7 +244,8 @@ impl Planner<'_> {
     }
 
     fn remove_from_outbox(&mut self, keys: &[SyncKey]) -> Result<(), StoreError> {
-        let (mut positions, mut deleted) = (RoaringTreemap::new(), Vec::new());
+        let mut positions = RoaringTreemap::new();
+        let mut deleted = Vec::new();
         for key in keys {
             if let Some((_, entry, is_set_aside)) = self.shared.find(&key.id, true)?
                 && entry.row.key == *key
@@ -264,7 +268,8 @@ impl Planner<'_> {
     /// a crash then leaves the old declarations, and the update is made again.
     fn save_register(&mut self, update: &RegisterUpdate, own: Option<PeerId>) -> Result<(), StoreError> {
         let contents = self.shared.contents.lock();
-        let (view, is_empty) = (contents.view.clone(), contents.private.get(update.id).is_empty());
+        let view = contents.view.clone();
+        let is_empty = contents.private.get(update.id).is_empty();
         drop(contents);
         let (invalid, valid) = if is_empty { Default::default() } else { view.changed_by(update)? };
         self.restore(&view, valid)?;
@@ -311,7 +316,8 @@ impl Planner<'_> {
 
     /// Gives new positions to the first of these transactions that are set aside, to as many as a segment and the disk have room for.
     fn restore(&mut self, view: &View, mut entries: Vec<Entry>) -> Result<(), StoreError> {
-        let (limits, mut bytes) = (&self.shared.limits, 0);
+        let limits = &self.shared.limits;
+        let mut bytes = 0;
         let bytes_max = limits.segment_bytes.min(self.shared.folder.room.bytes_for(Purpose::Records));
         let has_room = |entry: &&Entry| {
             let bytes_before = bytes;
@@ -341,8 +347,8 @@ impl Planner<'_> {
         let state = &self.shared.contents.lock().state;
         let has_room = state.peer_count() + self.group.peers.len() < KNOWN_MEMBERS_MAX;
         if state.peer(&new.peer).map_or(has_room, |known| new.record.is_newer_than(&known.record)) {
-            let (peer, record) =
-                (new.peer.as_bytes().to_vec(), sorcha_peer_wire::encode_record_bytes(new).to_vec());
+            let peer = new.peer.as_bytes().to_vec();
+            let record = sorcha_peer_wire::encode_record_bytes(new).to_vec();
             self.group.add_change(Change::SavePeer(PeerRecord { peer, record }));
             self.group.peers.insert(new.peer);
         }
@@ -357,7 +363,8 @@ impl Planner<'_> {
 
     /// Appends records as they are. A transaction that moves takes the place of its earlier record.
     fn append(&mut self, records: &[Record]) -> Result<(), StoreError> {
-        let (view, mut moved) = (self.shared.view(), Vec::new());
+        let view = self.shared.view();
+        let mut moved = Vec::new();
         for record in records {
             if let Record::Transaction(Transaction {
                 placement: Placement { moved_from: Some(from), .. },
@@ -376,7 +383,8 @@ impl Planner<'_> {
 
 /// Refuses a transaction that could not be read back once it is written.
 fn check_readable(envelope: &Envelope, body: Option<&Body>) -> Result<(), String> {
-    let (id, length) = (envelope.id(), envelope.header().body_bytes);
+    let id = envelope.id();
+    let length = envelope.header().body_bytes;
     let given = body.map_or(length, |body| body.bytes().len() as u64);
     match sorcha_peer_wire::decode_header(envelope.signed().clone()) {
         Err(error) => Err(format!("the header of {id} could not be read back: {error}")),

@@ -39,8 +39,9 @@ pub(super) fn plan_step(
     private: &[(RegisterId, WallTime)],
 ) -> Result<RetentionStep, StoreError> {
     let contents = shared.contents.lock();
-    let (view, outbox, old_floor) =
-        (contents.view.clone(), contents.state.outbox.clone(), contents.state.floor);
+    let view = contents.view.clone();
+    let outbox = contents.state.outbox.clone();
+    let old_floor = contents.state.floor;
     let with_oldest = private
         .iter()
         .map(|(register, before)| (*register, (contents.private.get(*register).oldest, *before)));
@@ -50,7 +51,8 @@ pub(super) fn plan_step(
 
     let mut step = RetentionStep { floor: limits.floor(old_floor), removed: 0, more: false };
     let mut expired = find_open(&view, &outbox, limits, &mut step)?;
-    let (open_count, mut oldest_private) = (expired.len(), Vec::new());
+    let open_count = expired.len();
+    let mut oldest_private = Vec::new();
     for (register, (oldest, before)) in due {
         let limit = STEP_TRANSACTIONS_MAX - (expired.len() - open_count);
         let found = find_private(&view, &outbox, register, oldest..before, limit)?;
@@ -62,10 +64,12 @@ pub(super) fn plan_step(
         }
     }
 
-    let (mut positions, mut removed) = (RoaringTreemap::new(), Removed::default());
+    let mut positions = RoaringTreemap::new();
+    let mut removed = Removed::default();
     let mut held = Vec::with_capacity(expired.len());
     for entry in &expired {
-        let (position, label) = (entry.row.position, &entry.label);
+        let position = entry.row.position;
+        let label = &entry.label;
         positions.insert(position);
         // No reader misses a transaction that was set aside.
         if view.part_at(position).is_some_and(|part| part.held.contains(position)) {
@@ -95,8 +99,10 @@ pub(super) fn plan_step(
         numbers: removed.numbers(),
         ranges: Some(record_ranges(&view, &held, shared.is_partial)),
     })));
-    (group.unindexed, group.oldest_private, group.expired, group.is_closed) =
-        (expired, oldest_private, step.removed, true);
+    group.unindexed = expired;
+    group.oldest_private = oldest_private;
+    group.expired = step.removed;
+    group.is_closed = true;
     Ok(step)
 }
 
@@ -105,7 +111,8 @@ fn record_ranges(view: &View, entries: &[&Entry], is_partial: bool) -> RangesRec
     let to_range = |entry: &Entry, numbered: Numbered| {
         RemovedRange::new(numbered, &entry.label.name, entry.row.key.published)
     };
-    let (mut ranges, mut by_label) = (Vec::new(), BTreeMap::<&Label, Vec<&Entry>>::new());
+    let mut ranges = Vec::new();
+    let mut by_label = BTreeMap::<&Label, Vec<&Entry>>::new();
     for &entry in entries {
         if is_partial && entry.private_register().is_none() {
             by_label.entry(&entry.label).or_default().push(entry);
@@ -130,7 +137,8 @@ fn read_register_numbers(view: &View, entries: &[&Entry]) -> Vec<Numbered> {
         _ => entry.to_numbered(),
     };
     let [first, _, .., last] = entries else { return entries.iter().map(read).collect() };
-    let (first, last) = (read(first), read(last));
+    let first = read(first);
+    let last = read(last);
     if first.stream == last.stream
         && last.sequence.checked_sub(first.sequence) == Some(entries.len() as u64 - 1)
     {
@@ -227,13 +235,14 @@ fn find_private(
 ) -> Result<PrivateStep, StoreError> {
     let mut step = PrivateStep { expired: Vec::new(), oldest_left: Times::NEVER, has_more: false };
     for part in view.parts() {
-        let (mut ranks, mut labels) =
-            (Table::ranks_of(&part.labels_of(RegisterKey::private(register))?), LabelReader::default());
+        let mut ranks = Table::ranks_of(&part.labels_of(RegisterKey::private(register))?);
+        let mut labels = LabelReader::default();
         if !ranks.is_empty() {
             ranks.start = part.table().rank_of(Order::Register, ranks.clone(), first_key_at(times.start))?;
         }
         while let Some(found) = part.next_row(Order::Register, &mut ranks, |position| part.keeps(position))? {
-            let (published, is_in_outbox) = (found.0.key.published, outbox.contains(found.0.position));
+            let published = found.0.key.published;
+            let is_in_outbox = outbox.contains(found.0.position);
             if published < times.end && !is_in_outbox && step.expired.len() < limit {
                 step.expired.push(labels.entry(part.table(), found)?);
                 continue;

@@ -33,7 +33,9 @@ pub(super) fn choose_position(shared: &Shared, group: &Group, lost_at: Option<u6
 
 /// Adds a transaction from a kept file, as the erasures and declarations since its loss allow. Returns whether it is added.
 pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction) -> Result<bool, StoreError> {
-    let (id, header, lost_at) = (found.envelope.id(), found.envelope.header(), found.position);
+    let id = found.envelope.id();
+    let header = found.envelope.header();
+    let lost_at = found.position;
     let is_stored = shared.find(&id, true)?.is_some();
     let key_user = found.key.map(|digest| shared.lookup().find_key(&digest, true)).transpose()?.flatten();
     let state = &shared.contents.lock().state;
@@ -52,7 +54,8 @@ pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction)
     if !is_missing && (has_expired || !state.positions.lost.contains(lost_at)) {
         return Ok(false);
     }
-    let (mut body, mut is_set_aside) = (found.body.clone(), false);
+    let mut body = found.body.clone();
+    let mut is_set_aside = false;
     if let Some(register) = header.private {
         if state.registers.is_left(register) {
             return Ok(false);

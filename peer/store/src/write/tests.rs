@@ -29,15 +29,16 @@ pub(crate) struct ManualStore {
 impl ManualStore {
     /// A run of its lookup has six entries, which is three transactions with their keys.
     pub(crate) fn empty() -> Self {
-        let ((directory, mut shared), room_bytes) =
-            (store_without_threads(0), Arc::new(AtomicU64::new(100 * MIB)));
+        let (directory, mut shared) = store_without_threads(0);
+        let room_bytes = Arc::new(AtomicU64::new(100 * MIB));
         let free = Arc::clone(&room_bytes);
         let gauge = move || Some(DiskSpace { size_bytes: 1 << 40, free_bytes: free.load(Ordering::Relaxed) });
         let mut folder = Folder::new(shared.folder.path().to_owned(), MIB, None);
         folder.room = Arc::new(Room::new(&directory.path().join("absent"), Box::new(gauge)));
         // An import keeps no reserve, so every free byte is room.
         folder.room.keep_for_import(0);
-        (shared.folder, shared.limits.run_entries) = (Arc::new(folder), 6);
+        shared.folder = Arc::new(folder);
+        shared.limits.run_entries = 6;
         Self { appender: resume(&shared), shared: Arc::new(shared), room_bytes, directory }
     }
 
@@ -95,8 +96,8 @@ impl ManualStore {
     pub(crate) fn damage(&self, position: u64) {
         let view = self.shared.view();
         let part = view.part_at(position).expect("held");
-        let (path, extent) =
-            (self.path(part.segment.name.number, SEGMENT), part.row(position).expect("readable").extent);
+        let path = self.path(part.segment.name.number, SEGMENT);
+        let extent = part.row(position).expect("readable").extent;
         let mut bytes = std::fs::read(&path).expect("read");
         bytes[(extent.offset + extent.bytes / 2) as usize] ^= 0xff;
         std::fs::write(path, bytes).expect("written");
@@ -181,7 +182,8 @@ fn subscribers_are_woken_and_served_from_memory_only_for_new_transactions() {
     let mut store = ManualStore::empty();
     store.add([open_record(1)]);
     store.apply(Change::Lose((&(2..=4).collect::<roaring::RoaringTreemap>()).into()));
-    let (shared, head) = (Arc::clone(&store.shared), store.shared.head.subscribe());
+    let shared = Arc::clone(&store.shared);
+    let head = store.shared.head.subscribe();
     let is_in_memory = |position: u64| shared.recent.lock().after(position - 1, 1).is_some();
     assert!(!is_in_memory(1), "there was no subscriber");
 

@@ -84,7 +84,8 @@ impl World {
         let (parts, mut main_loop) = self.network.assemble(name, &settings, Store::open, services).await;
 
         let (inputs, merged) = mpsc::channel(main_loop.network.max_capacity());
-        let (mut of_transport, sender) = (std::mem::replace(&mut main_loop.network, merged), inputs.clone());
+        let mut of_transport = std::mem::replace(&mut main_loop.network, merged);
+        let sender = inputs.clone();
         tokio::spawn(async move {
             while let Some(input) = of_transport.recv().await
                 && sender.send(input).await.is_ok()
@@ -117,7 +118,8 @@ async fn line(to: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
     tokio::spawn(async move {
         while let Ok((near, _)) = listener.accept().await {
             let Ok(far) = TcpStream::connect(to).await else { return };
-            let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
+            let (near_in, near_out) = near.into_split();
+            let (far_in, far_out) = far.into_split();
             tokio::spawn(forward(near_in, far_out, is_open.clone()));
             tokio::spawn(forward(far_in, near_out, is_open.clone()));
         }
@@ -462,7 +464,8 @@ async fn a_drained_peer_hands_over_all_transactions_and_can_resume() {
 async fn a_flood_of_inputs_leaves_turns_for_the_other_tasks_of_the_thread() {
     let world = World::new();
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
-    let (mut sent, mut turns) = (0, 0);
+    let mut sent = 0;
+    let mut turns = 0;
     while sent < 100 * INPUTS_PER_YIELD {
         sent += std::iter::from_fn(|| alice.inputs.try_send(Input::Tick).ok()).count();
         tokio::task::yield_now().await;

@@ -121,7 +121,8 @@ async fn a_report_reveals_nothing_of_private_transactions() {
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
     let bob = world.peer("bob", &[alice.at], TEST_TIMEOUT).await;
     let reports_of = |peer: &TestPeer| {
-        let (node, transport) = (peer.node.clone(), peer.transport.clone());
+        let node = peer.node.clone();
+        let transport = peer.transport.clone();
         Arc::new(Reports::new(node, transport, Readiness::default(), String::new(), HEARTBEAT))
     };
     let serving = tokio::spawn(reports_of(&alice).serve());
@@ -156,7 +157,8 @@ async fn the_operator_gets_all_registers_in_pages() {
     let created = join_all(names.iter().map(|name| editor(&alice).change(name, create(&[])))).await;
     assert!(created.iter().all(Result::is_ok));
     let mut operator = operate(&world, "operator", alice.at).await;
-    let (mut after, mut reported) = (String::new(), Vec::new());
+    let mut after = String::new();
+    let mut reported = Vec::new();
     for expected in [32, 32, 6] {
         let request = v1::ReportRegistersRequest { after };
         let page = operator.report_registers(request).await.expect("a page").into_inner();

@@ -31,7 +31,8 @@ fn signed(ids: usize) -> SignedErasure {
         reason: "r".repeat(ERASURE_REASON_BYTES_MAX),
         ids: vec![[1; 32]; ids],
     };
-    let (signature, certificate) = (zeros(128), zeros(bounds::CERTIFICATE_BYTES_MAX));
+    let signature = zeros(128);
+    let certificate = zeros(bounds::CERTIFICATE_BYTES_MAX);
     SignedErasure { signed: erasure.encode(), erasure, signature, certificate }
 }
 

@@ -14,9 +14,11 @@ use sorcha_proto::v1;
 
 /// Has every kind of entry and of series.
 fn replica() -> CursorReplica {
-    let (peer, register) = (PeerId::from_bytes([1; 32]), RegisterId([2; 16]));
+    let peer = PeerId::from_bytes([1; 32]);
+    let register = RegisterId([2; 16]);
     let entry = |(number, state, private)| {
-        let (changed, reason) = (WallTime::from_unix_ms(3), "ü".repeat(REASON_CHARS_MAX));
+        let changed = WallTime::from_unix_ms(3);
+        let reason = "ü".repeat(REASON_CHARS_MAX);
         (TxId::from_bytes([number; 32]), ParkedEntry { changed, state, attempts: 4, reason, private })
     };
     let entries = [

@@ -62,7 +62,8 @@ fn read_chunk(packed: &[u8], plain_bytes: u32) -> Result<Message, String> {
     read(chunk(Bytes::new().into()), |body| {
         let Body::Chunk(chunk) = body else { unreachable!() };
         chunk.data = Bytes::copy_from_slice(packed);
-        (chunk.coding, chunk.plain_bytes) = (v1::Coding::Lz4Block.into(), plain_bytes);
+        chunk.coding = v1::Coding::Lz4Block.into();
+        chunk.plain_bytes = plain_bytes;
     })
 }
 

@@ -45,7 +45,8 @@ fn push(sequence: u64, Traits { origin, private, is_referring, ack, body_bytes }
         body_root: Hash::from_bytes([sequence as u8; 32]),
     };
     let signature = [[sequence as u8; 69].as_slice(), &[origin; 263]].concat();
-    let (signed, certificate) = (encode_header(&header), Bytes::from(vec![origin; 600]));
+    let signed = encode_header(&header);
+    let certificate = Bytes::from(vec![origin; 600]);
     let digest = certificate_digest(&certificate);
     let envelope = Envelope::new(header, signed, signature.into(), certificate);
     let envelope = if is_referring {
@@ -60,7 +61,9 @@ fn push(sequence: u64, Traits { origin, private, is_referring, ack, body_bytes }
 
 /// Groups frames as a send queue does. Asserts that the growth that `append` reports is exact.
 fn group(frames: &[Frame]) -> Vec<v1::Frame> {
-    let (mut sent, mut open, mut bytes) = (Vec::new(), None::<OpenGroup>, 0);
+    let mut sent = Vec::new();
+    let mut open = None::<OpenGroup>;
+    let mut bytes = 0;
     for frame in frames {
         if let Some(growth) =
             open.as_mut().zip(sent.last_mut()).and_then(|(open, last)| open.append(last, frame))
@@ -68,7 +71,8 @@ fn group(frames: &[Frame]) -> Vec<v1::Frame> {
             bytes += growth;
         } else {
             sent.push(frame_to_proto(frame));
-            (open, bytes) = (OpenGroup::after(frame), bytes + frame_len(frame));
+            open = OpenGroup::after(frame);
+            bytes = bytes + frame_len(frame);
         }
     }
     assert_eq!(bytes, sent.iter().map(v1::Frame::encoded_len).sum::<usize>());
@@ -122,7 +126,8 @@ proptest! {
 fn a_batch_of_small_transactions_takes_few_frames_and_less_than_two_thirds_of_the_bytes() {
     let traits = Traits { is_referring: true, body_bytes: 200, ..Traits::default() };
     let frames: Vec<Frame> = (1..=256).map(|sequence| push(sequence, traits)).collect();
-    let (sent, alone) = (group(&frames), frames.iter().map(frame_len).sum::<usize>());
+    let sent = group(&frames);
+    let alone = frames.iter().map(frame_len).sum::<usize>();
     let bytes: usize = sent.iter().map(v1::Frame::encoded_len).sum();
     assert_eq!(sent.len(), bytes.div_ceil(GROUP_BYTES_MAX));
     assert!(3 * bytes < 2 * alone, "{bytes} of {alone}");

@@ -83,6 +83,7 @@ fn both_neither_and_a_reference_of_another_length_are_refused() {
 #[test]
 fn a_push_of_256_bytes_takes_half_as_much_by_reference() {
     let bytes = |envelope| encode_frame(&frame(envelope)).len();
-    let (whole, by_reference) = (bytes(envelope().into()), bytes(referring()));
+    let whole = bytes(envelope().into());
+    let by_reference = bytes(referring());
     assert_eq!((whole, by_reference), (1075, 506));
 }

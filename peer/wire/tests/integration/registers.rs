@@ -164,7 +164,8 @@ fn a_register_field_beyond_its_bound_is_refused_by_name() {
         })
     };
     let ask = |wanted, refused| {
-        let (wanted, refused) = (zeros(wanted), zeros(refused));
+        let wanted = zeros(wanted);
+        let refused = zeros(refused);
         Body::RegisterDeclarations(v1::RegisterDeclarations { declarations: Vec::new(), wanted, refused })
     };
     let chosen = |bytes| {
@@ -274,7 +275,8 @@ fn many_changes_of_one_long_uri_are_refused_quickly() {
 
 #[test]
 fn the_largest_declaration_fits_a_frame_after_every_role_is_removed() {
-    let (long_domain, long_network) = ("d".repeat(126), "n".repeat(63));
+    let long_domain = "d".repeat(126);
+    let long_network = "n".repeat(63);
     for (domain, network, name_bytes) in [("d", "n", 1), (&long_domain[..], &long_network[..], 253)] {
         for is_of_operator in [true, false] {
             let uri = |number: usize| format!("spiffe://{domain}/{network}/{number:0name_bytes$}");
@@ -303,9 +305,12 @@ fn the_largest_declaration_fits_a_frame_after_every_role_is_removed() {
             let emptied = Declaration { concurrent_removals, expired_before_unix_ms: NOW_MS, ..emptied };
             let signed = declaration::encode(&emptied);
             assert!(signed.len() <= DECLARATION_BYTES_MAX, "{} bytes for {most} members", signed.len());
-            let (signature, certificate) = (zeros(128), zeros(bounds::CERTIFICATE_BYTES_MAX));
+            let signature = zeros(128);
+            let certificate = zeros(bounds::CERTIFICATE_BYTES_MAX);
             let signed = SignedDeclaration { declaration: Arc::new(emptied), signed, signature, certificate };
-            let (declarations, wanted, refused) = (vec![Arc::new(signed)], Vec::new(), Vec::new());
+            let declarations = vec![Arc::new(signed)];
+            let wanted = Vec::new();
+            let refused = Vec::new();
             let frame = frame(Message::RegisterDeclarations { declarations, wanted, refused });
             assert_eq!(decode_frame(encode_frame(&frame)), Ok(frame));
         }

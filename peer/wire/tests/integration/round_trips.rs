@@ -135,7 +135,8 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
             let addresses = addresses.into_iter().map(Address::new).collect();
             let software = "sorcha-peer/0.1".to_owned();
             let is_partial = sequence.is_multiple_of(2);
-            let (knows_sites, zone) = (incarnation.is_multiple_of(2), site.chars().rev().collect());
+            let knows_sites = incarnation.is_multiple_of(2);
+            let zone = site.chars().rev().collect();
             let record = Record {
                 uri,
                 incarnation,
@@ -448,7 +449,8 @@ fn record_at(address: &str) -> SignedRecord {
         knows_sites: false,
         zone: String::new(),
     };
-    let (signed, nothing) = (encode_record(&record), Bytes::new());
+    let signed = encode_record(&record);
+    let nothing = Bytes::new();
     SignedRecord { peer: record.peer(), record, signed, signature: nothing.clone(), certificate: nothing }
 }
 
@@ -479,7 +481,8 @@ fn a_record_with_an_undialable_address_is_refused_from_its_peer_and_skipped_from
 #[test]
 fn a_range_of_a_later_kind_counts_as_different() {
     use sorcha_proto::v1::frame::Body;
-    let (lower, upper) = (SyncBound::MIN, SyncBound::MAX);
+    let lower = SyncBound::MIN;
+    let upper = SyncBound::MAX;
     let range = SyncRange { lower, upper, content: SyncContent::Fingerprint(Fingerprint::default()) };
     let sync = Sync {
         round: 1,

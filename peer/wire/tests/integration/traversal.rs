@@ -28,7 +28,8 @@ fn decode(step: Option<Step>) -> Result<Message, FrameError> {
 }
 
 fn decode_introduced(id_bytes: usize, address: &str, kind: i32) -> Result<Message, FrameError> {
-    let (peer_id, address) = (vec![7_u8; id_bytes].into(), address.to_owned());
+    let peer_id = vec![7_u8; id_bytes].into();
+    let address = address.to_owned();
     decode(Some(Step::Introduced(v1::Introduction { peer_id, address, kind, mapping: 99, refusal: 99 })))
 }
 

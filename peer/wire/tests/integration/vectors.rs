@@ -69,7 +69,8 @@ fn signed(pointer: &str) -> Bytes {
 }
 
 fn envelope() -> Arc<Envelope> {
-    let (signature, certificate) = (signed("/transaction/signature"), signed("/origin/certificate"));
+    let signature = signed("/transaction/signature");
+    let certificate = signed("/origin/certificate");
     Arc::new(Envelope::new(header(), encode_header(&header()), signature, certificate))
 }
 
@@ -103,7 +104,8 @@ fn record_as_signed() -> Record {
 fn record() -> SignedRecord {
     let record = record_as_signed();
     let bytes = encode_record(&record);
-    let (signature, certificate) = (signed("/record/signature"), signed("/origin/certificate"));
+    let signature = signed("/record/signature");
+    let certificate = signed("/origin/certificate");
     SignedRecord { peer: record.peer(), record, signed: bytes, signature, certificate }
 }
 
@@ -172,7 +174,8 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
     };
     let push = |envelope, body, rows, head, hops| Message::from(plain(envelope, body, rows, head, hops));
     let short = repeated(LINE, SHORT_BYTES);
-    let (short_envelope, long) = (unsigned(&short, 43), repeated(LINE, LONG_BYTES));
+    let short_envelope = unsigned(&short, 43);
+    let long = repeated(LINE, LONG_BYTES);
     let long_id = unsigned(&long, 44).id();
     let long = Body::new(long);
     let proof = |index| tree::proof(long.leaves(), index).expect("there is such a chunk");
@@ -493,7 +496,8 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     let packed_push = |plain_bytes: usize, packed: Vec<u8>| {
         let mut frame = frame(push(&repeated(b"a", plain_bytes)));
         if let Some(FrameBody::Push(v1::Push { envelope: Some(envelope), .. })) = &mut frame.body {
-            (envelope.body, envelope.body_coding) = (Some(packed.into()), lz4);
+            envelope.body = Some(packed.into());
+            envelope.body_coding = lz4;
         }
         frame.encode_to_vec()
     };
@@ -507,7 +511,8 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     let proven_by = |certificate: Bytes, certificate_sha256: Bytes| {
         let mut frame = frame(push(&Bytes::new()));
         if let Some(FrameBody::Push(v1::Push { envelope: Some(envelope), .. })) = &mut frame.body {
-            (envelope.certificate, envelope.certificate_sha256) = (certificate, certificate_sha256);
+            envelope.certificate = certificate;
+            envelope.certificate_sha256 = certificate_sha256;
         }
         frame.encode_to_vec()
     };

@@ -52,7 +52,8 @@ fn views_agree(network: &Network) -> Result<(), String> {
 
 /// The decisions of `signer` that `at` does not take from it, because it knows that the signer was removed, or the owner that added it.
 fn refused(network: &Network, signer: usize, at: usize) -> impl Iterator<Item = DecisionId> {
-    let (model, known) = (&network.model, network.knowledge(at));
+    let model = &network.model;
+    let known = network.knowledge(at);
     let is_out_of_office = model.removes_owner(&known, signer)
         || !network.has(at, signer, Role::Owner)
             && (0..MAY_OWN).any(|owner| model.removes_owner(&known, owner));

@@ -88,7 +88,8 @@ impl Network {
 
     /// Signs the declaration that follows `before`, and stores it at its signer.
     pub(crate) fn sign(&mut self, signer: usize, before: &Declaration, next: &Declaration) {
-        let (old, new) = (roles(before), roles(next));
+        let old = roles(before);
+        let new = roles(next);
         let signed = encode(next);
         let declaration = Arc::new(decode(&signed).unwrap());
         assert_eq!((&*declaration, declaration.check()), (next, Ok(())));
@@ -147,7 +148,8 @@ impl Network {
     /// Verifies and offers one declaration.
     pub(crate) fn deliver(&mut self, from: usize, to: usize, one: &KeptDeclaration) -> bool {
         let sender = Sender { uri: &uri(from), is_witness: one.basis == Basis::Witnessed };
-        let (offered, known) = (one.declaration(), self.view(to));
+        let offered = one.declaration();
+        let known = self.view(to);
         let signer = self.model.decisions[decision_of(&one.signed)].signer;
         let is_current = one.signed.certificate[0] == self.machines[signer].certificate;
         if !is_current && sender.signer_check(offered, known) == SignerCheck::Current {
@@ -178,7 +180,8 @@ impl Network {
 
     /// Sends at most `limit` declarations, after which the link breaks. Returns whether any was new.
     pub(crate) fn send(&mut self, from: usize, to: usize, limit: usize) -> bool {
-        let (offers, is_new_member) = (self.offers(from, to), self.view(to).is_none());
+        let offers = self.offers(from, to);
+        let is_new_member = self.view(to).is_none();
         let kept = offers.iter().take(limit).filter(|one| self.deliver(from, to, one)).count();
         let lacks_proof = self.machines[to].disk.declarations.as_ref().is_some_and(Declarations::lacks_proof);
         if is_new_member && lacks_proof {

@@ -37,7 +37,8 @@ impl Game {
             self.step();
             if self.has_transactions {
                 self.publish();
-                let (owner, draw) = (self.rng.random_range(0..MAY_OWN), self.rng.random_range(0..30));
+                let owner = self.rng.random_range(0..MAY_OWN);
+                let draw = self.rng.random_range(0..30);
                 self.sign_cutoffs(owner, draw == 0);
             }
         }
@@ -54,8 +55,10 @@ impl Game {
 
     /// A machine publishes, whatever its role. Another one confirms the transaction if it takes that machine for a writer.
     fn publish(&mut self) {
-        let (writer, member) = (self.rng.random_range(0..MACHINES), self.rng.random_range(0..MACHINES));
-        let (network, sequence) = (&mut self.network, self.story.len() as u64);
+        let writer = self.rng.random_range(0..MACHINES);
+        let member = self.rng.random_range(0..MACHINES);
+        let network = &mut self.network;
+        let sequence = self.story.len() as u64;
         network.machines[writer].disk.last_stored.insert(uri(writer), number(sequence));
         if writer != member && network.shares(member, writer) && network.has(member, writer, Role::Writer) {
             network.machines[member].disk.last_stored.insert(uri(writer), number(sequence));
@@ -72,8 +75,8 @@ impl Game {
         if !self.network.has(owner, owner, Role::Owner) {
             return false;
         }
-        let (view, removals) =
-            (self.network.view(owner).unwrap().clone(), &self.network.machines[owner].disk.removals);
+        let view = self.network.view(owner).unwrap().clone();
+        let removals = &self.network.machines[owner].disk.removals;
         let mut edit = Edit { cutoffs: removals.cutoffs_to_sign(&view), ..Edit::of(&view) };
         for writer in
             (0..MACHINES).filter(|writer| is_forced && view.pending_removal(&uri(*writer)).is_some())
@@ -116,7 +119,8 @@ impl Game {
     }
 
     fn step(&mut self) {
-        let (one, other) = (self.rng.random_range(0..MACHINES), self.rng.random_range(0..MACHINES));
+        let one = self.rng.random_range(0..MACHINES);
+        let other = self.rng.random_range(0..MACHINES);
         let machines = &mut self.network.machines;
         let description = match self.rng.random_range(0..100) {
             0..35 => return self.change(other, false),

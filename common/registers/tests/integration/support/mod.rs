@@ -44,7 +44,9 @@ pub(crate) fn names(of: &Declaration, role: Role) -> Vec<&str> {
 }
 
 pub(crate) fn signed(declaration: &Declaration) -> Arc<SignedDeclaration> {
-    let (signed, signature, certificate) = (encode(declaration), Bytes::new(), Bytes::new());
+    let signed = encode(declaration);
+    let signature = Bytes::new();
+    let certificate = Bytes::new();
     Arc::new(SignedDeclaration { declaration: Arc::new(declaration.clone()), signed, signature, certificate })
 }
 

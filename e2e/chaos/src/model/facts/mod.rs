@@ -107,7 +107,8 @@ impl<'a> Facts<'a> {
             Event::Stalled { began_ms } => self.stalls.push(Period::new(*began_ms, at_ms)),
             Event::WeekPassed => self.weeks_ms.push(at_ms),
             Event::CalmBegan { orders_before_ms } => {
-                let (period, survey) = (Period::at(*orders_before_ms), Period::at(at_ms));
+                let period = Period::at(*orders_before_ms);
+                let survey = Period::at(at_ms);
                 self.unfinished_check = Some(CalmCheck { period, survey, holdings: BTreeMap::new() });
             }
             Event::Holdings { peer, register, ids, erased, void } => {

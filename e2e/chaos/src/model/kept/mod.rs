@@ -167,7 +167,8 @@ mod tests {
         let read =
             || Event::Processed { consumer: "audit".into(), order: 2, id: "other".into(), published_ms: 0 };
         for (first, second, broken) in [(forbid(), read(), 0), (read(), forbid(), 1)] {
-            let (registers, peers) = (set(&[REGISTER, "prices"]), set(&["b"]));
+            let registers = set(&[REGISTER, "prices"]);
+            let peers = set(&["b"]);
             let script =
                 Script::new().then(Event::ConsumerStarted { consumer: "audit".into(), registers, peers });
             let script = script.then(first).then(second).submit(Ack::Local);
@@ -183,7 +184,8 @@ mod tests {
             |peer: &str| Event::PeerStarted { peer: peer.into(), firm: "acme".into(), released: false };
         let lose_c = || Event::DiskReplaced { peer: "c".into(), copied_ms: None };
         for (first, second, broken) in [(lose_c(), start("b"), 0), (start("b"), lose_c(), 1)] {
-            let (registers, peers) = (set(&[REGISTER, "prices"]), set(&["b", "c"]));
+            let registers = set(&[REGISTER, "prices"]);
+            let peers = set(&["b", "c"]);
             let script = Script::new()
                 .then(Event::ConsumerStarted { consumer: "audit".into(), registers, peers })
                 .then(read(2))

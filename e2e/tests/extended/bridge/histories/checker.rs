@@ -93,7 +93,8 @@ impl Promises {
         statuses: &[Value; SITES],
         id: &str,
     ) -> Verdict {
-        let (mut verdict, home) = (Verdict::default(), installations[HOME]);
+        let mut verdict = Verdict::default();
+        let home = installations[HOME];
         let mut sealed = BTreeSet::new();
         for transaction in list_transactions(home, id, u64::MAX) {
             if let Some(again) = sealed.replace(transaction) {
@@ -105,7 +106,8 @@ impl Promises {
         }
         let content = home.registers.content(id);
         for (site, (installation, status)) in installations.iter().zip(statuses).enumerate() {
-            let (here, height) = (installation.registers.content(id), installation.registers.height(id));
+            let here = installation.registers.content(id);
+            let height = installation.registers.height(id);
             if here != content || height != content.len() as u64 || status["state"] != "current" {
                 let common = here.iter().zip(&content).take_while(|(here, there)| here == there).count();
                 let detail = format!(

@@ -93,7 +93,9 @@ fn play_and_check(
     steps: &[Step],
     limit: Duration,
 ) -> anyhow::Result<(Verdict, Duration)> {
-    let (installations, id, is_over) = (player.installations(), player.id.clone(), AtomicBool::new(false));
+    let installations = player.installations();
+    let id = player.id.clone();
+    let is_over = AtomicBool::new(false);
     let (verdict, staleness) = std::thread::scope(|scope| {
         let observer = scope.spawn(|| observer::observe(installations, &id, &is_over));
         let play = || player.play(steps).map(|()| player.settle(limit, SEALED_WITHIN + HEARTBEAT));
@@ -144,7 +146,9 @@ fn play_seed(sites: &mut [Site; SITES], seed: u64, totals: &Mutex<Totals>) -> an
 fn write_report(sites: &[Site; SITES], id: &str, title: &str, summary: &str) -> anyhow::Result<PathBuf> {
     let mut report = format!("register {id}\n{summary}");
     for Site { name, bridge, peer, .. } in sites {
-        let (status, bridge, peer) = (bridge.register(id), bridge.process.log(), peer.process.log());
+        let status = bridge.register(id);
+        let bridge = bridge.process.log();
+        let peer = peer.process.log();
         write!(report, "\n--- {name}: {status}\n--- its bridge\n{bridge}--- its peer\n{peer}")?;
     }
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("bridge-{title}.log"));
@@ -161,7 +165,8 @@ fn play_seeds(
     let count = variable("SORCHA_HISTORIES")?.unwrap_or(HISTORIES_DEFAULT);
     let at_once = variable("SORCHA_HISTORIES_AT_ONCE")?.unwrap_or(AT_ONCE_DEFAULT).max(1);
     figure(test, &format!("SORCHA_FIRST_SEED={first} SORCHA_HISTORIES={count}"))?;
-    let (seeds, failures) = (Mutex::new(first..first + count), Mutex::new(Vec::<String>::new()));
+    let seeds = Mutex::new(first..first + count);
+    let failures = Mutex::new(Vec::<String>::new());
     let work = || -> anyhow::Result<()> {
         let mut seeds = std::iter::from_fn(|| lock(&seeds).next());
         while let Some(first) = seeds.next() {
@@ -207,7 +212,8 @@ fn seeded_second_writers_are_shown_and_the_advice_loses_no_submission() -> anyho
 fn seeded_histories_lose_nothing_double_nothing_and_say_what_is_true() -> anyhow::Result<()> {
     const TEST: &str = "seeded_histories_lose_nothing_double_nothing_and_say_what_is_true";
     skip_without_redis!();
-    let (began, totals) = (Instant::now(), Mutex::<Totals>::default());
+    let began = Instant::now();
+    let totals = Mutex::<Totals>::default();
     let (count, failures) = play_seeds(TEST, |sites, seed| play_seed(sites, seed, &totals))?;
     let Totals { sealed, refused_malformed, refused_valid, longest_stale } = &*lock(&totals);
     let text = format!(
@@ -233,7 +239,8 @@ fn the_checker_finds_the_faults_of_the_released_bridge_and_a_doubled_transaction
     site::launch(&mut sites)?;
     let mut player = Player::new(&mut sites, REGISTER);
     player.share(Sharing::Listed)?;
-    let (home, doubled) = (player.installations()[HOME], submission::valid(REGISTER));
+    let home = player.installations()[HOME];
+    let doubled = submission::valid(REGISTER);
     for _ in 0..2 {
         home.blueprints.submit(&doubled)?;
         home.validator.seal_pool();

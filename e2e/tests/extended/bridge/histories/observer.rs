@@ -44,7 +44,8 @@ struct Difference {
 
 /// Samples until `is_over` is set.
 pub(super) fn observe(installations: [&Installation; SITES], id: &str, is_over: &AtomicBool) -> Staleness {
-    let (began, mut longest) = (Stopwatch::start(), Staleness::default());
+    let began = Stopwatch::start();
+    let mut longest = Staleness::default();
     let mut differences = [const { None::<Difference> }; SITES];
     while !is_over.load(Ordering::Relaxed) {
         for (site, difference) in differences.iter_mut().enumerate().skip(1) {

@@ -68,14 +68,16 @@ impl<'a> Player<'a> {
     }
 
     fn note(&mut self, event: &str) {
-        let (time, elapsed) = (jiff::Timestamp::now().strftime("%T%.3f"), self.began.elapsed().as_secs_f32());
+        let time = jiff::Timestamp::now().strftime("%T%.3f");
+        let elapsed = self.began.elapsed().as_secs_f32();
         let heights = self.installations().map(|installation| installation.registers.height(&self.id));
         writeln!(self.journal, "{time} {elapsed:5.1} s, heights {heights:?}: {event}").expect("it is memory");
     }
 
     /// Creates and shares the register, and waits for its copies.
     pub(super) fn share(&mut self, sharing: Sharing) -> anyhow::Result<()> {
-        let ([home, copies @ ..], id) = (&self.machines, &*self.id);
+        let [home, copies @ ..] = &self.machines;
+        let id = &*self.id;
         home.installation.registers.create(id, "Orders");
         home.installation.validator.seal(id, 2, 2);
         let names = copies.each_ref().map(|copy| copy.name).join(",");
@@ -155,7 +157,8 @@ impl<'a> Player<'a> {
     /// Returns whether the answer was 200.
     fn submit(&mut self, site: usize, request: Value, defect: Option<Defect>) -> bool {
         let answer = self.machines[site].installation.blueprints.try_submit(&request);
-        let (code, id) = (answer.ok().map(|answer| answer.code), submission::id(&request).to_owned());
+        let code = answer.ok().map(|answer| answer.code);
+        let id = submission::id(&request).to_owned();
         self.note(&format!("  {id} at site {site}: {code:?}"));
         if defect.is_none() {
             self.last_valid[site] = Some(request.clone());
@@ -288,7 +291,8 @@ impl<'a> Player<'a> {
     fn await_recovered(&mut self, may_be_cut: bool) -> anyhow::Result<()> {
         let mut followed = String::new();
         loop {
-            let (home, id) = (&self.machines[HOME], &*self.id);
+            let home = &self.machines[HOME];
+            let id = &*self.id;
             let advice = |status: &Value| {
                 let command = text(&status["error"]).split('`').nth(1)?.strip_prefix("sorcha-bridge ")?;
                 (command.starts_with("recover") && command != followed).then(|| command.to_owned())

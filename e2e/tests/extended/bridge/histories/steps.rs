@@ -103,11 +103,15 @@ impl Random {
 pub(super) fn generate(seed: u64) -> Vec<Step> {
     let mut random = Random(seed);
     // One site at most loses its peer's disk, so that another peer still has what had left it.
-    let (disk_site, disk) = (random.below(SITES), random.pick(&[PeerDisk::Restored, PeerDisk::Lost]));
-    let (mut steps, mut ends) = (Vec::new(), Vec::new());
-    let (mut has_forked, mut has_waited) = (false, false);
+    let disk_site = random.below(SITES);
+    let disk = random.pick(&[PeerDisk::Restored, PeerDisk::Lost]);
+    let mut steps = Vec::new();
+    let mut ends = Vec::new();
+    let mut has_forked = false;
+    let mut has_waited = false;
     for index in 0..STEPS {
-        let (site, copy) = (random.pick(&[HOME, HOME, 1, 2]), random.pick(&[1, 2]));
+        let site = random.pick(&[HOME, HOME, 1, 2]);
+        let copy = random.pick(&[1, 2]);
         let step = match random.below(100) {
             0..20 => Step::Submit(copy),
             20..24 => Step::Submit(HOME),

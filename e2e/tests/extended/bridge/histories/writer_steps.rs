@@ -34,7 +34,9 @@ pub(super) enum WriterStep {
 
 /// The steps of a seed: one or two mishaps, each with its repair.
 pub(super) fn generate(seed: u64) -> Vec<WriterStep> {
-    let (mut random, mut home, mut steps) = (Random(seed), HOME, Vec::new());
+    let mut random = Random(seed);
+    let mut home = HOME;
+    let mut steps = Vec::new();
     for _ in 0..random.pick(&[1, 1, 2]) {
         let [copy, third] = random.pick(&[[1, 2], [2, 1]]).map(|offset| (home + offset) % SITES);
         let mut mishap = Vec::new();

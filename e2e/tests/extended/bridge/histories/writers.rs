@@ -111,7 +111,8 @@ impl<'a> WritersPlayer<'a> {
     }
 
     fn submit_directly(&mut self, site: usize) -> anyhow::Result<()> {
-        let (installation, request) = (&self.sites[site].installation, valid(&self.id));
+        let installation = &self.sites[site].installation;
+        let request = valid(&self.id);
         // If the bridge wrote a docket of the same number meanwhile, the Register Service would drop the validator's without a trace.
         installation.registers.server.stop();
         ensure!(installation.validator.submit_directly(&request)?.code == 200);

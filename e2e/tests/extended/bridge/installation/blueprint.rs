@@ -92,7 +92,8 @@ impl BlueprintService {
     /// Submits with this service's token, and returns the id. Fails unless the answer is the validator's for an accepted transaction.
     pub(crate) fn submit(&self, submission: &Value) -> anyhow::Result<String> {
         let answer = self.try_submit(submission)?;
-        let (body, id) = (answer.json(), submission::id(submission));
+        let body = answer.json();
+        let id = submission::id(submission);
         ensure!(answer.code == 200 && body["added"] == true && body["transactionId"] == id, "{answer:?}");
         Ok(id.to_owned())
     }

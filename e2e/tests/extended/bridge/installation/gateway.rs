@@ -32,7 +32,8 @@ pub(crate) struct Destination<'a> {
 
 impl Gateway {
     pub(super) fn new(tokens: Tokens, bridge: &str, validator: &str) -> Self {
-        let (bridge, validator) = (bridge.to_owned(), validator.to_owned());
+        let bridge = bridge.to_owned();
+        let validator = validator.to_owned();
         Self { tokens, bridge, validator, has_route_to_bridge: AtomicBool::new(true) }
     }
 

@@ -84,7 +84,8 @@ async fn change_subscription(
 
 /// Sorcha then subscribes at its Peer Service. Tests make that call themselves.
 fn create_placeholder(store: &Mutex<Store>, request: &Value) -> StatusCode {
-    let (mut store, id) = (lock(store), text(&request["registerId"]));
+    let mut store = lock(store);
+    let id = text(&request["registerId"]);
     if id.is_empty() || request["action"] != "subscribe" {
         return StatusCode::BAD_REQUEST;
     }

@@ -94,7 +94,8 @@ impl RedisClient {
         let mut stream = TcpStream::connect(&self.address)?;
         stream.set_read_timeout(Some(ANSWER_WITHIN))?;
         stream.write_all(request.as_bytes())?;
-        let (mut reader, mut line) = (BufReader::new(stream), String::new());
+        let mut reader = BufReader::new(stream);
+        let mut line = String::new();
         reader.read_line(&mut line)?;
         match line.trim_end().split_at_checked(1) {
             Some(("+" | ":", reply)) => Ok(Some(reply.to_owned())),

@@ -273,7 +273,8 @@ async fn write_docket(
 
 /// The first step of a new register. A second request for one id is answered and not kept.
 async fn initiate(State(service): Shared, Json(mut request): Json<Value>) -> Result<Json<Value>, StatusCode> {
-    let (id, mut owner) = (text(&request["registerId"]).to_owned(), request["owners"][0].clone());
+    let id = text(&request["registerId"]).to_owned();
+    let mut owner = request["owners"][0].clone();
     if owner.is_null() {
         return Err(StatusCode::BAD_REQUEST);
     }
@@ -313,8 +314,8 @@ async fn finalize(State(service): Shared, Json(request): Json<Value>) -> Respons
             "previousTransactionId": null, "metadata": { "Type": "Genesis" },
         }),
     );
-    let (validator, token) =
-        (lock(&service.validator).clone(), service.tokens.service_for("register-service", 3600));
+    let validator = lock(&service.validator).clone();
+    let token = service.tokens.service_for("register-service", 3600);
     let submit = move || server::send(&validator, "POST", VALIDATE, Some(&token), &genesis.to_string());
     if !matches!(tokio::task::spawn_blocking(submit).await, Ok(Ok(answer)) if answer.code == 200) {
         return fail("Genesis transaction submission failed. The register was NOT created.");

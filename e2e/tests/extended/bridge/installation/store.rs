@@ -65,7 +65,8 @@ impl Register {
 impl Store {
     /// Adds a register without dockets. `wanted` has the fields of the request that initiates one.
     pub(crate) fn create(&mut self, wanted: &Value) {
-        let (id, now) = (text(&wanted["registerId"]), now());
+        let id = text(&wanted["registerId"]);
+        let now = now();
         let mut record = json!({
             "id": id, "name": wanted["name"], "description": wanted["description"], "height": 0, "status": 1,
             "advertise": wanted["advertise"] == true, "isFullReplica": true, "createdAt": now,
@@ -78,8 +79,8 @@ impl Store {
 
     /// Stores whatever comes, and returns the docket that was sent, even where another stays.
     pub(crate) fn write(&mut self, id: &str, request: &Value) -> Result<Value, StatusCode> {
-        let (number, is_memory) =
-            (request["docketNumber"].as_u64().unwrap_or_default(), self.storage == Storage::Memory);
+        let number = request["docketNumber"].as_u64().unwrap_or_default();
+        let is_memory = self.storage == Storage::Memory;
         if self.is_later && request["votes"].is_string() {
             return Err(StatusCode::BAD_REQUEST);
         }

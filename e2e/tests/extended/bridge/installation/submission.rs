@@ -18,7 +18,8 @@ pub(crate) fn valid(register: &str) -> Value {
 /// A valid submission whose id is the hash of its payload, as that of an action is.
 pub(crate) fn with_payload(register: &str, payload: &Value) -> Value {
     let hash = sha256(&payload.to_string());
-    let (key, signature) = (URL_SAFE_NO_PAD.encode([1; 32]), URL_SAFE_NO_PAD.encode([2; 64]));
+    let key = URL_SAFE_NO_PAD.encode([1; 32]);
+    let signature = URL_SAFE_NO_PAD.encode([2; 64]);
     json!({
         "transactionId": hash, "registerId": register, "blueprintId": BLUEPRINT, "actionId": "0", "payload": payload,
         "payloadHash": hash, "createdAt": now(),
@@ -51,8 +52,9 @@ pub(super) fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
 /// The transaction in a docket. `payload`: the submission's, compact and in its order.
 pub(crate) fn to_transaction(submission: &Value, payload: &str) -> Value {
     let field = |name| field(submission, name);
-    let (register, id, signature) =
-        (text(field("registerId")), text(field("transactionId")), &field("signatures")[0]);
+    let register = text(field("registerId"));
+    let id = text(field("transactionId"));
+    let signature = &field("signatures")[0];
     let kind = u8::from(field("metadata")["Type"] != "Control");
     json!({
         "@context": "https://sorcha.dev/contexts/blockchain/v1.jsonld", "@type": "Transaction",

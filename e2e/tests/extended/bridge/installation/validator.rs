@@ -281,15 +281,16 @@ async fn list_validators(
 
 /// The request and its compact payload; none if .NET cannot read it.
 fn parse(body: &str) -> Option<(Value, String)> {
-    let (request, raw): (Value, HashMap<String, &RawValue>) =
-        (serde_json::from_str(body).ok()?, serde_json::from_str(body).ok()?);
+    let request: Value = serde_json::from_str(body).ok()?;
+    let raw: HashMap<String, &RawValue> = serde_json::from_str(body).ok()?;
     let find =
         |name: &str| raw.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.get());
     ["transactionId", "registerId", "payloadHash", "signatures"]
         .into_iter()
         .try_for_each(|name| find(name).map(drop))?;
     text(field(&request, "createdAt")).parse::<jiff::Timestamp>().ok()?;
-    let (mut is_in_text, mut is_escaped) = (false, false);
+    let mut is_in_text = false;
+    let mut is_escaped = false;
     let mut payload = find("payload")?.to_owned();
     payload.retain(|character| {
         is_in_text ^= character == '"' && !is_escaped;
@@ -326,7 +327,8 @@ fn check_form(request: &Value, payload: &str) -> Option<Response> {
     if items(signatures).is_empty() {
         return refuse("TX_007", "At least one signature is required".to_owned(), "signatures");
     }
-    let (expected, computed) = (text(field(request, "payloadHash")), sha256(payload));
+    let expected = text(field(request, "payloadHash"));
+    let computed = sha256(payload);
     if expected != computed {
         return refuse(
             "TX_012",

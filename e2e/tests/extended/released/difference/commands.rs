@@ -138,8 +138,8 @@ fn commands_of_the_fourth_release_have_the_same_effect_today() -> anyhow::Result
 fn compare(programs: &Released) -> anyhow::Result<()> {
     let twins = Twins::prepare(programs)?;
     let _running = twins.start()?;
-    let (mut generator, mut comparison) =
-        (Generator::new(), Comparison::new(Area::Commands, programs.release)?);
+    let mut generator = Generator::new();
+    let mut comparison = Comparison::new(Area::Commands, programs.release)?;
     let today = directory().join("sorcha-peer");
     for (words, required, optional) in COMMANDS {
         for input in generator.inputs(required, optional) {

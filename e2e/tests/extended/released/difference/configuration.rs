@@ -219,8 +219,8 @@ fn configurations_of_the_fourth_release_have_the_same_effect_today() -> anyhow::
 fn compare(programs: &Released) -> anyhow::Result<()> {
     static CACHE: OutcomeCache = OutcomeCache::new();
     let scratch = tempfile::tempdir()?;
-    let (mut generator, mut comparison) =
-        (Generator::new(), Comparison::new(Area::Configuration, programs.release)?);
+    let mut generator = Generator::new();
+    let mut comparison = Comparison::new(Area::Configuration, programs.release)?;
     let defaults =
         show(&programs.peer, scratch.path(), &required(""), &[], None)?.map_err(anyhow::Error::msg)?;
     for key in defaults.as_object().context("settings by key")?.keys() {
@@ -323,7 +323,8 @@ fn a_file_denied_that_a_release_started_with_has_the_same_effect_today() -> anyh
         all_released_programs!("a_file_denied_that_a_release_started_with_has_the_same_effect_today")
     {
         let mut comparison = Comparison::new(Area::Denied, programs.release)?;
-        let (released, today) = (Solo::prepare("denying")?.by(&programs.peer), Solo::prepare("denying")?);
+        let released = Solo::prepare("denying")?.by(&programs.peer);
+        let today = Solo::prepare("denying")?;
         for line in PEERS.iter().map(|target| format!("ban {target}")).chain(others.map(str::to_owned)) {
             let text = format!("{line}\nban laptop\n");
             comparison.compare(&line, bans_at_start(&released, &text)?, || {

@@ -180,7 +180,8 @@ fn compare(test: &str, release: Release) -> anyhow::Result<()> {
         );
     }
     let _running = twins.start()?;
-    let (mut generator, mut comparison) = (Generator::new(), Comparison::new(Area::Grpc, release)?);
+    let mut generator = Generator::new();
+    let mut comparison = Comparison::new(Area::Grpc, release)?;
     for (name, required, optional) in CALLS {
         let Some(method) = service.methods().find(|method| method.name() == *name) else { continue };
         let mut inputs = generator.inputs(required, optional);

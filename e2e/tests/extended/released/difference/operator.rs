@@ -45,7 +45,8 @@ const OPTIONS: &[Slot] = &[
 
 #[test]
 fn values_that_a_released_operator_accepts_are_accepted_today() -> anyhow::Result<()> {
-    let (scratch, today) = (tempfile::tempdir()?, directory().join("sorcha-operator"));
+    let scratch = tempfile::tempdir()?;
+    let today = directory().join("sorcha-operator");
     let cache = OutcomeCache::new();
     for programs in all_released_programs!("values_that_a_released_operator_accepts_are_accepted_today") {
         let mut comparison = Comparison::new(Area::Operator, programs.release)?;

@@ -259,7 +259,8 @@ fn requests_to_the_fourth_release_have_the_same_effect_today() -> anyhow::Result
 fn compare(programs: &Released) -> anyhow::Result<()> {
     let twins = Twins::prepare(programs)?;
     let _running = twins.start()?;
-    let (mut generator, mut comparison) = (Generator::new(), Comparison::new(Area::Rest, programs.release)?);
+    let mut generator = Generator::new();
+    let mut comparison = Comparison::new(Area::Rest, programs.release)?;
     for (route, required, optional) in ROUTES {
         for input in generator.inputs(required, optional) {
             let send = |peer: &Solo| send(&twins, peer, route, &input);
@@ -275,7 +276,8 @@ fn compare(programs: &Released) -> anyhow::Result<()> {
 
 fn send(twins: &Twins, peer: &Solo, route: &str, input: &Input) -> anyhow::Result<Outcome> {
     let (method, path) = route.split_once(' ').unwrap_or_default();
-    let (mut target, mut body) = (path.to_owned(), String::new());
+    let mut target = path.to_owned();
+    let mut body = String::new();
     let mut request = Request::builder().method(method).header("host", peer.api());
     for (name, value) in input {
         let value = twins.expand(value);

@@ -147,7 +147,8 @@ fn fill(peer: &Solo, programs: &Released) -> anyhow::Result<Vec<Value>> {
     other.configure(&bootstrap([peer]))?;
     let large = peer.path().join("large.bin");
     std::fs::write(&large, (0..70_000_u32).flat_map(u32::to_le_bytes).collect::<Vec<u8>>())?;
-    let (_killed_at_the_end, other_running) = (peer.start()?, other.start()?);
+    let _killed_at_the_end = peer.start()?;
+    let other_running = other.start()?;
     let held = ["--ack", "1", "--wait", "60s"];
     cli(
         peer,

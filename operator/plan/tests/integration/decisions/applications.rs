@@ -17,7 +17,8 @@ const KEYS: &str = r#"{"keys":["first"]}"#;
 
 /// Does what the controller does with the plan for the Secrets.
 pub(crate) fn write_secrets(plan: &NetworkPlan, observed: &mut ObservedNetwork) {
-    let (seen, now) = (&mut observed.applications, observed.now_unix_ms);
+    let seen = &mut observed.applications;
+    let now = observed.now_unix_ms;
     if plan.applications.root.as_ref().is_some_and(|root| root.create) {
         seen.root =
             ApplicationRootSecret::Usable { bundle: "root".into(), not_after_unix_ms: now + 3650 * DAY_MS };

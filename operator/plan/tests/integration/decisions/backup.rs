@@ -19,7 +19,8 @@ const DAY_MS: i64 = 24 * 3600 * 1000;
 fn with_writer(fields: &str, lines: &str) -> Cluster {
     let mut cluster = Cluster::at_rest(manifest(&format!("backup: {{{BUCKET}, {fields}}}\n{lines}")));
     let now = cluster.observed.now_unix_ms;
-    let (not_before_unix_ms, not_after_unix_ms) = (now, now + 30 * DAY_MS);
+    let not_before_unix_ms = now;
+    let not_after_unix_ms = now + 30 * DAY_MS;
     cluster.observed.backup.certificate =
         Some(WriterCertificate { not_before_unix_ms, not_after_unix_ms, bundle: "1".to_owned() });
     cluster.observed.backup.is_rolled_out = true;
@@ -32,7 +33,8 @@ fn with_writer(fields: &str, lines: &str) -> Cluster {
 
 /// The report at the first peer; at first that of a run that has just ended.
 fn report(cluster: &mut Cluster) -> &mut WriterReport {
-    let (location, completed_unix_ms) = ("s3://bucket/ledger".to_owned(), Some(cluster.observed.now_unix_ms));
+    let location = "s3://bucket/ledger".to_owned();
+    let completed_unix_ms = Some(cluster.observed.now_unix_ms);
     let peer =
         cluster.pod("net-peers-0").and_then(|pod| pod.peer.as_mut()?.as_mut().ok()).expect("it answers");
     peer.backup.get_or_insert_with(|| {
@@ -137,7 +139,8 @@ fn a_restore_from_another_location_uses_its_own_secrets_or_those_of_the_backup()
         ),
     ] {
         change(&mut cluster, &format!("backup: {{{fields}}}"));
-        let (args, deployment) = (arguments(&cluster), deployment(&cluster));
+        let args = arguments(&cluster);
+        let deployment = deployment(&cluster);
         assert!(args.starts_with(start) && args.ends_with(end), "{args}");
         let volumes = deployment["spec"]["template"]["spec"]["volumes"].as_array().expect("it has volumes");
         let mounted: Vec<&str> =
@@ -149,7 +152,8 @@ fn a_restore_from_another_location_uses_its_own_secrets_or_those_of_the_backup()
 #[test]
 fn a_writer_that_has_had_a_key_keeps_a_selector_that_0_2_cannot_apply() {
     let selector = |cluster: &Cluster| deployment(cluster)["spec"]["selector"].take();
-    let (mut plain, encrypted) = (with_writer("", ""), with_writer("keySecret: key", ""));
+    let mut plain = with_writer("", "");
+    let encrypted = with_writer("keySecret: key", "");
     assert!(arguments(&encrypted).contains(" --key-file=/run/sorcha/key/backup.key "));
     assert_ne!(selector(&plain), selector(&encrypted));
     plain.observed.backup.has_had_key = true;
@@ -204,7 +208,8 @@ fn a_backup_that_keeps_running_changes_no_status_and_one_that_stops_is_noticed()
     expect(&mut cluster, "BackedUp", "False NoReport", "kubectl logs deployment/net-backup");
     report(&mut cluster);
     expect(&mut cluster, "BackedUp", "True Current", "less than 4m old");
-    let (status, plan) = (cluster.status.clone(), cluster.plan());
+    let status = cluster.status.clone();
+    let plan = cluster.plan();
     assert_eq!(plan.requeue_after, Some(Duration::from_secs(30)));
     cluster.observed.now_unix_ms += 200_000;
     report(&mut cluster).completed_unix_ms = Some(cluster.observed.now_unix_ms);
@@ -266,7 +271,8 @@ fn missing_registers_and_locked_objects_are_named() {
 
 #[test]
 fn a_restore_adopts_only_the_confirmed_roots_and_comes_before_the_founding_of_registers() {
-    let (own, other) = ("ab".repeat(32), "cd".repeat(32));
+    let own = "ab".repeat(32);
+    let other = "cd".repeat(32);
     let unknown = |fingerprint: &str| BackupRoot {
         fingerprint: fingerprint.to_owned(),
         trust_domain: "sorcha.local".to_owned(),
@@ -275,8 +281,8 @@ fn a_restore_adopts_only_the_confirmed_roots_and_comes_before_the_founding_of_re
     let mut cluster = with_writer("restore: {}", "");
     assert_eq!(restore_stage(&cluster), RestoreStage::AwaitsDeclarations);
     let waiting = report(&mut cluster);
-    (waiting.restore_phase, waiting.unknown_roots) =
-        (Some(RestorePhase::Waiting), vec![unknown(&own), unknown(&other)]);
+    waiting.restore_phase = Some(RestorePhase::Waiting);
+    waiting.unknown_roots = vec![unknown(&own), unknown(&other)];
     waiting.fault = Some("the restore waits for roots in the backup".to_owned());
     waiting.awaits_roots = true;
     expect(&mut cluster, "Restored", "False UnknownRoots", &format!("{own} (sorcha.local), {other}"));
@@ -305,7 +311,8 @@ fn a_restore_adopts_only_the_confirmed_roots_and_comes_before_the_founding_of_re
     expect(&mut cluster, "Restored", "False Restoring", "");
     assert_eq!(restore_stage(&cluster), RestoreStage::AwaitsTransactions);
     let done = report(&mut cluster);
-    (done.restore_phase, done.fault) = (Some(RestorePhase::Done), None);
+    done.restore_phase = Some(RestorePhase::Done);
+    done.fault = None;
     "Restored 7 transactions.".clone_into(&mut done.restore_message);
     expect(&mut cluster, "Restored", "True RestoreComplete", "Restored 7 transactions.");
     assert_eq!(restore_stage(&cluster), RestoreStage::Settled);
@@ -323,7 +330,8 @@ fn a_partial_restore_awaits_transactions_until_it_leaves_the_manifest() {
     ] {
         let mut cluster = with_writer(&format!("restore: {{{options}}}"), "");
         let done = report(&mut cluster);
-        (done.restore_phase, done.is_restore_incomplete) = (Some(RestorePhase::Done), is_incomplete);
+        done.restore_phase = Some(RestorePhase::Done);
+        done.is_restore_incomplete = is_incomplete;
         assert_eq!(restore_stage(&cluster), RestoreStage::AwaitsTransactions, "{options}");
         change(&mut cluster, &format!("backup: {{{BUCKET}}}"));
         assert_eq!(restore_stage(&cluster), RestoreStage::Settled, "{options}");
@@ -334,11 +342,13 @@ fn a_partial_restore_awaits_transactions_until_it_leaves_the_manifest() {
 fn the_result_of_an_earlier_restore_does_not_count_for_other_options() {
     let mut cluster = with_writer("restore: {}", "");
     let done = report(&mut cluster);
-    (done.restore_phase, done.is_restore_incomplete) = (Some(RestorePhase::Done), true);
+    done.restore_phase = Some(RestorePhase::Done);
+    done.is_restore_incomplete = true;
     done.unknown_roots =
         vec![BackupRoot { fingerprint: "ab".repeat(32), trust_domain: String::new(), pem: String::new() }];
     expect(&mut cluster, "Restored", "False RestoreIncomplete", "lacks these roots of the backup: abab");
-    (cluster.manifest.metadata.generation, cluster.observed.backup.is_rolled_out) = (Some(2), false);
+    cluster.manifest.metadata.generation = Some(2);
+    cluster.observed.backup.is_rolled_out = false;
     expect(&mut cluster, "Restored", "False NoReport", "");
 }
 

@@ -142,7 +142,8 @@ impl Cluster {
 
     /// Tests set drains in `observed`, so the executor's memory begins with those.
     fn execute(&mut self, plan: &NetworkPlan) {
-        let (mut memory, mut observed) = (Memory::default(), self.observed.clone());
+        let mut memory = Memory::default();
+        let mut observed = self.observed.clone();
         let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
         memory.drains = pods.filter_map(|pod| Some((pod.uid.clone(), pod.drain.clone()?))).collect();
         let Ok(()) = block_on(reconcile::execute(self, &mut memory, plan, &mut observed));
@@ -191,7 +192,8 @@ impl Cluster {
         match step {
             RotationStep::Announce { request, stale_skips } => {
                 authority.stale_skips.clone_from(stale_skips);
-                (authority.change, authority.answered_request) = (RootChange::NextTrusted, request.clone());
+                authority.change = RootChange::NextTrusted;
+                authority.answered_request = request.clone();
                 authority.bundle = format!("{} {next}", authority.root);
                 authority.next_root = next.to_string();
             }
@@ -385,7 +387,8 @@ impl Cluster {
                 if pod.is_ready == broken || pod.ready_changed_unix_ms.is_none() {
                     pod.ready_changed_unix_ms = Some(now);
                 }
-                (pod.is_ready, pod.is_running) = (!broken, !broken);
+                pod.is_ready = !broken;
+                pod.is_running = !broken;
                 pod.has_started |= !broken;
                 pod.has_served |= !broken;
                 pod.trouble = broken.then(|| FailureReason {

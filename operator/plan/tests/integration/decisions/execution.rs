@@ -114,7 +114,8 @@ impl Operator for Recorder {
 /// Executes a plan that recreates the StatefulSet and then replaces the only pod.
 fn execute(recorder: &mut Recorder, memory: &mut Memory) -> (Result<(), ()>, ObservedNetwork) {
     let cluster = Cluster::at_rest(manifest("replicas: 1"));
-    let (mut plan, mut observed) = (cluster.plan(), cluster.observed);
+    let mut plan = cluster.plan();
+    let mut observed = cluster.observed;
     plan.steps = vec![
         Step::ReplacePod { pod: "net-peers-0".into(), uid: "pod-1".into(), why: String::new() },
         Step::RecreateSet { set: "net-peers".into(), uid: String::new(), why: String::new() },
@@ -159,8 +160,8 @@ fn no_stateful_set_is_created_for_a_deleted_manifest() {
 
 #[test]
 fn a_refused_stateful_set_changes_nothing_and_is_remembered_until_the_manifest_changes() {
-    let (mut recorder, mut memory) =
-        (Recorder { refused: "try net-peers-check", ..Recorder::default() }, Memory::default());
+    let mut recorder = Recorder { refused: "try net-peers-check", ..Recorder::default() };
+    let mut memory = Memory::default();
     let (result, mut observed) = execute(&mut recorder, &mut memory);
     assert_eq!((result, recorder.main_requests().as_str()), (Ok(()), "try net-peers-check"));
     for (generation, refused) in [(None, 1), (Some(2), 0)] {
@@ -171,8 +172,8 @@ fn a_refused_stateful_set_changes_nothing_and_is_remembered_until_the_manifest_c
 
 #[test]
 fn a_foreign_object_is_not_written_and_holds_back_the_later_steps() {
-    let (mut recorder, mut memory) =
-        (Recorder { foreign: "compare StatefulSet", ..Recorder::default() }, Memory::default());
+    let mut recorder = Recorder { foreign: "compare StatefulSet", ..Recorder::default() };
+    let mut memory = Memory::default();
     assert_eq!(execute(&mut recorder, &mut memory).1.foreign[0].owner.to_string(), "Helm");
     assert_eq!((recorder.main_requests().as_str(), memory.foreign.len()), ("recreate, apply ConfigMap", 1));
 }

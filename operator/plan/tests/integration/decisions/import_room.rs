@@ -120,7 +120,8 @@ fn a_peer_without_room_is_replaced_only_once_its_container_has_ended() {
     cluster.run(40);
     // A peer with a full disk is not ready, and now misses a call as well.
     let pod = cluster.pod("net-peers-1").expect("it is there");
-    (pod.is_ready, pod.peer) = (false, Some(Err("no answer within 5 s".to_owned())));
+    pod.is_ready = false;
+    pod.peer = Some(Err("no answer within 5 s".to_owned()));
     assert_eq!(cluster.plan().steps, []);
     cluster.pod("net-peers-1").expect("it is there").is_running = false;
     assert!(matches!(cluster.plan().steps.as_slice(), [Step::ReplacePod { .. }]));

@@ -118,8 +118,11 @@ fn an_image_that_crashes_is_not_kept_for_a_set_that_is_made_again() {
     assert_eq!(image(&cluster), "sorcha-peer:crashing", "as long as it runs it stays");
     for pod in cluster.observed.pools.get_mut("peers").expect("it is there").pods.values_mut() {
         // The container has restarted, so it may have served.
-        (pod.is_ready, pod.has_served, pod.peer) = (false, true, None);
-        let (reason, message) = ("CrashLoopBackOff".to_owned(), "container peer ends".to_owned());
+        pod.is_ready = false;
+        pod.has_served = true;
+        pod.peer = None;
+        let reason = "CrashLoopBackOff".to_owned();
+        let message = "container peer ends".to_owned();
         pod.trouble = Some(FailureReason { reason, message });
     }
     assert_eq!(image(&cluster), "sorcha-peer:1");
@@ -168,7 +171,10 @@ fn a_pod_that_seems_unused_is_looked_at_once_more_before_it_goes() {
     let peers = cluster.observed.pools.get_mut("peers").expect("it is there");
     let uid = peers.pods[&3].uid.clone();
     if let Some(pod) = peers.pods.get_mut(&3) {
-        (pod.is_ready, pod.has_started, pod.has_served, pod.peer) = (false, false, false, None);
+        pod.is_ready = false;
+        pod.has_started = false;
+        pod.has_served = false;
+        pod.peer = None;
     }
     peers.pods.remove(&4);
     cluster.observed.claims.retain(|claim| claim.ordinal < 4);

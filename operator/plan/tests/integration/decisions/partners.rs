@@ -71,7 +71,8 @@ fn reason(cluster: &Cluster, condition: &str) -> String {
 fn announce(cluster: &mut Cluster) {
     let federated = validate(&cluster.manifest).expect("the manifest is right").federated_roots();
     let RootSecret::Usable(root) = &mut cluster.observed.authority.root else { panic!("there is a root") };
-    (root.change, root.next_root) = (RootChange::NextTrusted, "2".to_owned());
+    root.change = RootChange::NextTrusted;
+    root.next_root = "2".to_owned();
     let digest = hex::encode(Sha256::digest(root.trusted_with(&federated)));
     (0..3).for_each(|ordinal| report(cluster, ordinal).bundle_digest.clone_from(&digest));
 }
@@ -114,7 +115,9 @@ fn links_to_a_partner_neither_replace_nor_are_missed_among_own_links() {
 
     // With its partners the network is too large for a full mesh, and the peer misses links to them.
     let peer = report(&mut cluster, 0);
-    (peer.peers_known, peer.peers_linked, peer.state) = (200, 1, PeerState::Degraded);
+    peer.peers_known = 200;
+    peer.peers_linked = 1;
+    peer.state = PeerState::Degraded;
     peer.own_peers =
         Some(OwnPeers { known: 2, linked: 1, reachable: 2, is_full_mesh: false, outbox_open: 0 });
     assert_eq!(reason(&cluster, "Linked"), "AllLinked");
@@ -142,7 +145,8 @@ fn what_a_third_partner_passes_on_does_not_override_a_partners_own_answer() {
     announce(&mut cluster);
     link(&mut cluster, 0, &["1", "2"]);
     let passed_on = &mut report(&mut cluster, 1).partners[0];
-    (passed_on.is_linked_indirectly, passed_on.trusted_roots) = (true, Some(Vec::new()));
+    passed_on.is_linked_indirectly = true;
+    passed_on.trusted_roots = Some(Vec::new());
     assert!(switches(&cluster));
     assert_eq!(status_now(&cluster).partners[0].state, "Linked");
 }
@@ -169,7 +173,8 @@ fn private_transactions_that_wait_for_a_partner_do_not_stop_a_rollout() {
     pod.drain =
         Some(ObservedDrain { since_unix_ms, is_leaving: false, is_drained: false, reason: String::new() });
     let peer = report(&mut cluster, 2);
-    (peer.outbox, peer.state) = (3, PeerState::Draining);
+    peer.outbox = 3;
+    peer.state = PeerState::Draining;
     let replaces =
         |cluster: &Cluster| cluster.plan().steps.iter().any(|step| matches!(step, Step::ReplacePod { .. }));
     assert!(replaces(&cluster));
@@ -191,7 +196,8 @@ fn a_shared_trust_domain_and_a_missing_root_are_named() {
     cluster.manifest.spec.partners.push(entry("sorcha.local"));
     assert_eq!(reason(&cluster, "Degraded"), "TrustDomainShared");
     let peer = report(&mut cluster, 1);
-    (peer.duplicate, peer.state) = (Some(Duplicate::default()), PeerState::Offline);
+    peer.duplicate = Some(Duplicate::default());
+    peer.state = PeerState::Offline;
     assert_eq!(["Ready", "Degraded"].map(|it| reason(&cluster, it)), ["DuplicateIdentity"; 2]);
 }
 

@@ -47,7 +47,9 @@ fn a_peer_whose_container_has_ended_gets_a_corrected_template_at_once() {
     // The peer is between two crashes, and its pod status shows no failure yet.
     let now = cluster.observed.now_unix_ms;
     let pod = cluster.pod("net-peers-1").expect("it is there");
-    (pod.is_ready, pod.is_running, pod.peer) = (false, false, None);
+    pod.is_ready = false;
+    pod.is_running = false;
+    pod.peer = None;
     pod.ready_changed_unix_ms = Some(now);
     change(&mut cluster, "replicas: 3\nimage: sorcha-peer:2");
     let plan = cluster.plan();
@@ -146,7 +148,8 @@ fn cut_off(cluster: &mut Cluster, ordinals: &[u32]) {
     let now = cluster.observed.now_unix_ms;
     for (ordinal, pod) in &mut cluster.observed.pools.get_mut("peers").expect("it is there").pods {
         if ordinals.contains(ordinal) {
-            (pod.is_ready, pod.ready_changed_unix_ms) = (false, Some(now));
+            pod.is_ready = false;
+            pod.ready_changed_unix_ms = Some(now);
             pod.peer = Some(Err("no answer within 5 s".to_owned()));
         }
     }

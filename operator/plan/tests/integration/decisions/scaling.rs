@@ -178,8 +178,11 @@ fn peers_that_never_started_hold_nothing_and_go() {
             for (_, pod) in
                 cluster.observed.pools.get_mut("peers").expect("it is there").pods.range_mut(down..)
             {
-                (pod.has_started, pod.is_running, pod.has_served) = (has_started, has_started, false);
-                (pod.is_ready, pod.peer) = (false, Some(Err("no answer within 5 s".to_owned())));
+                pod.has_started = has_started;
+                pod.is_running = has_started;
+                pod.has_served = false;
+                pod.is_ready = false;
+                pod.peer = Some(Err("no answer within 5 s".to_owned()));
             }
         };
         change(&mut cluster, &format!("replicas: {down}"));

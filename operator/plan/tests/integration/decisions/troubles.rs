@@ -31,7 +31,9 @@ fn degraded(spoil: impl FnOnce(&mut Cluster)) -> String {
 
 fn stop_pod(cluster: &mut Cluster, trouble: FailureReason) {
     let pod = cluster.pod("net-peers-1").expect("it is there");
-    (pod.is_ready, pod.peer, pod.trouble) = (false, None, Some(trouble));
+    pod.is_ready = false;
+    pod.peer = None;
+    pod.trouble = Some(trouble);
 }
 
 #[test]
@@ -218,8 +220,9 @@ fn a_pod_whose_node_is_dead_is_reported_after_its_grace_period() {
         let now = cluster.observed.now_unix_ms;
         for name in names {
             let pod = cluster.pod(name).expect("it is there");
-            (pod.is_terminating, pod.ends_unix_ms, pod.node) =
-                (true, Some(now + 30_000), Some("worker-2".to_owned()));
+            pod.is_terminating = true;
+            pod.ends_unix_ms = Some(now + 30_000);
+            pod.node = Some("worker-2".to_owned());
         }
         let degraded_condition = |cluster: &Cluster| {
             let network = validate(&cluster.manifest).expect("the manifest is right");

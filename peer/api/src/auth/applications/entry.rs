@@ -145,8 +145,9 @@ fn parse_credentials(
     directory: &Path,
     faults: &mut Vec<String>,
 ) -> Result<HashSet<Credential>, String> {
-    let (tokens, files, digests) =
-        (fields.texts("token")?, fields.texts("tokenFile")?, fields.texts("tokenSha256")?);
+    let tokens = fields.texts("token")?;
+    let files = fields.texts("tokenFile")?;
+    let digests = fields.texts("tokenSha256")?;
     match (tokens.len(), files.len(), digests.len(), fields.get("serviceAccount")) {
         (1.., 0, 0, None) => tokens.iter().map(|&(line, token)| digest_token(line, name, token)).collect(),
         (0, 1.., 0, None) => digest_files(&files, name, directory, faults),

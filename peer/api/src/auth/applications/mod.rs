@@ -78,7 +78,8 @@ impl ApplicationList {
             Some((_, YamlNode { value: YamlValue::List(entries), .. })) => entries,
             Some((key, _)) => return Err(no_list(key.line)),
         };
-        let (mut names, mut credentials) = (HashSet::new(), HashSet::new());
+        let mut names = HashSet::new();
+        let mut credentials = HashSet::new();
         for node in entries {
             let new = match entry::parse_entry(node, directory, &mut list.faults) {
                 Ok(new) => new,

@@ -82,7 +82,8 @@ impl CursorSampler {
         lags.retain(|lag| (lag.behind > 0 || lag.has_gap) && lag.server.is_none_or(|server| server == own));
         let earlier = std::mem::take(&mut self.backlogs);
         for lag in lags {
-            let (position, transactions) = (lag.state.position, lag.behind);
+            let position = lag.state.position;
+            let transactions = lag.behind;
             let stalled = earlier.get(&lag.name).filter(|before| !keeps_up(before, position, transactions));
             let stalled_ms = stalled.map_or(0, |before| before.stalled_ms + elapsed_ms);
             self.backlogs

@@ -23,8 +23,10 @@ pub(super) struct LoadSampler {
 impl LoadSampler {
     pub(super) fn sample(&mut self, api: &LocalApi) -> Load {
         if self.sampled_at.is_none_or(|at| at.elapsed() >= SAMPLE_INTERVAL) {
-            let (stats, busy_refusals) = (api.node.store().stats(), api.metrics.busy_refusals());
-            let (commits, commits_us) = (stats.commits, stats.commits_us);
+            let stats = api.node.store().stats();
+            let busy_refusals = api.metrics.busy_refusals();
+            let commits = stats.commits;
+            let commits_us = stats.commits_us;
             let load = Load {
                 mean_commit_ms: (commits_us - self.commits_us) / (commits - self.commits).max(1) / 1000,
                 has_refused_as_busy: busy_refusals > self.busy_refusals,

@@ -207,7 +207,8 @@ impl<'a> Survey<'a> {
 
     /// The URIs of the peers that are gone without having left the network, each with the time since when.
     fn list_absent(&self) -> BTreeMap<String, u64> {
-        let (roster, departures) = (self.node.members(), self.node.history().departures());
+        let roster = self.node.members();
+        let departures = self.node.history().departures();
         if !roster.members.is_empty() {
             let unobservable = self.rules.list_unobservable(&self.peers);
             let away = roster.members.iter().filter(|member| {

@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn a_member_is_unknown_only_if_the_roster_would_list_it() {
-        let (own, known) = ("spiffe://a.org/net/rome", BTreeSet::from(["rome", "paris"]));
+        let own = "spiffe://a.org/net/rome";
+        let known = BTreeSet::from(["rome", "paris"]);
         assert_eq!(name_if_unknown("spiffe://a.org/net/pari", own, &known).as_deref(), Some("pari"));
         assert_eq!(name_if_unknown("spiffe://a.org/net/paris", own, &known), None);
         assert_eq!(name_if_unknown("spiffe://b.org/net/pari", own, &known), None);

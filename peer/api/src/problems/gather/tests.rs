@@ -23,7 +23,8 @@ async fn wait_for(peer: &TestPeer, code: Code, subjects: &[&str]) -> Vec<Problem
     let api = LocalApi::new(peer.node.clone(), peer.readiness.clone(), shutdown.clone());
     // The peer has a cursor service already.
     shutdown.cancel();
-    let (mut memory, started) = (Memory::default(), Instant::now());
+    let mut memory = Memory::default();
+    let started = Instant::now();
     loop {
         let mut problems = find_problems(&gather_facts(&api, &mut memory).await.expect("the peer runs"));
         problems.retain(|problem| problem.is(code));
@@ -96,7 +97,8 @@ async fn a_parked_transaction_is_a_problem_until_it_is_processed() {
 #[tokio::test]
 async fn the_only_copy_of_a_private_register_is_a_problem_until_it_has_a_second_member() {
     let peer = TestPeer::start().await;
-    let (mut client, name) = (peer.client().await, "wages".to_owned());
+    let mut client = peer.client().await;
+    let name = "wages".to_owned();
     let create = v1::CreateRegisterRequest { name: name.clone(), ..v1::CreateRegisterRequest::default() };
     client.create_register(create).await.expect("created");
     assert!(wait_for(&peer, Code::RegisterSingleHolder, &["test.local/wages"]).await[0].private);

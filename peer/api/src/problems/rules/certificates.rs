@@ -95,7 +95,8 @@ fn invalid(facts: &Facts) -> Option<Problem> {
 }
 
 fn not_renewed(facts: &Facts) -> Option<Problem> {
-    let (name, validity) = (&facts.status.name, facts.certificate.as_ref()?);
+    let name = &facts.status.name;
+    let validity = facts.certificate.as_ref()?;
     let left = percent_left(validity, facts.now_unix_ms);
     let is_failing = !facts.status.certificate_fault.is_empty() && left < FAILING_PERCENT;
     (is_failing || left < LATE_PERCENT).then(|| {
@@ -108,7 +109,8 @@ fn not_renewed(facts: &Facts) -> Option<Problem> {
 }
 
 fn authority_ends(facts: &Facts) -> Option<Problem> {
-    let (domain, validity) = (trust_domain_of(&facts.status.uri), facts.authority.as_ref()?);
+    let domain = trust_domain_of(&facts.status.uri);
+    let validity = facts.authority.as_ref()?;
     let left_ms = validity.end.saturating_sub(facts.now_unix_ms);
     let (warning_ms, step, command) = if facts.has_roster() {
         let MemberCommand { line, remark } = MemberCommand::on_issuer(facts, "promote");

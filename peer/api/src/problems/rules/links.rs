@@ -10,7 +10,8 @@ use super::certificates::renewal_step;
 use crate::problems::facts::{AwayPeer, Facts};
 
 pub(super) fn find(facts: &Facts) -> Vec<Problem> {
-    let (network, state) = (&facts.network, facts.status.state());
+    let network = &facts.network;
+    let state = facts.status.state();
     // Such a peer is not expected to have links, and cannot tell which peers are running.
     if facts.status.removed || state == State::Draining || !facts.has_valid_certificate() {
         return Vec::new();
@@ -100,7 +101,8 @@ fn banned_by_others(facts: &Facts) -> Option<Problem> {
 }
 
 fn banned_here(facts: &Facts, ban: &Ban) -> Problem {
-    let (name, banned) = (&facts.status.name, facts.peer_name(&ban.name));
+    let name = &facts.status.name;
+    let banned = facts.peer_name(&ban.name);
     let step =
         format!("Check the version and the machine of {banned}. See on {name} why, and when the ban ends:");
     Problem::new(Code::PeerBanned, banned, format!("{name} has banned {banned} for sending invalid data."))

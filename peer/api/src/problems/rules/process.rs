@@ -45,7 +45,8 @@ fn duplicate_identity(facts: &Facts) -> Option<Problem> {
 }
 
 fn overloaded(facts: &Facts) -> Option<Problem> {
-    let (name, load) = (&facts.status.name, facts.load);
+    let name = &facts.status.name;
+    let load = facts.load;
     let (message, step) = if load.mean_commit_ms > SLOW_COMMIT_MS {
         (
             format!("A write to the disk of {name} takes {} ms on average.", load.mean_commit_ms),
@@ -113,7 +114,8 @@ fn synchronise_clock() -> Command {
 }
 
 fn wrong_clocks(facts: &Facts) -> Vec<Problem> {
-    let (status, name) = (&facts.status, &facts.status.name);
+    let status = &facts.status;
+    let name = &facts.status.name;
     let problem = |peer: &str, message: String, place: &str| {
         Problem::new(Code::ClockWrong, peer, message)
             .with_command(format!("Turn on time synchronisation on {place}:"), synchronise_clock())

@@ -34,7 +34,8 @@ fn describe_namesake(facts: &Facts, namesake: &OpenNamesake) -> Problem {
 fn describe(facts: &Facts, register: &RegisterFacts) -> Option<Problem> {
     use RegisterCondition as Condition;
 
-    let (name, peer) = (&register.name, &facts.status.name);
+    let name = &register.name;
+    let peer = &facts.status.name;
     if let Some(member) = &register.unknown_member
         && register.conditions.iter().all(|it| *it == Condition::Unlinked)
     {

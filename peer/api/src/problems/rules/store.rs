@@ -28,7 +28,9 @@ fn explain(facts: &Facts, start: &str, detail: &str, line: &str) -> String {
 }
 
 fn refuses(facts: &Facts) -> Option<Problem> {
-    let (name, fault, room) = (&facts.status.name, &facts.status.store_fault, facts.status.room.as_ref());
+    let name = &facts.status.name;
+    let fault = &facts.status.store_fault;
+    let room = facts.status.room.as_ref();
     let (message, step) = if room.is_some_and(|room| room.measured && room.free_bytes == 0) {
         (format!("{name} cannot store transactions, because its disk is full."), MAKE_ROOM)
     } else if fault.is_empty() {
@@ -45,7 +47,8 @@ fn refuses(facts: &Facts) -> Option<Problem> {
 }
 
 fn nearly_full(facts: &Facts) -> Option<Problem> {
-    let (name, room) = (&facts.status.name, facts.status.room.as_ref());
+    let name = &facts.status.name;
+    let room = facts.status.room.as_ref();
     let message = if let Some(room) = room.filter(|room| !room.compaction_fault.is_empty()) {
         let start = format!("{name} cannot free the space of removed transactions");
         explain(facts, &start, &room.compaction_fault, "compaction")
@@ -58,7 +61,8 @@ fn nearly_full(facts: &Facts) -> Option<Problem> {
 }
 
 fn damaged(facts: &Facts) -> Option<Problem> {
-    let (status, name) = (&facts.status, &facts.status.name);
+    let status = &facts.status;
+    let name = &facts.status.name;
     if status.damaged_missing > 0 || status.damage_uncounted {
         let detail = if status.damage_uncounted {
             "an unknown number of transactions may be missing".to_owned()

@@ -80,7 +80,8 @@ fn wait_in_outbox(facts: &mut Facts, register: Option<&str>, seconds: u64) {
 }
 
 fn add_register(facts: &mut Facts, condition: RegisterCondition) {
-    let (name, other_members) = (SECRET.to_owned(), vec![uri("paris")]);
+    let name = SECRET.to_owned();
+    let other_members = vec![uri("paris")];
     facts.registers.push(RegisterFacts {
         name,
         other_members,

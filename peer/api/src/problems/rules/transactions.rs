@@ -49,7 +49,8 @@ fn is_late(facts: &Facts, entry: &OutboxView) -> bool {
 }
 
 fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
-    let (name, age_ms) = (&facts.status.name, oldest.age.as_millis() as u64);
+    let name = &facts.status.name;
+    let age_ms = oldest.age.as_millis() as u64;
     let (subject, what) = match &oldest.private {
         Some(register) => (register, format!("transactions in {register}")),
         None => (name, count(facts.outbox_open.max(1), "transaction")),
@@ -92,7 +93,8 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
 }
 
 fn quarantined(facts: &Facts, first: &QuarantinedTransaction, number: u64) -> Problem {
-    let (name, signer) = (&facts.status.name, facts.peer_name(&first.signer));
+    let name = &facts.status.name;
+    let signer = facts.peer_name(&first.signer);
     let transactions = count(number, "transaction");
     let message =
         format!("{name} has quarantined {transactions} of signers that it does not trust, such as {signer}.");
@@ -106,7 +108,8 @@ fn quarantined(facts: &Facts, first: &QuarantinedTransaction, number: u64) -> Pr
 }
 
 fn missed(facts: &Facts) -> Option<Problem> {
-    let (name, missed) = (&facts.status.name, facts.status.removed_while_away);
+    let name = &facts.status.name;
+    let missed = facts.status.removed_while_away;
     (missed > 0).then(|| {
         let message = format!("Retention removed {} that {name} had not received.", count(missed, "transaction"));
         Problem::new(Code::TransactionsMissed, name, message).with_step(format!(

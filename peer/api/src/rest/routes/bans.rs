@@ -53,7 +53,8 @@ async fn list_bans(context: RequestContext) -> JsonResult<v1::Bans> {
 }
 
 async fn ban(context: RequestContext, query: Query) -> JsonResult<v1::Bans> {
-    let (target, reason) = (query.text(&BAN_TARGET), query.text(&REASON));
+    let target = query.text(&BAN_TARGET);
+    let reason = query.text(&REASON);
     Ok(Json(bans::ban(&context, target, reason, query.number(&DURATION)).await?))
 }
 

@@ -189,7 +189,8 @@ async fn acknowledge(
     Path(name): Path<String>,
     query: Query,
 ) -> JsonResult<v1::Cursor> {
-    let (generation, position) = (query.number(&GENERATION), query.number(&POSITION));
+    let generation = query.number(&GENERATION);
+    let position = query.number(&POSITION);
     Ok(Json(cursors::acknowledge(&context, &name, generation, position).await?))
 }
 
@@ -243,7 +244,8 @@ async fn move_cursor(
     Path(cursor): Path<String>,
     query: Query,
 ) -> JsonResult<v1::Cursor> {
-    let (mut open, to) = (v1::SubscribeOpen { cursor, ..v1::SubscribeOpen::default() }, query.text(&TO));
+    let mut open = v1::SubscribeOpen { cursor, ..v1::SubscribeOpen::default() };
+    let to = query.text(&TO);
     parse_start(to, &mut open).map_err(|_| {
         let shown = sorcha_text::excerpt(to);
         ApiError::invalid(

@@ -61,7 +61,8 @@ async fn mute_problem(
     context: RequestContext,
     query: Query,
 ) -> JsonResult<v1::Problems> {
-    let (code, subject) = (query.text(&CODE), query.text(&SUBJECT));
+    let code = query.text(&CODE);
+    let subject = query.text(&SUBJECT);
     Ok(Json(problems::mute(&api, &context, code, subject, query.number(&DURATION)).await?))
 }
 

@@ -109,7 +109,8 @@ async fn read_and_submit(
     let attached = parse_headers(query)?;
     context.access.admit_submission()?;
     let incoming = api.body_budget.start(&context.access, declared_length(headers))?;
-    let (register, body) = (query.text(&REGISTER).to_owned(), read_body(body, incoming).await?);
+    let register = query.text(&REGISTER).to_owned();
+    let body = read_body(body, incoming).await?;
     let submission = CompleteSubmission {
         register,
         body,

@@ -83,7 +83,8 @@ async fn accept_all(
     submitted: Option<WallTime>,
 ) -> Vec<Outcome> {
     let has_room = context.node.store().room_bytes().is_none_or(|bytes| bytes >= WINDOW_ROOM_BYTES_MIN);
-    let (pipeline, access) = (&Pipeline::new(context, holder_waits), &context.access);
+    let pipeline = &Pipeline::new(context, holder_waits);
+    let access = &context.access;
     let started = futures::stream::iter(submissions)
         .map(move |next| pipeline.submit(move || admit(access, next, level, submitted)));
     let outcomes = started.buffered(if has_room { WINDOW } else { 1 }).boxed();
@@ -98,7 +99,8 @@ fn admit(
     submitted: Option<WallTime>,
 ) -> Result<CompleteSubmission, ApiError> {
     let SubmissionJson { register, body, key, headers, private } = submission;
-    let (register, key) = (register.unwrap_or_default(), key.unwrap_or_default());
+    let register = register.unwrap_or_default();
+    let key = key.unwrap_or_default();
     access.check_write(&register)?;
     // The characters that the header `Idempotency-Key` can carry. Others are reserved for the keys that serving peers share.
     if key.len() > KEY_CHARS_MAX || !key.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) {

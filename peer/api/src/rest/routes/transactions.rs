@@ -94,7 +94,9 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn list_transactions(context: RequestContext, query: Query) -> JsonResult<Page> {
-    let (after, limit, latest) = (query.number(&AFTER), query.number(&LIMIT), query.number(&LATEST));
+    let after = query.number(&AFTER);
+    let limit = query.number(&LIMIT);
+    let latest = query.number(&LATEST);
     if latest > 0 && query.given(&AFTER).is_some() {
         return Err(ApiError::invalid("latest", "'latest' and 'after' exclude each other: use one of them"));
     }
@@ -141,7 +143,8 @@ async fn get_holders(
     id: IdPrefix,
     query: Query,
 ) -> JsonResult<v1::Holders> {
-    let (wanted, wait_ms) = (query.number(&WANTED), query.number(&HOLDERS_WAIT));
+    let wanted = query.number(&WANTED);
+    let wait_ms = query.number(&HOLDERS_WAIT);
     Ok(Json(trace::holders(&context, &api.holder_waits, &id, wanted, wait_ms).await?))
 }
 

@@ -104,7 +104,8 @@ impl S3Client {
     /// Lists only the current versions, without their ids.
     pub(super) async fn list_current(&self, prefix: &str) -> Result<Vec<Version>, RequestError> {
         let prefix = format!("{}{prefix}", self.prefix);
-        let (mut versions, mut page_token) = (Vec::new(), None);
+        let mut versions = Vec::new();
+        let mut page_token = None;
         loop {
             let options = PaginatedListOptions { page_token, ..PaginatedListOptions::default() };
             let page = self.authenticate().await?.list_paginated(Some(&prefix), options).await;

@@ -170,7 +170,8 @@ mod tests {
             let builder = Credentials::from_pairs(&[&ROLE[..], more].concat()).to_builder().unwrap();
             builder.get_config_value(&AmazonS3ConfigKey::StsEndpoint)
         };
-        let (own, named) = (("AWS_ENDPOINT_URL", "s3.test"), ("AWS_ENDPOINT_URL_STS", "https://sts.test"));
+        let own = ("AWS_ENDPOINT_URL", "s3.test");
+        let named = ("AWS_ENDPOINT_URL_STS", "https://sts.test");
         assert_eq!(token_service(&[own]).as_deref(), Some("https://s3.test"));
         assert_eq!(token_service(&[own, named]).as_deref(), Some("https://sts.test"));
         assert_eq!(token_service(&[("AWS_ENDPOINT_URL", "https://s3.eu-west-2.amazonaws.com")]), None);

@@ -100,7 +100,8 @@ impl Http {
                 error,
             )
         })?;
-        let ((head, mut body), mut content) = (response.into_parts(), Vec::new());
+        let (head, mut body) = response.into_parts();
+        let mut content = Vec::new();
         while let Some(frame) = timeout(SILENCE_MAX, body.frame()).await.map_err(silent)? {
             let frame = frame.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
             content.extend_from_slice(frame.data_ref().map_or(&[][..], |data| &data[..]));

@@ -42,7 +42,8 @@ impl Retrier {
         server: &str,
         send: impl Fn() -> F,
     ) -> Attempt {
-        let (started, mut pauses) = (Instant::now(), BACKOFF.build());
+        let started = Instant::now();
+        let mut pauses = BACKOFF.build();
         loop {
             let attempt = send().await;
             let pause = pauses.next().unwrap_or_default();

@@ -254,7 +254,8 @@ async fn each_error_names_its_own_remedy() {
 
 #[tokio::test]
 async fn a_role_that_may_not_be_assumed_is_not_blamed_on_the_bucket() {
-    let (server, token) = (ScriptedServer::start().await, tempfile::NamedTempFile::new().unwrap());
+    let server = ScriptedServer::start().await;
+    let token = tempfile::NamedTempFile::new().unwrap();
     let location = server.open(&[
         ("AWS_WEB_IDENTITY_TOKEN_FILE", token.path().to_str().unwrap()),
         ("AWS_ROLE_ARN", "role"),

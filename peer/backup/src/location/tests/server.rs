@@ -27,7 +27,8 @@ pub(super) struct ScriptedServer {
 }
 
 async fn respond(State(script): State<Arc<Mutex<Script>>>, head: Parts, body: String) -> Response {
-    let (mut script, line) = (script.lock().unwrap(), format!("{} {}", head.method, head.uri));
+    let mut script = script.lock().unwrap();
+    let line = format!("{} {}", head.method, head.uri);
     script.last_request = format!("{:?} {body}", head.headers);
     match script.steps.pop_front() {
         Some((expected, response))

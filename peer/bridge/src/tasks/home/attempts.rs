@@ -76,7 +76,8 @@ impl AttemptTable {
     pub(super) fn note_failure(&mut self, id: &str, accepted: u64) -> bool {
         let Some(attempts) = self.by_id.get_mut(id) else { return false };
         if attempts.first_failed_at.is_none() {
-            (attempts.first_failed_at, self.last_new_failure_at) = (Some(accepted), Some(accepted));
+            attempts.first_failed_at = Some(accepted);
+            self.last_new_failure_at = Some(accepted);
         }
         attempts.own_failures += u32::from(self.last_new_failure_at < Some(accepted));
         attempts.own_failures >= OWN_FAILURES_MAX

@@ -52,7 +52,8 @@ impl BlueprintKeeper {
     /// Adds the blueprint of a transaction that is about to be submitted, if Redis lacks it. Returns `false` if the register has the
     /// blueprint, and Redis may not.
     pub(super) async fn ensure(&self, blueprint: &str) -> bool {
-        let (RegisterContext { bridge, register, .. }, id) = (&self.context, self.context.id());
+        let RegisterContext { bridge, register, .. } = &self.context;
+        let id = self.context.id();
         let Some(cache) = &bridge.blueprints else { return true };
         let is_known = register.warn_of("blueprints", cache.contains(blueprint).await);
         if is_known == Some(true) {
@@ -70,7 +71,8 @@ impl BlueprintKeeper {
     /// Searches earlier dockets, and again whenever Redis was emptied.
     pub(super) async fn run(self: Arc<Self>) {
         let Some(cache) = &self.context.bridge.blueprints else { return };
-        let (mut gates, mut stored_height) = (self.context.register.gate.subscribe(), None);
+        let mut gates = self.context.register.gate.subscribe();
+        let mut stored_height = None;
         drop(gates.wait_for(|gate| matches!(gate, Gate::Open(head, _) if head.height > 0)).await);
         loop {
             let searched = self.search(cache, &mut stored_height).await;
@@ -85,7 +87,8 @@ impl BlueprintKeeper {
         cache: &BlueprintCache,
         stored_height: &mut Option<u64>,
     ) -> Result<(), BlueprintError> {
-        let (RegisterContext { bridge, register, .. }, id) = (&self.context, self.context.id());
+        let RegisterContext { bridge, register, .. } = &self.context;
+        let id = self.context.id();
         let stored = cache.searched_height(id).await?;
         if stored_height.replace(stored) != Some(stored) {
             self.searched_height.store(stored, Ordering::Relaxed);

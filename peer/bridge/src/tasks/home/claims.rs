@@ -65,14 +65,17 @@ async fn find_overlap(
 ) -> Result<Overlap, ServiceError> {
     let heights: Vec<u64> =
         rival.hashes.keys().copied().filter(|height| (1..=own_height).contains(height)).collect();
-    let (mut overlap, mut unchecked) = (Overlap::default(), heights.as_slice());
+    let mut overlap = Overlap::default();
+    let mut unchecked = heights.as_slice();
     while !unchecked.is_empty() {
         let middle = unchecked.len() / 2;
         let height = unchecked[middle];
         if context.hash_at(height).await?.as_ref() == rival.hashes.get(&height) {
-            (overlap.common, unchecked) = (height, &unchecked[middle + 1..]);
+            overlap.common = height;
+            unchecked = &unchecked[middle + 1..];
         } else {
-            (overlap.differing, unchecked) = (Some(height), &unchecked[..middle]);
+            overlap.differing = Some(height);
+            unchecked = &unchecked[..middle];
         }
     }
     Ok(overlap)

@@ -62,8 +62,8 @@ impl History {
         context: &RegisterContext,
         since_unix_ms: u64,
     ) -> Result<PublishedDockets, PeerError> {
-        let (labels, origins) =
-            (vec![context.channel.label(Topic::Dockets)], vec![context.home().to_owned()]);
+        let labels = vec![context.channel.label(Topic::Dockets)];
+        let origins = vec![context.home().to_owned()];
         let messages = context.bridge.peer.read_since(since_unix_ms, labels, origins).await?;
         Ok(PublishedDockets { messages, withdrawals: self.withdrawals.clone(), received_unix_ms: None })
     }

@@ -31,7 +31,8 @@ pub(super) fn start(tasks: &mut JoinSet<()>, context: RegisterContext) {
     tasks.spawn(mark_essential("publisher", Publisher::new(context.clone(), Arc::clone(&blueprints)).run()));
     tasks.spawn(mark_essential("blueprints", Arc::clone(&blueprints).run()));
     tasks.spawn(mark_essential("claims", claims::exchange(context.clone())));
-    let (submitter, mut backoff) = (Submitter::new(context.clone(), blueprints), Backoff::new(bridge));
+    let submitter = Submitter::new(context.clone(), blueprints);
+    let mut backoff = Backoff::new(bridge);
     let register = Arc::clone(register);
     tasks.spawn(mark_essential("submissions", async move {
         loop {

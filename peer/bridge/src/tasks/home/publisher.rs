@@ -56,7 +56,8 @@ pub(super) struct Publisher {
 
 impl Publisher {
     pub(super) fn new(context: RegisterContext, blueprints: Arc<BlueprintKeeper>) -> Self {
-        let (history, problem) = (History::default(), String::new());
+        let history = History::default();
+        let problem = String::new();
         Self {
             context,
             blueprints,
@@ -111,7 +112,8 @@ impl Publisher {
                 () = register.announced.notified() => return self.await_announced().await,
                 () = sleep(TICK) => self.publish_note().await,
             }
-            let (caught_up, claim_unix_ms) = (self.caught_up_incarnation(), self.latest_claim());
+            let caught_up = self.caught_up_incarnation();
+            let claim_unix_ms = self.latest_claim();
             let has_caught_up =
                 caught_up.is_some_and(|incarnation| incarnation != *register.searched_incarnation.borrow());
             if has_caught_up || claim_unix_ms > self.searched_claim_unix_ms {
@@ -153,7 +155,8 @@ impl Publisher {
 
     /// Makes the register and what is published agree.
     async fn reconcile(&mut self) -> Result<(), TaskError> {
-        let (context, repair) = (self.context.clone(), self.context.register.take_repair());
+        let context = self.context.clone();
+        let repair = self.context.register.take_repair();
         if repair.is_some() || !self.history.is_searched() {
             let caught_up = self.caught_up_incarnation();
             self.history.search(&context).await?;
@@ -173,8 +176,8 @@ impl Publisher {
         if let (Some(record), Some(Repair::Keep)) = (&record, &repair) {
             self.withdraw_lost_dockets(record).await?;
         }
-        let (head, is_recovered) =
-            (self.history.head.clone(), matches!(repair, Some(Repair::Recover { .. })));
+        let head = self.history.head.clone();
+        let is_recovered = matches!(repair, Some(Repair::Recover { .. }));
         if is_recovered || !self.has_published(record.as_ref()).await? {
             self.hold_submissions(record.as_ref());
             if record.is_some() || is_recovered {
@@ -230,8 +233,8 @@ impl Publisher {
     fn hold_submissions(&self, record: Option<&Register>) {
         self.context.register.gate.send_replace(Gate::Held);
         let mut observed = self.context.register.observed.lock();
-        (observed.head, observed.next) =
-            (Some(self.history.head.height), record.map_or(0, |record| record.height));
+        observed.head = Some(self.history.head.height);
+        observed.next = record.map_or(0, |record| record.height);
     }
 
     async fn write_back(&mut self, repair: Option<Repair>) -> Result<(), TaskError> {
@@ -278,13 +281,15 @@ impl Publisher {
 
     /// Of a register that is shared for the first time, only the newest docket is published. Replicas ask for the others.
     async fn publish_dockets(&mut self, record: Register) -> Result<(), TaskError> {
-        let (context, head) = (self.context.clone(), self.history.head.clone());
+        let context = self.context.clone();
+        let head = self.history.head.clone();
         let RegisterContext { bridge, register, channel } = &context;
         let is_first = head.height == 0;
         let first = if is_first { record.height.saturating_sub(1) } else { head.height };
         {
             let mut observed = register.observed.lock();
-            (observed.head, observed.next) = (Some(record.height), first);
+            observed.head = Some(record.height);
+            observed.next = first;
         }
         let mut dockets = context.read_dockets(first..record.height, (!is_first).then(|| head.hash.clone()));
         register.gate.send_if_modified(|gate| {
@@ -341,7 +346,8 @@ impl Publisher {
 
     /// Publishes the note if it has changed: for a new docket alone, at most four times in a heartbeat.
     async fn publish_note(&mut self) {
-        let (RegisterContext { bridge, register, channel }, note) = (&self.context, self.build_note());
+        let RegisterContext { bridge, register, channel } = &self.context;
+        let note = self.build_note();
         let is_due = self.noted.as_ref().is_none_or(|(at, last)| {
             let is_only_higher =
                 Head { height: last.height, hash: last.hash.clone(), ..note.clone() } == *last;

@@ -46,11 +46,13 @@ async fn write_since(
     writer: &mut DocketWriter,
     since_unix_ms: u64,
 ) -> Result<Option<Fork>, TaskError> {
-    let (head, compared_height) = (&history.head, writer.next.min(history.head.height));
+    let head = &history.head;
+    let compared_height = writer.next.min(history.head.height);
     let compared = compared_height.saturating_sub(FORK_SEARCH_MAX)..=compared_height;
     // By the height at which each is the last docket's.
     let mut hashes = BTreeMap::from([(0, String::new()), (head.height, head.hash.clone())]);
-    let (mut dockets, mut differs_at) = (history.read(context, since_unix_ms).await?, None);
+    let mut dockets = history.read(context, since_unix_ms).await?;
+    let mut differs_at = None;
     while let Some((message, bytes)) = dockets.next().await? {
         let docket = &message.docket;
         if compared.contains(&docket.number) {
@@ -89,7 +91,8 @@ pub(super) async fn recall(context: &RegisterContext, replica: &str) -> Result<(
     if height <= writer.next {
         return Ok(());
     }
-    let (labels, origins) = (vec![channel.label(Topic::Requests)], vec![replica.to_owned()]);
+    let labels = vec![channel.label(Topic::Requests)];
+    let origins = vec![replica.to_owned()];
     let mut messages = bridge.peer.read_new(labels, origins).await?;
     bridge
         .peer

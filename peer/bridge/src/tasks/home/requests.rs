@@ -55,7 +55,8 @@ pub(super) async fn answer(context: &RegisterContext) -> Result<Infallible, Task
                     next,
                     "republishing the dockets that a copy requested"
                 );
-                let (mut number, mut until) = (next, message.header.received_unix_ms);
+                let mut number = next;
+                let mut until = message.header.received_unix_ms;
                 match publish_again(context, &mut number, height, &mut until).await {
                     // A retry would publish the dockets before it again. The replica asks for the rest.
                     Err(error @ (TaskError::Damaged(_) | TaskError::NoDocket(_))) => {

@@ -65,8 +65,10 @@ impl Submitter {
     pub(super) async fn run(&self) -> Result<Infallible, TaskError> {
         let RegisterContext { bridge, register, channel } = &self.context;
         self.context.await_publishing().await;
-        let (client, within) = (bridge.peer.client().await?.clone(), bridge.config.sealed_within);
-        let (cursor, label) = (channel.cursor(CURSOR), channel.label(Topic::Submissions));
+        let client = bridge.peer.client().await?.clone();
+        let within = bridge.config.sealed_within;
+        let cursor = channel.cursor(CURSOR);
+        let label = channel.label(Topic::Submissions);
         let queue = WorkQueue::open(client, cursor, label, within + LEASE_MARGIN, within / 60).await;
         // A peer that was restored too delivers submissions again whose dockets it has not got back yet.
         bridge.refresh_view().await?;
@@ -88,7 +90,8 @@ impl Submitter {
             };
             let step = self.attempt(&message, lease.is_last_attempt()).await?;
             register.clear_error("submissions");
-            let (submitter, queue) = (self.clone(), queue.clone());
+            let submitter = self.clone();
+            let queue = queue.clone();
             jobs.spawn(async move {
                 Ok::<_, TaskError>(queue.finish(lease, submitter.complete(step).await?).await?)
             });
@@ -122,7 +125,8 @@ impl Submitter {
         let Ok(head) = timeout(GATE_WAIT, await_open(bridge, register)).await else {
             return Ok(Step::Finish(JobResult::Returned));
         };
-        let (height, later) = (head?.height, Instant::now() + bridge.config.sealed_within);
+        let height = head?.height;
+        let later = Instant::now() + bridge.config.sealed_within;
         let await_own = |until| Ok(Step::Await { transaction: id.clone(), is_own: true, height, until });
         // The validator would list a repeated id in a second docket.
         match self.context.sealed_in(id, 2 * AGE_MAX_MS).await? {

@@ -17,7 +17,8 @@ pub(super) async fn find_cause(context: &RegisterContext, number: u64) -> Result
     let sealed = unix_milliseconds(&docket.created_at)
         .and_then(|sealed| u64::try_from(sealed).ok())
         .unwrap_or_default();
-    let (view, mut found) = (context.bridge.view(), None);
+    let view = context.bridge.view();
+    let mut found = None;
     for channel in view.channels_of(context.id()) {
         match search(context, &channel, &docket, sealed.saturating_sub(CLOCK_MARGIN_MS)).await {
             Ok(Some(Cause::HomeRestored)) => return Ok(Cause::HomeRestored),

@@ -125,13 +125,15 @@ impl<'a> Follower<'a> {
             self.writer.drop_parked();
         }
         if self.head.as_ref().is_none_or(|known| known.unix_ms < entry.note.unix_ms) {
-            let (hash, name) = (Some(head.hash.clone()), head.name.clone());
+            let hash = Some(head.hash.clone());
+            let name = head.name.clone();
             self.head = Some(HomeHead { unix_ms: entry.note.unix_ms, height: head.height, hash, name });
         }
     }
 
     async fn handle(&mut self, message: &Message) -> Result<(), TaskError> {
-        let (context, header) = (self.context, &message.header);
+        let context = self.context;
+        let header = &message.header;
         // Any peer can compute the hashes of a docket, so only messages that the home's peer has signed are trusted.
         let is_from_home = header.origin == context.home();
         let is_outcome_label = header.register == context.channel.label(Topic::Outcomes);
@@ -165,19 +167,21 @@ impl<'a> Follower<'a> {
     }
 
     async fn handle_docket(&mut self, docket: DocketMessage, message: &Message) -> Result<(), TaskError> {
-        let (number, unix_ms) = (docket.docket.number, message.header.published_unix_ms);
+        let number = docket.docket.number;
+        let unix_ms = message.header.published_unix_ms;
         if self.withdrawals.iter().any(|withdrawal| withdrawal.covers(number, unix_ms)) {
             return Ok(());
         }
         self.context.register.observed.lock().heard_unix_ms = message.header.received_unix_ms;
-        let (after, height) = (number.saturating_add(1), docket.register.height);
+        let after = number.saturating_add(1);
+        let height = docket.register.height;
         // Only a note lowers the home's height: an old docket that is published again may name a height that is already outdated.
         let is_news = |known: &HomeHead| {
             known.unix_ms <= unix_ms && !(self.has_note && height.max(after) < known.height)
         };
         if self.head.as_ref().is_none_or(is_news) {
-            let (hash, name) =
-                ((after >= height).then(|| docket.docket.hash.clone()), docket.register.name.clone());
+            let hash = (after >= height).then(|| docket.docket.hash.clone());
+            let name = docket.register.name.clone();
             self.head = Some(HomeHead { unix_ms, height: height.max(after), hash, name });
         }
         if self.fork.is_some() {
@@ -260,7 +264,9 @@ impl<'a> Follower<'a> {
             && self.context.hash_at(self.writer.next).await?.as_ref() == Some(&self.writer.previous_hash);
         if !is_unchanged {
             self.writer = DocketWriter::open(self.context).await?;
-            (self.compared, self.fork, self.cause) = (None, None, None);
+            self.compared = None;
+            self.fork = None;
+            self.cause = None;
             self.requester = DocketRequester::default();
         }
         Ok(())
@@ -276,14 +282,16 @@ impl<'a> Follower<'a> {
             None if has_caught_up => register.clear_error("dockets"),
             None => {}
         }
-        let (head, next) = (self.head.as_ref().map(|head| head.height), self.writer.next);
+        let head = self.head.as_ref().map(|head| head.height);
+        let next = self.writer.next;
         let mut observed = register.observed.lock();
         let is_ahead = head.is_some_and(|head| head < next);
         observed.ahead_since_unix_ms =
             is_ahead.then(|| observed.ahead_since_unix_ms.unwrap_or_else(now_unix_ms));
         // Until the stored messages are read, a later docket may be among them.
-        (observed.head, observed.next, observed.fork) =
-            (head.filter(|head| has_caught_up || *head > next), next, self.fork);
+        observed.head = head.filter(|head| has_caught_up || *head > next);
+        observed.next = next;
+        observed.fork = self.fork;
         observed.cause = self.chain().cause;
     }
 

@@ -16,7 +16,8 @@ use follower::Follower;
 
 pub(super) fn start(tasks: &mut JoinSet<()>, context: RegisterContext) {
     tasks.spawn(mark_essential("follower", async move {
-        let (register, mut backoff) = (&context.register, Backoff::new(&context.bridge));
+        let register = &context.register;
+        let mut backoff = Backoff::new(&context.bridge);
         while let Err(error) = tracking::read_back(&context).await {
             register.set_error("dockets", &error);
             backoff.wait().await;

@@ -31,7 +31,7 @@ impl ProgressReporter {
         let published = bridge.publish_note(channel, NoteContent::Progress(progress.clone())).await;
         let published = published
             .map_err(|error| format!("cannot report this copy's progress to the register's home: {error}"));
-        (self.attempted_at, self.reported) =
-            (Some(Instant::now()), register.warn_of("notes", published).map(|()| progress));
+        self.attempted_at = Some(Instant::now());
+        self.reported = register.warn_of("notes", published).map(|()| progress);
     }
 }

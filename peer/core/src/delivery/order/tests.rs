@@ -119,7 +119,8 @@ fn a_stream_begins_at_the_first_number_seen() {
 
 #[test]
 fn an_earlier_number_that_is_held_already_comes_first() {
-    let (mut order, until) = (StreamOrder::default(), Time::ZERO + PREDECESSOR_WAIT);
+    let mut order = StreamOrder::default();
+    let until = Time::ZERO + PREDECESSOR_WAIT;
     let numbers = [7, 8, 6, 5].map(|sequence| header("a", 3, sequence));
     let items = order.accept(&numbers[0], 1, false, until, numbers[1..3].iter());
     assert_eq!(items, [], "6 was read with it");
@@ -170,7 +171,8 @@ fn an_overdue_transaction_is_a_gap_and_is_marked_late_if_it_arrives() {
 
 #[test]
 fn waiting_transactions_and_read_ahead_are_bounded() {
-    let (mut order, until) = (StreamOrder::default(), Time::ZERO + PREDECESSOR_WAIT);
+    let mut order = StreamOrder::default();
+    let until = Time::ZERO + PREDECESSOR_WAIT;
     let mut items = Vec::new();
     for number in 0..=WAITING_MAX as u64 {
         let header = header(&format!("{number}"), 1, 2);
@@ -184,7 +186,8 @@ fn waiting_transactions_and_read_ahead_are_bounded() {
 
 #[test]
 fn predecessors_are_waited_for_while_reconciliation_brings_more_and_not_for_ever() {
-    let (begin, second) = (Time::from_micros(1), Duration::from_secs(1));
+    let begin = Time::from_micros(1);
+    let second = Duration::from_secs(1);
     let mut order = StreamOrder::default();
     assert_eq!(order.accept(&header("a", 1, 3), 1, true, begin + PREDECESSOR_WAIT, iter::empty()), []);
     for at in 1..=6 {

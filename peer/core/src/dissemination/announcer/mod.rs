@@ -56,7 +56,8 @@ impl Announcer {
     /// Announces a stored transaction to a few links, in other rows if there is more than one row.
     pub(crate) fn announce(&mut self, incoming: &Incoming, misses: &LossEstimate, net: &mut Network<'_>) {
         let envelope = &incoming.push.envelope;
-        let (id, published) = (envelope.id(), envelope.header().published);
+        let id = envelope.id();
+        let published = envelope.header().published;
         let now = net.ctx.now;
         if now.wall.as_unix_ms().saturating_sub(published.as_unix_ms()) > AGE_MS_MAX {
             return;
@@ -100,8 +101,11 @@ impl Announcer {
     /// In a small network with little loss: announces to the peers with the next ids.
     fn announce_without_grid(&mut self, incoming: &Incoming, (salt, short): ShortId, net: &Network<'_>) {
         let Network { links, ctx, .. } = net;
-        let (header, holders) = (incoming.push.envelope.header(), &incoming.holders);
-        let (now, interval, standing) = (ctx.now, ctx.config.heartbeat_interval, links.active_links());
+        let header = incoming.push.envelope.header();
+        let holders = &incoming.holders;
+        let now = ctx.now;
+        let interval = ctx.config.heartbeat_interval;
+        let standing = links.active_links();
         let answers = |link| {
             links.get(link).is_some_and(|session| {
                 is_neighbour(session, header, ctx) && !session.is_suspect(now.time, interval)
@@ -123,9 +127,14 @@ impl Announcer {
         net: &mut Network<'_>,
     ) {
         let Network { directory, links, ctx } = net;
-        let (envelope, holders) = (&incoming.push.envelope, &incoming.holders);
-        let (id, header, grid) = (envelope.id(), envelope.header(), &directory.routing_grid);
-        let (now, interval, standing) = (ctx.now, ctx.config.heartbeat_interval, links.active_links());
+        let envelope = &incoming.push.envelope;
+        let holders = &incoming.holders;
+        let id = envelope.id();
+        let header = envelope.header();
+        let grid = &directory.routing_grid;
+        let now = ctx.now;
+        let interval = ctx.config.heartbeat_interval;
+        let standing = links.active_links();
         let is_lossy = misses.is_lossy();
         let own = grid.row(&ctx.me);
         let elsewhere = |peer: &PeerId| grid.len() <= 1 || grid.row(peer) != own;
@@ -163,7 +172,8 @@ impl Announcer {
     /// Announces a stored transaction to other members. In a register with few members the origin is linked to each, and two announcements
     /// cover for a link that it lacks. With many members few pairs are linked, so the transaction spreads by announcements on all links.
     fn announce_private(&mut self, incoming: &Incoming, (salt, short): ShortId, net: &mut Network<'_>) {
-        let (header, now) = (incoming.push.envelope.header(), net.ctx.now.time);
+        let header = incoming.push.envelope.header();
+        let now = net.ctx.now.time;
         let register = header.private.and_then(|id| net.ctx.registers.get(&id));
         let is_small = register.is_some_and(|register| register.members.len() < GRID_PEERS_MIN);
         let sessions = member_links(header, net.links, net.ctx);

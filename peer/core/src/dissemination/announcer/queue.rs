@@ -200,7 +200,8 @@ mod tests {
 
     #[test]
     fn sparse_announcements_wait_until_they_are_due_or_fill_half_a_frame() {
-        let (mut waiting, now) = (Announcements::default(), Time::ZERO);
+        let mut waiting = Announcements::default();
+        let now = Time::ZERO;
         waiting.add_sparse(LinkId(1), 7, [1; 8], now, BATCH_DELAY_SUCCESSORS);
         waiting.add(LinkId(2), 7, [1; 8], now + BATCH_DELAY);
         assert_eq!((waiting.take().len(), waiting.take_sparse(now + BATCH_DELAY).len()), (1, 0));
@@ -215,7 +216,8 @@ mod tests {
     #[test]
     fn each_later_wave_goes_to_three_links() {
         let mut announcements = Announcements::default();
-        let (id, wave) = (TxId::from_bytes([1; 32]), Duration::from_millis(90));
+        let id = TxId::from_bytes([1; 32]);
+        let wave = Duration::from_millis(90);
         let links: Vec<LinkId> = (0..7).map(LinkId).collect();
         announcements.add_later(id, WAVE_LINKS, links.clone(), Time::ZERO + wave);
         assert!(announcements.due_waves(Time::ZERO, wave).is_empty());

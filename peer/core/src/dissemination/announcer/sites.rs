@@ -59,7 +59,8 @@ pub(super) fn announce(
     misses: &LossEstimate,
     net: &mut Network<'_>,
 ) {
-    let (envelope, now) = (&incoming.push.envelope, net.ctx.now.time);
+    let envelope = &incoming.push.envelope;
+    let now = net.ctx.now.time;
     if !incoming.push.onward.is_empty() {
         announce_to_substitutes(
             envelope,
@@ -79,7 +80,9 @@ pub(super) fn announce(
     let mut foreign = foreign_neighbours(envelope.header(), net.links, net.ctx);
     let origin_site = net.directory.foreign_site(&envelope.header().origin, net.ctx);
     foreign.retain(|to| to.live && !incoming.holders.contains(&to.peer) && Some(to.site) != origin_site);
-    let (id, me, sites) = (envelope.id(), net.ctx.me, &net.ctx.sites);
+    let id = envelope.id();
+    let me = net.ctx.me;
+    let sites = &net.ctx.sites;
     let is_among =
         |chosen: usize, members: usize, peer| grid::rank(&id, peer) % (members.max(1) as u64) < chosen as u64;
     let members = sites.own().map_or(1, |site| site.members);

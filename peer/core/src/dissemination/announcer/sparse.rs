@@ -32,7 +32,8 @@ fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
 /// Whether a transaction came by the two hops of the grid. A retry from the outbox, or an origin that ignores the grid, reaches only
 /// some peers, and depends on their announcements.
 pub(super) fn arrived_by_grid(incoming: &Incoming, net: &Network<'_>) -> bool {
-    let (push, grid) = (&incoming.push, &net.directory.routing_grid);
+    let push = &incoming.push;
+    let grid = &net.directory.routing_grid;
     incoming.pushed && push.rows > 1 && (push.head || grid.row(&incoming.from) == grid.row(&net.ctx.me))
 }
 
@@ -48,8 +49,11 @@ pub(super) fn announce_to_next_rows(
     queue: &mut Announcements,
     net: &Network<'_>,
 ) {
-    let (envelope, grid) = (&incoming.push.envelope, &net.directory.routing_grid);
-    let (id, header, own) = (envelope.id(), envelope.header(), grid.row(&net.ctx.me));
+    let envelope = &incoming.push.envelope;
+    let grid = &net.directory.routing_grid;
+    let id = envelope.id();
+    let header = envelope.header();
+    let own = grid.row(&net.ctx.me);
     // An origin that can be dialled serves its row without a head.
     let served = net
         .links
@@ -79,11 +83,15 @@ pub(super) fn announce_in_row(
     misses: &LossEstimate,
     net: &Network<'_>,
 ) {
-    let (header, ctx, grid) = (incoming.push.envelope.header(), &*net.ctx, &net.directory.routing_grid);
+    let header = incoming.push.envelope.header();
+    let ctx = &*net.ctx;
+    let grid = &net.directory.routing_grid;
     if !may_be_sparse(header, net) {
         return;
     }
-    let (now, own, standing) = (ctx.now.time, grid.row(&ctx.me), net.links.active_links());
+    let now = ctx.now.time;
+    let own = grid.row(&ctx.me);
+    let standing = net.links.active_links();
     let (before, after) = standing.split_at(standing.partition_point(|(peer, _)| *peer < ctx.me));
     let successors = after
         .iter()

@@ -30,13 +30,15 @@ pub(super) fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net
         net.links.fault(link, detail.to_owned(), net.ctx);
         return false;
     }
-    let (id, header) = (push.envelope.id(), push.envelope.header());
+    let id = push.envelope.id();
+    let header = push.envelope.header();
     if header.network != net.ctx.config.network {
         let detail = format!("transaction {id} is of network '{}'", header.network);
         refuse(link, id, EvidenceKind::OtherNetwork, detail, net);
         return false;
     }
-    let (published, now_ms) = (header.published.as_unix_ms(), net.ctx.now.wall.as_unix_ms());
+    let published = header.published.as_unix_ms();
+    let now_ms = net.ctx.now.wall.as_unix_ms();
     if header.origin == from && published.saturating_mul(1000).abs_diff(now_ms) < now_ms / 16 {
         let rule = "that is in seconds, and milliseconds are wanted";
         net.links.fault(link, format!("header.published_unix_ms is {published}: {rule}"), net.ctx);
@@ -53,7 +55,8 @@ pub(super) fn check_register(
     push: &Push<Carried>,
     net: &mut Network<'_>,
 ) -> bool {
-    let (header, ctx) = (push.envelope.header(), &mut *net.ctx);
+    let header = push.envelope.header();
+    let ctx = &mut *net.ctx;
     let Some(session) = net.links.get(link) else { return false };
     let is_accepted = match header.private {
         None => ctx.config.holds.contains(&header.register),
@@ -72,7 +75,8 @@ pub(super) fn check_register(
 
 /// Checks the size and the body of a push against its header. A push without a body passes if the size is allowed.
 pub(super) fn check_body(link: LinkId, push: &Push<Carried>, net: &mut Network<'_>) -> bool {
-    let (id, header) = (push.envelope.id(), push.envelope.header());
+    let id = push.envelope.id();
+    let header = push.envelope.header();
     if header.body_bytes > BODY_BYTES_MAX {
         let detail = format!("transaction {id} has {} bytes, more than {BODY_BYTES_MAX}", header.body_bytes);
         refuse(link, id, EvidenceKind::Protocol, detail, net);

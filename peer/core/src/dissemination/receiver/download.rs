@@ -26,7 +26,8 @@ use crate::types::{PeerId, TxId};
 /// Starts to fetch the body of a verified header from its holders, unless its chunks are being pushed anyway.
 pub(super) fn start(id: TxId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
     let Some(incoming) = tables.intake.get(&id) else { return };
-    let (header, now) = (incoming.push.envelope.header(), net.ctx.now.time);
+    let header = incoming.push.envelope.header();
+    let now = net.ctx.now.time;
     let body = (header.body_bytes, header.body_root);
     if tables.bodies.start(id, body, &header.origin, &incoming.holders, now) {
         match incoming.push.chunk_delivery() {
@@ -68,7 +69,9 @@ pub(crate) fn request_chunks(tables: &mut Tables<'_>, links: &mut Links, ctx: &m
         })
     };
     for request in tables.bodies.requests(now, link) {
-        let (id, first, count) = (request.id, request.first, request.count);
+        let id = request.id;
+        let first = request.first;
+        let count = request.count;
         let private = tables.intake.private_register_of(&id);
         // The holder may have been removed from the private register since, or may have announced a short id without being a member.
         if let Some(session) = links.get(request.link).filter(|session| !session.may_know(private, ctx)) {

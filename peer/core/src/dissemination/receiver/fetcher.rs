@@ -158,7 +158,8 @@ impl Fetcher {
         ctx.wake_at(Timer::Fetch, next);
         for (link, missing) in requests {
             for of_salt in missing.chunk_by(|(one, _), (other, _)| one == other) {
-                let (salt, short_ids) = (of_salt[0].0, of_salt.iter().map(|(_, short)| *short).collect());
+                let salt = of_salt[0].0;
+                let short_ids = of_salt.iter().map(|(_, short)| *short).collect();
                 let fetch = Message::Fetch { ids: Vec::new(), salt, short_ids, whole: false };
                 links.send(link, SendPriority::Control, fetch, ctx);
             }

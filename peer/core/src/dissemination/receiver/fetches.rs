@@ -123,7 +123,8 @@ impl<K: Ord + Copy> Fetches<K> {
                 return true;
             }
             if !is_open && missing.rounds + 1 < ROUNDS_MAX {
-                (missing.asked, missing.rounds) = (0, missing.rounds + 1);
+                missing.asked = 0;
+                missing.rounds = missing.rounds + 1;
             }
             let (asked, open) = missing.announcers.split_at_mut(missing.asked);
             open.sort_by_key(|link| (wait(*link).unwrap_or(Duration::MAX), *link));
@@ -146,7 +147,8 @@ impl<K: Ord + Copy> Fetches<K> {
             };
             // Exponential backoff: the announcer may be overloaded.
             let longest = longest * 2_u32.pow(missing.rounds.into());
-            (missing.due, missing.again) = (now + longest, now + longest * 2);
+            missing.due = now + longest;
+            missing.again = now + longest * 2;
             due_fetches.next = Some(due_fetches.next.map_or(missing.due, |next: Time| next.min(missing.due)));
             true
         });

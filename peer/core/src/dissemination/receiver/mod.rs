@@ -64,12 +64,13 @@ impl Receiver {
         }
         if push.envelope.header().private.is_some() {
             // Only a member in another site leaves this one to this peer.
-            (push.head, push.onward) =
-                (push.head && net.directory.is_foreign(&from, net.ctx), Box::default());
+            push.head = push.head && net.directory.is_foreign(&from, net.ctx);
+            push.onward = Box::default();
         }
         // A frame with a body is acknowledged once the transaction is durable. A header alone promises nothing.
         let ack = push.body.is_some().then_some((link, sequence));
-        let (SyncKey { published, id }, now) = (push.envelope.key(), net.ctx.now.time);
+        let SyncKey { published, id } = push.envelope.key();
+        let now = net.ctx.now.time;
         if published < net.ctx.floor_of(push.envelope.header()) {
             // Older than the retention floor, so it is dropped. The sender is not at fault.
             if ack.is_none() {
@@ -94,7 +95,8 @@ impl Receiver {
             }
             known => known,
         };
-        let (is_held, is_refused) = (known == TransactionStatus::Held, known == TransactionStatus::Refused);
+        let is_held = known == TransactionStatus::Held;
+        let is_refused = known == TransactionStatus::Refused;
         if is_held || ack.is_none() && !is_refused {
             net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);
         }
@@ -107,8 +109,10 @@ impl Receiver {
                 // It arrived earlier by another path, but this peer must still relay it to its row. The stored envelope is relayed, because
                 // this copy is not verified.
                 let holders = vec![from, push.envelope.header().origin];
-                let (rows, head, onward, hops) =
-                    (push.rows, push.head, push.onward, push.hops.saturating_add(1));
+                let rows = push.rows;
+                let head = push.head;
+                let onward = push.onward;
+                let hops = push.hops.saturating_add(1);
                 let op = tables
                     .operations
                     .begin(DisseminationOperation::LoadForRow { rows, head, onward, hops, holders }, net.ctx);
@@ -157,7 +161,8 @@ impl Receiver {
         links: &Links,
         ctx: &mut Context,
     ) {
-        let (key, is_again) = (incoming.key(), incoming.push.envelope.again().is_some());
+        let key = incoming.key();
+        let is_again = incoming.push.envelope.again().is_some();
         let limit = ctx.now.wall.as_unix_ms().saturating_add(PUBLISHED_AHEAD_MS_MAX);
         if key.published.as_unix_ms() > limit {
             let ahead = key.published.as_unix_ms() - ctx.now.wall.as_unix_ms();
@@ -207,7 +212,8 @@ impl Receiver {
             return None;
         }
         let incoming = incoming?;
-        let (header, now) = (incoming.push.envelope.header(), net.ctx.now);
+        let header = incoming.push.envelope.header();
+        let now = net.ctx.now;
         tables.seen.held(id, incoming.key().published, now.time);
         if header.private.is_none() {
             tables.seen.received_open(&id);
@@ -229,12 +235,15 @@ impl Receiver {
         net.ctx.store.held += 1;
         net.ctx.registers.note_stored(header.private);
         if let Some(first) = self.origins.used(header, id) {
-            let (origin, incarnation, sequence) = (header.origin, header.incarnation, header.sequence);
+            let origin = header.origin;
+            let incarnation = header.incarnation;
+            let sequence = header.sequence;
             net.ctx.event(Event::Equivocation { origin, incarnation, sequence, first, second: id });
         }
         acknowledge_all(&incoming, net.links, net.ctx);
         let age_ms = now.wall.as_unix_ms().saturating_sub(header.published.as_unix_ms());
-        let (hops, body_bytes) = (incoming.push.hops, header.body_bytes);
+        let hops = incoming.push.hops;
+        let body_bytes = header.body_bytes;
         net.ctx.reputation.credit(&incoming.from);
         net.ctx.event(Event::Received { id, from: incoming.from, hops, body_bytes, age_ms });
         if header.private.is_none() && (incoming.pushed || !is_wanted) {

@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_reused_number_is_noticed_in_whatever_order_the_numbers_came() {
-        let (mut origins, envelope) = (OriginSequences::default(), testing::envelope(1, 10));
+        let mut origins = OriginSequences::default();
+        let envelope = testing::envelope(1, 10);
         let numbers =
             [(1, 5), (1, 6), (2, 7), (1, 8), (1, 7), (1, 3), (1, 4), (1, u64::MAX), (2, 8), (2, 10)];
         let headers = numbers.map(|(incarnation, sequence)| Header {

@@ -80,7 +80,9 @@ impl UnresolvedPushes {
     pub(crate) fn arrived<E>(&mut self, id: &TxId, push: &mut Push<E>) -> Option<(LinkId, u64)> {
         let route = self.remove(id)?;
         if push.hops == 0 || route.head && !push.head {
-            (push.rows, push.head, push.hops) = (route.rows, route.head, route.hops);
+            push.rows = route.rows;
+            push.head = route.head;
+            push.hops = route.hops;
             push.onward = route.onward;
         }
         route.ack

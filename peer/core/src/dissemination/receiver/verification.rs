@@ -57,7 +57,8 @@ pub(crate) fn finish(
     net: &mut Network<'_>,
 ) {
     let Some(incoming) = tables.intake.get(&id) else { return };
-    let (from, published) = (incoming.from, incoming.key().published);
+    let from = incoming.from;
+    let published = incoming.key().published;
     match verdict {
         Verdict::Valid if !net.ctx.registers.is_valid(incoming.push.envelope.header()) => {
             tables.give_up(id, net.ctx);
@@ -126,7 +127,8 @@ pub(crate) fn persist_header(id: TxId, tables: &mut Tables<'_>, ctx: &mut Contex
     if !ctx.registers.is_valid(incoming.push.envelope.header()) {
         return tables.give_up(id, ctx);
     }
-    (incoming.verified, incoming.push.body) = (VerifiedPart::Erased, None);
+    incoming.verified = VerifiedPart::Erased;
+    incoming.push.body = None;
     let envelope = incoming.push.envelope.clone();
     let op = tables.operations.begin(DisseminationOperation::Persist(id), ctx);
     ctx.output(Output::PersistHeader { op, envelope });

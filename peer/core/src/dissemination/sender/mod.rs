@@ -68,7 +68,8 @@ impl Sender {
         net: &mut Network<'_>,
     ) -> bool {
         let push = Push::plain(envelope, body, 1, 1);
-        let (id, header) = (push.envelope.id(), push.envelope.header());
+        let id = push.envelope.id();
+        let header = push.envelope.header();
         let mut targets = match header.private {
             Some(_) => member_targets(&push.envelope, net),
             None => open_targets(&push.envelope, tables.misses.heads(), net),
@@ -95,7 +96,8 @@ impl Sender {
             VerifiedPart::Header | VerifiedPart::Nothing | VerifiedPart::Erased => return,
         };
         if tables.seen.relay(id) {
-            let (holders, hops) = (incoming.holders.clone(), incoming.push.hops.saturating_add(1));
+            let holders = incoming.holders.clone();
+            let hops = incoming.push.hops.saturating_add(1);
             let push = Push { body, hops, ..incoming.push.clone() };
             self.pass_on(push, &holders, tables, net);
         }
@@ -136,7 +138,9 @@ impl Sender {
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) {
-        let (id, header, heads) = (push.envelope.id(), push.envelope.header(), tables.misses.heads());
+        let id = push.envelope.id();
+        let header = push.envelope.header();
+        let heads = tables.misses.heads();
         let mut targets = if push.head { head_targets(&push, holders, heads, net) } else { Vec::new() };
         if !push.onward.is_empty() {
             let mut foreign = foreign_neighbours(header, net.links, net.ctx);
@@ -198,7 +202,9 @@ impl Sender {
         for Target { link, head, rows, onward } in targets.iter().cloned() {
             if (push.rows, push.head, &push.onward) != (rows, head, &onward) {
                 let routed = Arc::make_mut(&mut push);
-                (routed.rows, routed.head, routed.onward) = (rows, head, onward);
+                routed.rows = rows;
+                routed.head = head;
+                routed.onward = onward;
             }
             if skips_acks && !crosses(link, net) {
                 relay_unnumbered(link, Push::clone(&push), reference.as_ref(), net);
@@ -254,16 +260,18 @@ fn crosses(link: LinkId, net: &Network<'_>) -> bool {
 
 /// Where a transaction enters this peer's grid: at its origin, or at the head of the site.
 fn grid_targets(id: &TxId, heads: f64, local: &[Neighbour], net: &Network<'_>) -> Vec<Target> {
-    let (me, reachable, grid) =
-        (&net.ctx.me, !net.ctx.config.advertise.is_empty(), &net.directory.routing_grid);
+    let me = &net.ctx.me;
+    let reachable = !net.ctx.config.advertise.is_empty();
+    let grid = &net.directory.routing_grid;
     targets::from_origin(&targets::Origin { me, reachable, grid, heads }, id, local)
 }
 
 /// Where the origin pushes a transaction of an open register. Other sites come first, because their way is longest.
 fn open_targets(envelope: &Envelope, heads: f64, net: &Network<'_>) -> Vec<Target> {
-    let (id, header) = (envelope.id(), envelope.header());
-    let (local, foreign) =
-        (neighbours(header, net.links, net.ctx), foreign_neighbours(header, net.links, net.ctx));
+    let id = envelope.id();
+    let header = envelope.header();
+    let local = neighbours(header, net.links, net.ctx);
+    let foreign = foreign_neighbours(header, net.links, net.ctx);
     let mut targets = site_heads::to_sites(&id, heads, &foreign);
     targets.extend(grid_targets(&id, heads, &local, net));
     site_heads::delegate(&id, &net.ctx.sites, &local, &foreign, &mut targets);
@@ -293,7 +301,9 @@ fn member_targets(envelope: &Envelope, net: &Network<'_>) -> Vec<Target> {
 
 /// Where a head relays a transaction: to its row, or to its site if the transaction comes from another.
 fn head_targets(push: &Push, holders: &[PeerId], heads: f64, net: &Network<'_>) -> Vec<Target> {
-    let (id, header, grid) = (push.envelope.id(), push.envelope.header(), &net.directory.routing_grid);
+    let id = push.envelope.id();
+    let header = push.envelope.header();
+    let grid = &net.directory.routing_grid;
     if header.private.is_some() {
         let lacks = |session: &&Session| {
             !net.ctx.sites.is_foreign(session.location) && !holders.contains(&session.peer.id)
@@ -346,7 +356,8 @@ fn send_push(
             return;
         }
         let erased = Arc::make_mut(&mut push);
-        (erased.body, erased.chunks_follow) = (None, false);
+        erased.body = None;
+        erased.chunks_follow = false;
     }
     if push.chunk_delivery() == ChunkDelivery::Offered {
         Arc::make_mut(&mut push).chunks_follow =

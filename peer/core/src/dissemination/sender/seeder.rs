@@ -50,8 +50,10 @@ impl Seeder {
         targets: &mut Vec<Target>,
         net: &mut Network<'_>,
     ) {
-        let (header, ctx) = (envelope.header(), &mut *net.ctx);
-        let (count, now) = (header.chunk_count(), ctx.now.time);
+        let header = envelope.header();
+        let ctx = &mut *net.ctx;
+        let count = header.chunk_count();
+        let now = ctx.now.time;
         let is_large =
             ctx.config.swarm_chunks_min.is_some_and(|least| count as usize * targets.len() >= least);
         // A republished transaction (`again`) needs no swarm: most peers have it already.
@@ -134,7 +136,8 @@ impl Seeder {
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) -> bool {
-        let (delay, now) = (net.links.mean_delay(), net.ctx.now.time);
+        let delay = net.links.mean_delay();
+        let now = net.ctx.now.time;
         self.seedings.retain(|_, (_, seeding)| seeding.repair(delay, now));
         for id in self.seedings.keys().copied().collect::<Vec<_>>() {
             self.hand_out(id, server, tables, net);

@@ -67,7 +67,8 @@ impl Seeding {
 
     /// The chunks to send now, dealt round-robin to the seeds whose windows have room. No seed is handed a chunk twice.
     pub(super) fn hand_out(&mut self) -> Vec<(PeerId, u32)> {
-        let (is_first, is_any_proven) = (self.repeats == 0, self.seeds.iter().any(|seed| seed.passes_on));
+        let is_first = self.repeats == 0;
+        let is_any_proven = self.seeds.iter().any(|seed| seed.passes_on);
         let near_count = self.seeds.len().div_ceil(2);
         let mut handed = Vec::new();
         loop {
@@ -129,7 +130,9 @@ impl Seeding {
         if now >= due {
             self.waiting = self.rare.iter().collect();
             self.seeds.iter_mut().for_each(|seed| seed.unconfirmed.clear());
-            (self.began, self.progress, self.repeats) = (now, None, self.repeats + 1);
+            self.began = now;
+            self.progress = None;
+            self.repeats = self.repeats + 1;
         }
         self.repeats <= REPEATS_MAX && self.rare.iter().next().is_some()
     }

@@ -76,7 +76,8 @@ mod tests {
         let site = |id| (SiteId(id), Site { id: SiteId(id), members: 3, dialable: 3, exposed: 1 });
         let sites =
             Sites::new(&BTreeMap::from([1, 2, 3].map(site)), Location { site: SiteId(1), is_exposed: false });
-        let (tx, foreign) = (TxId::from_bytes([1; 32]), [neighbour(5, 2, true)]);
+        let tx = TxId::from_bytes([1; 32]);
+        let foreign = [neighbour(5, 2, true)];
         for (is_local_exposed, expected) in [(true, 1), (false, 5)] {
             let mut targets = to_sites(&tx, 1.0, &foreign);
             delegate(

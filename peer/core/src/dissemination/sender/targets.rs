@@ -149,7 +149,8 @@ fn to_rows(
     serves: impl Fn(u32) -> Row,
 ) -> Vec<Target> {
     let rows = grid.rows;
-    let (mut candidates, mut targets) = (Vec::with_capacity(neighbours.len()), Vec::new());
+    let mut candidates = Vec::with_capacity(neighbours.len());
+    let mut targets = Vec::new();
     for to in neighbours {
         let row = grid.row(&to.peer);
         match serves(row) {
@@ -284,7 +285,8 @@ mod tests {
                 all
             };
             for (origin, byte) in (0..20).zip(0..) {
-                let (tx, mut copies) = (TxId::from_bytes([byte; 32]), vec![0; 100]);
+                let tx = TxId::from_bytes([byte; 32]);
+                let mut copies = vec![0; 100];
                 let own = grid(rows_of(origin));
                 let from =
                     Origin { me: &peers[origin], reachable: is_dialable(origin), grid: &own, heads: 1.0 };
@@ -298,7 +300,8 @@ mod tests {
                     let at = target.link.0 as usize;
                     copies[at] += 1;
                     if target.head && relayed.insert(at) {
-                        let (own, named) = (grid(rows_of(at)), grid(target.rows));
+                        let own = grid(rows_of(at));
+                        let named = grid(target.rows);
                         let holders = [peers[origin], peers[from]];
                         let next = from_head(&peers[at], &own, &named, &tx, &near(at), &holders);
                         queue.extend(next.into_iter().map(|target| (at, target)));

@@ -343,7 +343,9 @@ mod tests {
 
     #[test]
     fn a_body_comes_whole_though_one_holder_lies_and_another_is_silent() {
-        let (good, liar, silent) = (PeerId::of_uri("good"), PeerId::of_uri("liar"), PeerId::of_uri("silent"));
+        let good = PeerId::of_uri("good");
+        let liar = PeerId::of_uri("liar");
+        let silent = PeerId::of_uri("silent");
         let body = body(100 * CHUNK_BYTES + 5);
         let id = TxId::from_bytes([1; 32]);
         let mut bodies = Bodies::new(1 << 30);
@@ -375,8 +377,10 @@ mod tests {
 
     #[test]
     fn a_long_body_is_relayed_while_it_arrives_and_keeps_its_memory_until_it_is_written() {
-        let (holder, body) = (PeerId::of_uri("holder"), body(1024 * CHUNK_BYTES + 5));
-        let (id, next) = (TxId::from_bytes([1; 32]), TxId::from_bytes([2; 32]));
+        let holder = PeerId::of_uri("holder");
+        let body = body(1024 * CHUNK_BYTES + 5);
+        let id = TxId::from_bytes([1; 32]);
+        let next = TxId::from_bytes([2; 32]);
         let of = (body.bytes().len() as u64, body.root());
         let mut bodies = Bodies::new(of.0);
         bodies.start(id, of, &holder, &[holder], Time::ZERO);
@@ -397,7 +401,8 @@ mod tests {
 
     #[test]
     fn the_only_holder_is_asked_again_after_it_could_not_read_the_body() {
-        let (holder, id) = (PeerId::of_uri("holder"), TxId::from_bytes([1; 32]));
+        let holder = PeerId::of_uri("holder");
+        let id = TxId::from_bytes([1; 32]);
         let mut bodies = Bodies::new(1 << 30);
         bodies.start(id, (30, Hash::from_bytes([0; 32])), &holder, &[holder], Time::ZERO);
         let is_asked = |bodies: &mut Bodies, now: Time| {
@@ -431,7 +436,8 @@ mod tests {
 
     #[test]
     fn a_request_for_an_expected_chunk_is_served_when_it_arrives() {
-        let (origin, head) = (PeerId::of_uri("origin"), PeerId::of_uri("head"));
+        let origin = PeerId::of_uri("origin");
+        let head = PeerId::of_uri("head");
         let body = body(2 * CHUNK_BYTES);
         let id = TxId::from_bytes([1; 32]);
         let mut bodies = Bodies::new(1 << 30);

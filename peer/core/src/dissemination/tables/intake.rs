@@ -235,7 +235,8 @@ impl Intake {
         if push.head && !incoming.push.head {
             // Peers form `rows` groups, and a sender asks one peer of each, the head, to relay to the rest of its group. That duty
             // holds whichever copy brings it (docs/internals/dissemination.md).
-            (incoming.push.head, incoming.push.rows) = (true, push.rows);
+            incoming.push.head = true;
+            incoming.push.rows = push.rows;
             incoming.push.hops = push.hops;
         }
         if incoming.push.onward.is_empty() {
@@ -309,7 +310,8 @@ mod tests {
 
     #[test]
     fn a_forged_copy_does_not_displace_the_real_one() {
-        let (liar, honest) = (PeerId::of_uri("liar"), PeerId::of_uri("honest"));
+        let liar = PeerId::of_uri("liar");
+        let honest = PeerId::of_uri("honest");
         let truth = push(1, 10);
         let id = truth.envelope.id();
         let mut forged = truth.clone();
@@ -331,7 +333,8 @@ mod tests {
 
     #[test]
     fn early_chunks_are_buffered_within_bounds_and_only_from_the_sender_of_the_header() {
-        let (from, other) = (PeerId::of_uri("from"), PeerId::of_uri("other"));
+        let from = PeerId::of_uri("from");
+        let other = PeerId::of_uri("other");
         let mut intake = Intake::default();
         let piece = VerifiedChunk { data: Bytes::from(vec![1; CHUNK_BYTES]).into(), proof: Vec::new() };
         let take = |intake: &mut Intake, number, chunks_follow| {
@@ -340,7 +343,8 @@ mod tests {
             intake.add(Incoming::new(push, from, None)).expect("there is room");
             id
         };
-        let (id, silent) = (take(&mut intake, 1, true), take(&mut intake, 2, false));
+        let id = take(&mut intake, 1, true);
+        let silent = take(&mut intake, 2, false);
         assert!(intake.keep_early(&id, &from, 3, &piece));
         assert!(!intake.keep_early(&id, &from, 3, &piece), "it is there");
         assert!(!intake.keep_early(&id, &other, 0, &piece), "it has announced nothing");

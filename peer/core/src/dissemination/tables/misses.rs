@@ -100,7 +100,8 @@ impl LossEstimate {
             self.order.pop_front();
             let missed = f64::from(u8::from(self.unpushed.remove(&id)));
             // The number of heads is a mean: each row gets one of the two nearest whole numbers.
-            let (heads, above) = (self.heads().floor(), self.heads().fract());
+            let heads = self.heads().floor();
+            let above = self.heads().fract();
             let expected =
                 (1.0 - above) * self.estimate.powf(heads) + above * self.estimate.powf(heads + 1.0);
             self.estimate = (self.estimate + GAIN * (missed - expected)).clamp(0.0, 1.0);
@@ -138,7 +139,8 @@ mod tests {
         let mut misses = LossEstimate::default();
         let mut debt = 0.0;
         for number in 0..count {
-            let (heads, above) = (misses.heads().floor(), misses.heads().fract());
+            let heads = misses.heads().floor();
+            let above = misses.heads().fract();
             debt += (1.0 - above) * lost.powf(heads) + above * lost.powf(heads + 1.0);
             let missed = debt >= 1.0;
             debt -= f64::from(u8::from(missed));

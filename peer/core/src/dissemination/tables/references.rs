@@ -45,7 +45,8 @@ impl CertificateDigests {
     /// Returns the envelope with its certificate by reference, if the origin's record has the same certificate and other peers have had
     /// time to learn that record.
     pub(crate) fn reference_to(&mut self, envelope: &Envelope, net: &Network<'_>) -> Option<Referring> {
-        let (after, now) = (net.ctx.config.references_after?, net.ctx.now.time);
+        let after = net.ctx.config.references_after?;
+        let now = net.ctx.now.time;
         let origin = envelope.header().origin;
         let (certificate, since) = net.directory.certificate_of(&origin)?;
         if certificate.is_empty() || certificate != envelope.certificate() || now < since + after {
@@ -104,7 +105,8 @@ mod tests {
     fn a_renewed_certificate_has_another_digest_and_few_are_kept() {
         let mut digests = CertificateDigests::default();
         let peer = PeerId::of_uri("a");
-        let (old, new) = (Bytes::from_static(b"old"), Bytes::from_static(b"new"));
+        let old = Bytes::from_static(b"old");
+        let new = Bytes::from_static(b"new");
         for certificate in [&old, &old, &new, &old] {
             assert_eq!(digests.of(&peer, certificate), certificate_digest(certificate));
         }

@@ -219,7 +219,8 @@ impl RecentTransactions {
                 // It may be in either generation.
                 self.latest_published = self.latest_published.map(|latest| latest.max(published));
             }
-            (known.state, known.published) = (state, published);
+            known.state = state;
+            known.published = published;
             return;
         }
         let [young, old] = self.latest_published;

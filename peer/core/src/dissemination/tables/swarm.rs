@@ -214,7 +214,8 @@ impl Swarm {
             }
         }
         if let Some(neighbour) = self.neighbours.get_mut(from).filter(|it| it.has.contains(index)) {
-            (neighbour.delivered_at, neighbour.is_late) = (now, false);
+            neighbour.delivered_at = now;
+            neighbour.is_late = false;
             self.progress = now;
         }
     }
@@ -263,7 +264,9 @@ impl Swarm {
             let wait = if self.offers[*index as usize] > 1 { short } else { short.max(CHUNK_WAIT_MIN) };
             let is_overdue = now.since(neighbour.delivered_at.max(*at)) >= wait;
             if is_overdue {
-                (neighbour.asked, neighbour.window, neighbour.is_late) = (neighbour.asked - 1, 0, true);
+                neighbour.asked = neighbour.asked - 1;
+                neighbour.window = 0;
+                neighbour.is_late = true;
                 self.open.insert(*index);
             }
             !is_overdue
@@ -351,7 +354,8 @@ mod tests {
     #[test]
     fn a_window_grows_until_chunks_queue_up() {
         let peer = PeerId::of_uri("peer");
-        let (mut swarm, mut now) = (swarm(1000, &[(peer, 0..1000)]), 0);
+        let mut swarm = swarm(1000, &[(peer, 0..1000)]);
+        let mut now = 0;
         let windows = [50, 50, 100, 50, 50, 50, 50, 50, 500].map(|took| {
             let asked = swarm.choose_requests(&peer, Near, at(now));
             now += took;

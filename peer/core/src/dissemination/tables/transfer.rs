@@ -202,7 +202,8 @@ impl Transfer {
     /// not with the size that a header claims.
     pub(super) fn put(&mut self, index: u32, mut piece: VerifiedChunk, now: Time) -> Option<Vec<LinkId>> {
         let leaf = tree::leaf(piece.data.plain());
-        let (at, count) = (index.into(), self.count.into());
+        let at = index.into();
+        let count = self.count.into();
         if piece.data.len() != self.chunk_bytes(index)
             || !tree::verify(leaf, at, count, &piece.proof, &self.root)
         {

@@ -68,7 +68,8 @@ fn confirmed_or_covered_ids_are_removed_and_the_rest_are_queried() {
 
 #[test]
 fn only_an_answer_that_confirms_half_of_a_query_is_followed_by_the_next_at_once() {
-    let (mut outbox, peer) = (outbox(4), PeerId::of_uri("spiffe://test/test/other"));
+    let mut outbox = outbox(4);
+    let peer = PeerId::of_uri("spiffe://test/test/other");
     let all: Vec<TxId> = (0..4).map(id).collect();
     outbox.asked([(peer, all.clone())].into(), at(5_000));
     outbox.denied(&peer, &all[..1]);
@@ -101,7 +102,8 @@ fn a_transaction_below_the_floor_of_a_round_stays_until_it_is_republished() {
 
 #[test]
 fn a_transaction_that_peers_keep_denying_is_republished_with_backoff() {
-    let (mut outbox, peer) = (outbox(1), PeerId::of_uri("spiffe://test/test/other"));
+    let mut outbox = outbox(1);
+    let peer = PeerId::of_uri("spiffe://test/test/other");
     let mut renewed = Vec::new();
     for question in 1..=100 {
         let now = at(question * 10_000);
@@ -117,7 +119,8 @@ fn a_transaction_that_peers_keep_denying_is_republished_with_backoff() {
 
 #[test]
 fn a_transaction_that_is_dated_ahead_keeps_its_signature_until_its_date() {
-    let (mut outbox, peer) = (outbox(1), PeerId::of_uri("spiffe://test/test/other"));
+    let mut outbox = outbox(1);
+    let peer = PeerId::of_uri("spiffe://test/test/other");
     assert_eq!(outbox.renew(floor(20), clocks(9)), [id(1)]);
     outbox.renewed(&id(1), Some(wall(9_000_000)));
     for question in 1..=100 {
@@ -144,7 +147,8 @@ fn after_a_start_the_outbox_is_listed_from_the_store() {
 
 #[test]
 fn no_transaction_of_a_removed_writer_is_confirmed_before_the_store_is_listed() {
-    let (mut outbox, register) = (Outbox::new(1), RegisterId::MAX);
+    let mut outbox = Outbox::new(1);
+    let register = RegisterId::MAX;
     let list = |returned: u64| {
         let private =
             |number| OutboxItem { private: Some(register), is_returned: number == returned, ..item(number) };
@@ -181,7 +185,8 @@ fn ids_beyond_the_bound_wait_in_the_store() {
 
 #[test]
 fn a_transaction_that_peers_keep_denying_is_undeliverable_until_it_is_retried() {
-    let (mut outbox, peer) = (outbox(2), PeerId::of_uri("spiffe://test/test/other"));
+    let mut outbox = outbox(2);
+    let peer = PeerId::of_uri("spiffe://test/test/other");
     for round in 1..=u64::from(DENIED_MIN) {
         outbox.asked([(peer, vec![id(1)])].into(), at(round * 2_000));
         outbox.denied(&PeerId::of_uri("spiffe://test/test/another"), &[]);

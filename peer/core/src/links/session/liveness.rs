@@ -69,7 +69,8 @@ impl Liveness {
             quiet.note_received(self.last_received.time, now.time);
         }
         self.last_received = now;
-        (self.unanswered, self.owes_since) = (0, None);
+        self.unanswered = 0;
+        self.owes_since = None;
     }
 
     /// Takes the time for which this peer itself was stalled off the silence of the link.
@@ -82,7 +83,8 @@ impl Liveness {
 
     /// Decides from the link's silence whether to wait, ping or close it.
     pub(crate) fn check(&self, rtt: Rtt, now: Time, interval: Duration) -> LivenessVerdict {
-        let (last_received, patience) = (self.last_received.time, silence_allowed(rtt, interval));
+        let last_received = self.last_received.time;
+        let patience = silence_allowed(rtt, interval);
         let pinged = self.pinged.unwrap_or(self.opened_at);
         let pauses_max = self.quiet.as_ref().map_or(1, QuietLink::pings_per_turn) + PAUSES_AFTER_TURN_MAX;
         let ping_after = |pause| (last_received.max(pinged) + pause).min(pinged + pause * pauses_max);

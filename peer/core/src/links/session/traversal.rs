@@ -28,7 +28,8 @@ impl LinkTraversal {
     /// Counts a request of the remote peer. Returns whether it is within the rate limit.
     pub(crate) fn admit_request(&mut self, now: Time) -> bool {
         if now.since(self.window_start) >= REQUEST_WINDOW {
-            (self.window_start, self.requests) = (now, 0);
+            self.window_start = now;
+            self.requests = 0;
         }
         self.requests = self.requests.saturating_add(1);
         self.requests <= REQUESTS_MAX

@@ -52,7 +52,8 @@ pub(super) fn link(name: &str, path: LinkPath, remote: &str) -> LinkUp {
 }
 
 pub(super) fn relayed_link(name: &str) -> LinkUp {
-    let (address, transport) = (Address::new("via office"), TransportKind::Relayed);
+    let address = Address::new("via office");
+    let transport = TransportKind::Relayed;
     LinkUp { address, transport, ends: None, ..link(name, LinkPath::Direct, PUBLIC) }
 }
 

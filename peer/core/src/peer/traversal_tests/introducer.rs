@@ -27,7 +27,8 @@ fn a_peer_that_can_be_dialled_sends_nothing_unasked() {
 
 #[test]
 fn only_peers_at_one_address_that_look_for_neighbours_are_named_to_each_other() {
-    let (mut office, beside) = (office(), "198.51.100.1:40001");
+    let mut office = office();
+    let beside = "198.51.100.1:40001";
     let [first, elsewhere, unwilling, second] =
         [("a", PUBLIC), ("b", "198.51.100.2:1"), ("c", "198.51.100.1:2"), ("d", beside)]
             .map(|(name, source)| accept(&mut office, name, source));
@@ -42,8 +43,10 @@ fn only_peers_at_one_address_that_look_for_neighbours_are_named_to_each_other() 
 
 #[test]
 fn a_request_is_forwarded_with_its_source_at_a_limited_rate_and_never_to_an_older_version() {
-    let (mut office, step) = (office(), PunchStep::Request(NatMapping::Stable));
-    let (sender, receiver) = (accept(&mut office, "a", PUBLIC), accept(&mut office, "b", "198.51.100.2:1"));
+    let mut office = office();
+    let step = PunchStep::Request(NatMapping::Stable);
+    let sender = accept(&mut office, "a", PUBLIC);
+    let receiver = accept(&mut office, "b", "198.51.100.2:1");
     office.hello.traversal = false;
     accept(&mut office, "c", "198.51.100.3:1");
     for (name, refusal) in [("c", PunchRefusal::Unsupported), ("d", PunchRefusal::NotLinked)] {

@@ -56,7 +56,8 @@ impl Lease {
         let count = if gateway.own_address.is_ipv4() { methods.len() } else { 1 };
         let mut errors = Vec::new();
         for method in methods.into_iter().take(count) {
-            let (external, expires) = (SocketAddr::new(unspecified(gateway), port), Instant::now());
+            let external = SocketAddr::new(unspecified(gateway), port);
+            let expires = Instant::now();
             let mut lease = Self { gateway, port, method, external, lifetime: LIFETIME, expires };
             match lease.renew().await {
                 Ok(()) => return Ok(lease),
@@ -104,7 +105,9 @@ impl Lease {
         if external.port() == 0 || AddressScope::of(external.ip()).is_none() {
             return Err(format!("it mapped the port to {external}, which cannot be reached"));
         }
-        (self.external, self.lifetime, self.expires) = (external, lifetime, Instant::now() + lifetime);
+        self.external = external;
+        self.lifetime = lifetime;
+        self.expires = Instant::now() + lifetime;
         Ok(())
     }
 

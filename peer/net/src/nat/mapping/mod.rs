@@ -61,7 +61,8 @@ pub async fn keep_mapped(
     stop: CancellationToken,
 ) {
     let report = |lease: Option<&Lease>, error| {
-        let (external, protocol) = (lease.map(|lease| lease.external), lease.map(Lease::protocol));
+        let external = lease.map(|lease| lease.external);
+        let protocol = lease.map(Lease::protocol);
         changes.send_replace(PortMapping { external, protocol, error });
     };
     let mut lease = None;

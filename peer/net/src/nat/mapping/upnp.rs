@@ -79,7 +79,8 @@ impl UpnpService {
 
     /// Maps an external TCP port to one of this machine.
     pub(super) async fn map(&self, external: u16, port: u16, lifetime: Duration) -> Result<(), MappingError> {
-        let (own_address, seconds) = (self.own_address, lifetime.as_secs());
+        let own_address = self.own_address;
+        let seconds = lifetime.as_secs();
         let arguments = format!(
             "<NewRemoteHost></NewRemoteHost><NewExternalPort>{external}</NewExternalPort><NewProtocol>TCP</NewProtocol>\
              <NewInternalPort>{port}</NewInternalPort><NewInternalClient>{own_address}</NewInternalClient><NewEnabled>1</NewEnabled>\
@@ -111,7 +112,8 @@ async fn search(own_address: IpAddr, gateway: IpAddr) -> Result<(SocketAddr, Str
         // Some networks block multicast, so the gateway is asked directly too.
         send_to_any(&socket, request.as_bytes(), [SSDP, (gateway, SSDP.port()).into()]).await?;
     }
-    let (mut buffer, mut other) = ([0; 2048], None);
+    let mut buffer = [0; 2048];
+    let mut other = None;
     while let Ok(received) = timeout_at(deadline, socket.recv_from(&mut buffer)).await {
         let Ok((length, from)) = received else { continue };
         if let Some(found) = location(&String::from_utf8_lossy(&buffer[..length]), from.ip()) {

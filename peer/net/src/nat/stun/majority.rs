@@ -118,9 +118,11 @@ fn mapping(majority: &[Observation]) -> Option<NatBehaviour> {
 /// The first observation of each server: a name has one vote whatever the number of its addresses, and so has an address whatever the
 /// number of its names.
 fn one_per_server(observations: &[Observation]) -> impl Iterator<Item = &Observation> {
-    let (mut servers, mut hosts) = (BTreeSet::new(), BTreeSet::new());
+    let mut servers = BTreeSet::new();
+    let mut hosts = BTreeSet::new();
     observations.iter().filter(move |it| {
-        let (is_new_server, is_new_host) = (servers.insert(it.server), hosts.insert(it.server_address.ip()));
+        let is_new_server = servers.insert(it.server);
+        let is_new_host = hosts.insert(it.server_address.ip());
         is_new_server && is_new_host
     })
 }

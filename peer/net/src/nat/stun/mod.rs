@@ -111,7 +111,9 @@ pub async fn detect_nat(servers: &[String], time: Duration) -> NatReport {
                 match observed {
                     Ok((seen, rtt)) => {
                         let rtt_ms = Some((rtt.as_secs_f64() * 10_000.0).round() / 10.0);
-                        let (server, address, mapped) = (server.clone(), Some(address), Some(seen.mapped));
+                        let server = server.clone();
+                        let address = Some(address);
+                        let mapped = Some(seen.mapped);
                         let result =
                             ServerResult { server, address, mapped, rtt_ms, ..ServerResult::default() };
                         (result, Some(seen))
@@ -209,7 +211,8 @@ impl Client {
                 "it answered with {mapped}, which is not a possible address of this machine"
             ));
         }
-        let (mut mapping, mut filtering) = (None, None);
+        let mut mapping = None;
+        let mut filtering = None;
         if let Some(other_address) = other_address
             && self.tests.fetch_add(1, Ordering::Relaxed) < TEST_SERVERS_MAX
         {

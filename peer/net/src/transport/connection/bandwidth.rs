@@ -144,7 +144,8 @@ mod tests {
 
     #[test]
     fn connections_share_a_rate() {
-        let (rate, now) = (ByteRate::new(100_000), Instant::now());
+        let rate = ByteRate::new(100_000);
+        let now = Instant::now();
         assert_eq!(rate.charge(10_000, now), Duration::ZERO, "a burst of a tenth of a second");
         assert_eq!(rate.charge(50_000, now), Duration::from_millis(500));
         assert_eq!(

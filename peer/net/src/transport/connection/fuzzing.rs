@@ -6,7 +6,8 @@ use super::http2_frames::ControlFrameCounter;
 pub fn control(input: &[u8]) {
     let [size, input @ ..] = input else { return };
     for begin in [ControlFrameCounter::of_client(), ControlFrameCounter::of_server()] {
-        let (mut whole, mut parts) = (begin.clone(), begin);
+        let mut whole = begin.clone();
+        let mut parts = begin;
         let count: u32 = input.chunks(usize::from(*size).max(1)).map(|part| parts.count(part)).sum();
         assert_eq!((whole.count(input), whole), (count, parts));
     }

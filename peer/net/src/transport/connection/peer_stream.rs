@@ -135,7 +135,8 @@ impl PeerStream {
             TlsStream::Client(_) => ControlFrameCounter::Off,
             TlsStream::Server(_) => ControlFrameCounter::of_client(),
         };
-        let (transport, local) = (socket::transport(socket), socket::local_address(socket));
+        let transport = socket::transport(socket);
+        let local = socket::local_address(socket);
         let closed = Box::pin(close.clone().cancelled_owned());
         let (calls, has_link, error) = Default::default();
         let connection =

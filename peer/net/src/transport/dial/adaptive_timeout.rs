@@ -18,7 +18,8 @@ pub(super) struct AdaptiveTimeout {
 impl AdaptiveTimeout {
     /// Records how long a successful dial took. Of two concurrent calls one may be lost, which a mean tolerates.
     pub(super) fn record(&self, time: Duration) {
-        let (mean, time) = (self.mean_us.load(Ordering::Relaxed), time.as_micros() as u64);
+        let mean = self.mean_us.load(Ordering::Relaxed);
+        let time = time.as_micros() as u64;
         self.mean_us.store(if mean == 0 { time } else { (7 * mean + time) / 8 }, Ordering::Relaxed);
     }
 

@@ -232,7 +232,8 @@ impl Dial<'_> {
         let answer = client.stream(request).await.map_err(|status| failed(call_error_text(&status)))?;
         let id = ScopeGuard::into_inner(cleanup);
         let _ = link.channel.set(channel);
-        let (address, incoming) = (address.clone(), answer.into_inner());
+        let address = address.clone();
+        let incoming = answer.into_inner();
         Ok(DialledLink { id, link, opened, address, remote, incoming })
     }
 }

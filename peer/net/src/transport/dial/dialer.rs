@@ -79,10 +79,13 @@ impl Dialer {
         config: Arc<ClientConfig>,
     ) -> tunnel::Connector {
         let first = Mutex::new(Some(first));
-        let (dialer, address) = (Arc::clone(self), address.clone());
+        let dialer = Arc::clone(self);
+        let address = address.clone();
         Arc::new(move |progress: Arc<Progress>| {
             let first = first.lock().take();
-            let (dialer, address, config) = (Arc::clone(&dialer), address.clone(), Arc::clone(&config));
+            let dialer = Arc::clone(&dialer);
+            let address = address.clone();
+            let config = Arc::clone(&config);
             Box::pin(async move {
                 let (tcp, remote) = match first {
                     Some(first) => first,

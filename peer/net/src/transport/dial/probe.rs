@@ -60,7 +60,8 @@ async fn probe_address(
     let proxy = proxy.filter(|proxy| proxy.is_for(address.as_str()));
     let (tcp, remote) = connect(proxy, address.as_str()).await?;
     let answering = async {
-        let (name, connection) = (server_name(address.as_str(), remote), (socket::from_tcp(tcp), remote));
+        let name = server_name(address.as_str(), remote);
+        let connection = (socket::from_tcp(tcp), remote);
         let connected = handshake(client, name, connection, CancellationToken::new()).await;
         let (stream, info) = connected.map_err(|error| error.to_string())?;
         // In TLS 1.3 the remote peer refuses this certificate only after the handshake, so a request has to follow.

@@ -47,7 +47,8 @@ pub(super) fn run_link(dialer: &Arc<Dialer>, dialled: DialledLink) {
     let dialer = Arc::clone(dialer);
     tokio::spawn(async move {
         let start = Instant::now();
-        let (peer, transport) = (link.info.peer.id, link.info.transport);
+        let peer = link.info.peer.id;
+        let transport = link.info.transport;
         let at = [address.clone(), Address::new(remote.to_string())];
         let promoting = tokio::spawn(promote(Arc::clone(&dialer), address.clone(), peer, transport));
         let renewing = tokio::spawn(replace_outdated(Arc::clone(&dialer), Arc::clone(&link), at, peer));

@@ -168,7 +168,8 @@ impl TransportSelector {
             let factor =
                 (others as u32).max(1 << fallback.early_breaks.saturating_sub(1).min(5)).min(WAIT_FACTOR_MAX);
             let wait = self.timeouts.promote_after.mul_f64(1.0 - random::fraction() * JITTER) * factor;
-            (fallback.transport, fallback.until) = (transport, now + wait);
+            fallback.transport = transport;
+            fallback.until = now + wait;
         }
     }
 }
@@ -187,7 +188,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_worse_transport_that_works_comes_first_until_promotion() {
-        let (selector, address) = (selector(), Address::new("a:1"));
+        let selector = selector();
+        let address = Address::new("a:1");
         assert_eq!(selector.candidates(&address), TRANSPORTS);
         for _ in 0..5 {
             selector.record_success(&address, TransportKind::Rest);
@@ -206,7 +208,8 @@ mod tests {
         let selector = selector();
         let addresses: Vec<Address> = (0..10).map(|number| Address::new(format!("a:{number}"))).collect();
         let ready = || addresses.iter().filter(|at| selector.candidates(at) == TRANSPORTS);
-        let (mut tries, seconds) = (0, 7200);
+        let mut tries = 0;
+        let seconds = 7200;
         for _ in 0..seconds {
             ready().for_each(|address| {
                 tries += 1;
@@ -236,7 +239,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_transport_whose_links_break_soon_waits_longer_each_time_until_one_is_stable() {
-        let (selector, address) = (selector(), Address::new("a:1"));
+        let selector = selector();
+        let address = Address::new("a:1");
         selector.record_link_end(&address, TransportKind::Stream, 5 * SECOND, false);
         selector.record_link_end(&address, TransportKind::Stream, 60 * SECOND, true);
         assert_eq!(selector.candidates(&address), TRANSPORTS);
@@ -262,7 +266,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_timeout_leads_to_the_next_worse_transport_and_after_the_worst_to_the_best() {
-        let (selector, address) = (selector(), Address::new("a:1"));
+        let selector = selector();
+        let address = Address::new("a:1");
         selector.record_timeout(&address, TransportKind::Stream);
         assert_eq!(selector.candidates(&address)[0], TransportKind::Exchange);
         selector.record_timeout(&address, TransportKind::Exchange);
@@ -273,7 +278,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_that_works_where_worse_transports_are_refused_comes_first_again() {
-        let (selector, address) = (selector(), Address::new("a:1"));
+        let selector = selector();
+        let address = Address::new("a:1");
         for worse in [TransportKind::Exchange, TransportKind::Rest] {
             selector.record_link_end(&address, TransportKind::Stream, SECOND, true);
             selector.record_success(&address, worse);
@@ -284,7 +290,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_best_transport_gets_one_second_chance_and_none_if_its_links_break() {
-        let (selector, [refused, cut]) = (selector(), ["a:1", "b:1"].map(Address::new));
+        let selector = selector();
+        let [refused, cut] = ["a:1", "b:1"].map(Address::new);
         for expected in [Some(TransportKind::Stream), None] {
             selector.record_success(&refused, TransportKind::Rest);
             assert_eq!(selector.take_second_chance(&refused), expected);
@@ -296,10 +303,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn disabled_transports_are_not_tried() {
-        let (selector, address) = (
-            TransportSelector::new(vec![TransportKind::Stream, TransportKind::Rest], Timeouts::default()),
-            Address::new("a:1"),
-        );
+        let selector =
+            TransportSelector::new(vec![TransportKind::Stream, TransportKind::Rest], Timeouts::default());
+        let address = Address::new("a:1");
         selector.record_link_end(&address, TransportKind::Stream, SECOND, true);
         let candidates = selector.candidates(&address);
         assert_eq!(

@@ -178,7 +178,8 @@ mod tests {
     #[test]
     fn a_peer_may_ask_for_50_000_transactions_a_second_and_waits_at_120_000() {
         let wait_after_a_second = |transactions: usize| {
-            let (start, want) = (Instant::now(), vec![TxId::from_bytes([1; 32]); 1000]);
+            let start = Instant::now();
+            let want = vec![TxId::from_bytes([1; 32]); 1000];
             let message = Message::Sync(Sync {
                 want,
                 opening: true,
@@ -189,7 +190,8 @@ mod tests {
                 floor: WallTime::default(),
                 partial: false,
             });
-            let (mut limit, count) = (MessageCostLimit::new(start), transactions as u32 / 1000);
+            let mut limit = MessageCostLimit::new(start);
+            let count = transactions as u32 / 1000;
             let waits = (0..count)
                 .map(|number| limit.take(&message, start + Duration::from_secs(1) * number / count));
             waits.max().unwrap_or_default()
@@ -200,7 +202,8 @@ mod tests {
 
     #[test]
     fn repeated_transactions_wait_and_new_ones_do_not() {
-        let (now, mut arrivals) = (Instant::now(), ArrivalCounters::default());
+        let now = Instant::now();
+        let mut arrivals = ArrivalCounters::default();
         let id = |number: u64| TxId::of_header(&number.to_le_bytes());
         assert_eq!([1, 2, 1, 1, 2, 1].map(|number| arrivals.count(&id(number))), [1, 1, 2, 3, 2, 4]);
         assert!((10..100_000).all(|number| arrivals.count(&id(number)) <= REPEATS_MAX), "each once");

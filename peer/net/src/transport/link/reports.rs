@@ -74,8 +74,9 @@ mod tests {
 
     #[test]
     fn a_peer_is_asked_only_if_its_hello_offers_reports() {
-        let (link, queue, requests) =
-            (LinkReports::default(), SendQueue::default(), broadcast::Sender::new(1));
+        let link = LinkReports::default();
+        let queue = SendQueue::default();
+        let requests = broadcast::Sender::new(1);
         let mut hello = v1::Frame { body: Some(Body::Hello(v1::Hello::default())), ..v1::Frame::default() };
         assert!(link.receive(LinkId(1), hello.clone(), &requests).is_some());
         assert_eq!(link.request(&queue, v1::ReportRequest::default()).now_or_never(), Some(None));

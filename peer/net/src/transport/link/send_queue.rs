@@ -133,8 +133,8 @@ impl SendQueue {
             self.count(&mut state.classes[class as usize], bytes + FRAME_OVERHEAD_BYTES);
             return Ok(bytes);
         }
-        let (encoded, open_group) =
-            (frame_to_proto(frame), OpenGroup::after(frame).filter(|_| state.is_grouping));
+        let encoded = frame_to_proto(frame);
+        let open_group = OpenGroup::after(frame).filter(|_| state.is_grouping);
         let bytes = encoded.encoded_len();
         self.add_frame(state, class, (QueuedFrame::Encoded(encoded), bytes), open_group).map(|()| bytes)
     }
@@ -180,7 +180,8 @@ impl SendQueue {
 
     fn check_room(&self, state: &State, class: SendPriority, bytes: usize) -> Result<(), String> {
         let queued: usize = bytes + state.classes.iter().map(|queue| queue.bytes).sum::<usize>();
-        let (queued_of_class, max) = (state.classes[class as usize].bytes + bytes, bytes_max(class));
+        let queued_of_class = state.classes[class as usize].bytes + bytes;
+        let max = bytes_max(class);
         if queued_of_class > max {
             return Err(format!(
                 "the remote peer reads too slowly: {queued_of_class} bytes of class {class:?} are queued, the maximum is {max}"
@@ -323,7 +324,8 @@ mod tests {
     #[test]
     fn many_slow_links_have_bounded_memory_and_fast_links_stay_open() {
         let total = QueuedBytes::default();
-        let (chunk, mut refused) = (16 * 1024, 0);
+        let chunk = 16 * 1024;
+        let mut refused = 0;
         let slow: Vec<SendQueue> = (0..64).map(|_| SendQueue::new(total.clone())).collect();
         for sequence in 0..256 {
             for queue in &slow {

@@ -252,7 +252,8 @@ impl Acceptor {
         } else if is_local {
             stream.set_path(LinkPath::Local);
         }
-        let (side, unused) = (stream.remote().clone(), self.context.config.timeouts.unused);
+        let side = stream.remote().clone();
+        let unused = self.context.config.timeouts.unused;
         let (permits, first_wait) = match &side {
             RemoteSide::Peer(info) if info.is_operator() => (self.admit_peer(info), OPERATOR_TIMEOUT),
             RemoteSide::Peer(info) => (self.admit_peer(info), unused),
@@ -327,7 +328,8 @@ impl Acceptor {
 
     /// `None` if the connection is refused, which is logged.
     fn admit_peer(&self, info: &PeerInfo) -> Option<ConnectionPermits> {
-        let (peer, remote) = (&info.peer.uri, info.connection.remote);
+        let peer = &info.peer.uri;
+        let remote = info.connection.remote;
         if self.peer_rate.try_take(info.peer.id, Instant::now()).is_none() {
             tracing::info!(%remote, peer, "refused a connection: this peer connects too often");
             return None;
@@ -351,7 +353,8 @@ impl Acceptor {
 /// Closes an idle connection that carries no link. Only calls of tunnels, and of members without a certificate, count as use. The first
 /// must come within `first_wait`; after that the connection is closed when none came for `unused` plus the length of a tunnel's poll.
 async fn close_when_unused(connection: &ConnectionInfo, first_wait: Duration, unused: Duration) {
-    let (mut last, mut wait) = (0, first_wait);
+    let mut last = 0;
+    let mut wait = first_wait;
     while connection.close.run_until_cancelled(sleep(wait)).await.is_some()
         && !connection.has_link.load(Ordering::Acquire)
     {
@@ -360,6 +363,7 @@ async fn close_when_unused(connection: &ConnectionInfo, first_wait: Duration, un
             tracing::debug!(remote = %connection.remote, "closed a connection without a link");
             return connection.close.cancel();
         }
-        (last, wait) = (now, unused + POLL_TIME_MAX);
+        last = now;
+        wait = unused + POLL_TIME_MAX;
     }
 }

@@ -53,7 +53,8 @@ impl HandshakeQueue {
         {
             oldest.cancel();
         }
-        let (id, evicted) = (state.next_id, CancellationToken::new());
+        let id = state.next_id;
+        let evicted = CancellationToken::new();
         state.next_id += 1;
         state.connections.insert(id, evicted.clone());
         IncomingConnection { id, evicted, queue: Arc::clone(self) }

@@ -40,7 +40,8 @@ pub(super) fn open_endpoint(
 
 /// The buffer keeps written bytes until credit acknowledges them, so its writer waits when the window is used up.
 async fn send_data_and_credit(buffer: SegmentBuffer, leg: Leg) {
-    let (mut sent, mut credited) = (0, 0);
+    let mut sent = 0;
+    let mut credited = 0;
     loop {
         tokio::select! {
             () = buffer.wait_for_data(sent) => {

@@ -104,7 +104,8 @@ impl Forwarder {
         let total_permit = Arc::clone(&self.connections).try_acquire_owned();
         let total_permit =
             total_permit.map_err(|_| "the relay is full: it forwards the maximum number of connections")?;
-        let (permits, onward) = (Arc::new((total_permit, pair_permit)), Leg::new(to));
+        let permits = Arc::new((total_permit, pair_permit));
+        let onward = Leg::new(to);
         let forwarded_to =
             |leg: &Leg| Destination::Forwarded { leg: leg.clone(), _permits: Arc::clone(&permits) };
         inbound.add(None, forwarded_to(&onward))?;

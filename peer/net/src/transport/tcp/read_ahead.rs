@@ -61,7 +61,8 @@ impl AsyncRead for ReadAhead {
             let mut ahead = BytesMut::with_capacity(READ_AHEAD_BYTES);
             let read = ready!(poll_read_buf(Pin::new(&mut self.tcp), context, &mut ahead))?;
             self.record_progress();
-            (self.ahead, self.is_busy) = (ahead.freeze(), read == READ_AHEAD_BYTES);
+            self.ahead = ahead.freeze();
+            self.is_busy = read == READ_AHEAD_BYTES;
         }
         let length = self.ahead.len().min(buffer.remaining());
         // Splitting off the last part leaves an empty value without the allocation.
@@ -118,7 +119,9 @@ mod tests {
                 sender.write_all(&sent).await.unwrap();
                 sender.shutdown().await.unwrap();
             };
-            let (mut received, mut part, mut has_read_ahead) = (Vec::new(), [0; 4096], false);
+            let mut received = Vec::new();
+            let mut part = [0; 4096];
+            let mut has_read_ahead = false;
             let receive = async {
                 while let read @ 1.. = reader.read(&mut part).await.unwrap() {
                     received.extend_from_slice(&part[..read]);

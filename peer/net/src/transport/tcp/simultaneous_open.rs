@@ -144,20 +144,24 @@ mod tests {
 
     #[tokio::test]
     async fn a_syn_that_was_reset_is_sent_again() {
-        let ((early, _early), (late, _late)) = (reserve_port(), reserve_port());
+        let (early, _early) = reserve_port();
+        let (late, _late) = reserve_port();
         let opener = SimultaneousOpener::default();
         let (connected, accepted) = tokio::join!(opener.open(early, late, Duration::ZERO), async {
             sleep(RETRY_PAUSES[0] / 2).await;
             opener.open(late, early, NEVER).await
         });
-        let (connected, accepted) = (connected.unwrap(), accepted.unwrap());
+        let connected = connected.unwrap();
+        let accepted = accepted.unwrap();
         assert_eq!(connected.peer_addr().unwrap(), late);
         assert_eq!(accepted.peer_addr().unwrap(), early);
     }
 
     #[tokio::test]
     async fn attempts_from_one_port_each_get_their_own_connection() {
-        let ((own, _own), (paris, _paris), (rome, _rome)) = (reserve_port(), reserve_port(), reserve_port());
+        let (own, _own) = reserve_port();
+        let (paris, _paris) = reserve_port();
+        let (rome, _rome) = reserve_port();
         let opener = SimultaneousOpener::default();
         let (from_paris, from_rome, _connections) =
             tokio::join!(opener.open(own, paris, NEVER), opener.open(own, rome, NEVER), async {
@@ -172,7 +176,8 @@ mod tests {
 
     #[tokio::test]
     async fn two_ports_connect_again_although_only_one_side_has_closed() {
-        let ((paris, _paris), (rome, _rome)) = (reserve_port(), reserve_port());
+        let (paris, _paris) = reserve_port();
+        let (rome, _rome) = reserve_port();
         let opener = SimultaneousOpener::default();
         let open = || {
             futures::future::try_join(
@@ -187,7 +192,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_attempt_without_a_remote_side_times_out() {
-        let ((own, _own), (absent, _absent)) = (reserve_port(), reserve_port());
+        let (own, _own) = reserve_port();
+        let (absent, _absent) = reserve_port();
         let error = SimultaneousOpener::default().open(own, absent, Duration::ZERO).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }

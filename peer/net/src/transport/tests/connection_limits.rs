@@ -53,7 +53,8 @@ async fn unfinished_handshakes(alice: &Peer) -> Vec<TcpStream> {
 #[tokio::test]
 async fn unfinished_handshakes_do_not_block_peers() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (start_without_timeouts(&authority, 1).await, authority.peer("bob").await);
+    let mut alice = start_without_timeouts(&authority, 1).await;
+    let mut bob = authority.peer("bob").await;
     let _open = unfinished_handshakes(&alice).await;
     link(&mut bob, &mut alice).await;
 }
@@ -61,7 +62,8 @@ async fn unfinished_handshakes_do_not_block_peers() {
 #[tokio::test]
 async fn unfinished_handshakes_time_out_and_a_link_among_them_stays() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (start_with_short_timeouts(&authority, 1).await, authority.peer("bob").await);
+    let mut alice = start_with_short_timeouts(&authority, 1).await;
+    let mut bob = authority.peer("bob").await;
     let open = unfinished_handshakes(&alice).await;
     let (at_bob, at_alice) = link(&mut bob, &mut alice).await;
     for stream in open {
@@ -74,7 +76,8 @@ async fn unfinished_handshakes_time_out_and_a_link_among_them_stays() {
 #[tokio::test]
 async fn a_connection_without_a_link_is_closed_and_one_with_a_link_is_not() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (start_with_short_timeouts(&authority, 10).await, authority.peer("bob").await);
+    let mut alice = start_with_short_timeouts(&authority, 10).await;
+    let mut bob = authority.peer("bob").await;
     let (at_bob, at_alice) = link(&mut bob, &mut alice).await;
     let config = || authority.tls("net", "mallory", Timestamp::now(), &[]).current().client.clone();
     let silent = tls(&alice, config()).await.unwrap();
@@ -96,11 +99,9 @@ async fn a_connection_without_a_link_is_closed_and_one_with_a_link_is_not() {
 #[tokio::test]
 async fn one_peer_cannot_use_up_all_connections() {
     let authority = TestAuthority::new();
-    let (mut alice, mut mallory, mut bob) = (
-        start_without_timeouts(&authority, 10).await,
-        authority.peer("mallory").await,
-        authority.peer("bob").await,
-    );
+    let mut alice = start_without_timeouts(&authority, 10).await;
+    let mut mallory = authority.peer("mallory").await;
+    let mut bob = authority.peer("bob").await;
     for _ in 0..8 {
         link(&mut mallory, &mut alice).await;
     }
@@ -139,7 +140,8 @@ async fn a_flood_of_settings_frames_closes_the_connection_and_a_few_do_not() {
 #[tokio::test]
 async fn a_peer_that_connects_too_often_is_refused_and_others_are_not() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (start_without_timeouts(&authority, 10).await, authority.peer("bob").await);
+    let mut alice = start_without_timeouts(&authority, 10).await;
+    let mut bob = authority.peer("bob").await;
     let config = authority.tls("net", "mallory", Timestamp::now(), &[]).current().client.clone();
     let mut served = 0;
     let is_refused = loop {

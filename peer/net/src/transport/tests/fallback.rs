@@ -50,7 +50,8 @@ struct MiddleboxRules {
 /// A middlebox in front of a peer; returns its address.
 async fn middlebox(before: &Peer, rules: Arc<MiddleboxRules>) -> Address {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, to) = (listener.local_addr().unwrap(), before.at);
+    let address = listener.local_addr().unwrap();
+    let to = before.at;
     tokio::spawn(async move {
         loop {
             let (near, _) = listener.accept().await.unwrap();
@@ -205,10 +206,12 @@ async fn a_disabled_transport_is_neither_dialled_nor_accepted() {
     let peer = |name, transports: &[TransportKind]| Peer::start_as(tls(name), with(transports), TIMEOUTS);
     let all = [TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest];
     for (left, transport) in all.into_iter().enumerate().map(|(at, transport)| (&all[at..], transport)) {
-        let (mut alice, mut bob) = (peer("alice", left).await, peer("bob", &all).await);
+        let mut alice = peer("alice", left).await;
+        let mut bob = peer("bob", &all).await;
         alice.dial(1, &bob);
         assert_eq!((alice.up().await.transport, bob.up().await.transport), (transport, transport), "dialled");
-        let (mut carol, mut dave) = (peer("carol", &all).await, peer("dave", &[transport]).await);
+        let mut carol = peer("carol", &all).await;
+        let mut dave = peer("dave", &[transport]).await;
         carol.dial(1, &dave);
         assert_eq!(
             (carol.up().await.transport, dave.up().await.transport),
@@ -216,8 +219,8 @@ async fn a_disabled_transport_is_neither_dialled_nor_accepted() {
             "accepted"
         );
     }
-    let (mut alice, bob) =
-        (peer("alice", &[TransportKind::Rest]).await, peer("bob", &[TransportKind::Stream]).await);
+    let mut alice = peer("alice", &[TransportKind::Rest]).await;
+    let bob = peer("bob", &[TransportKind::Stream]).await;
     alice.dial(1, &bob);
     let error = alice.dial_failed().await.to_string();
     assert!(error.contains("HTTP/1.1"), "{error}");
@@ -275,7 +278,8 @@ async fn where_connections_are_cut_a_tunnel_loses_no_frames() {
     rules.cut_after_ms.store(700, Ordering::Relaxed);
     exchange_pings(&mut alice, &mut bob, &link, 1..2).await;
     rules.cut_now.send_replace(());
-    let (began, mut sequence) = (Instant::now(), 2);
+    let began = Instant::now();
+    let mut sequence = 2;
     while began.elapsed() < Duration::from_millis(1_800) {
         exchange_pings(&mut alice, &mut bob, &link, sequence..sequence + 1).await;
         sequence += 1;

@@ -12,7 +12,8 @@ use crate::transport::{Transport, TransportConfig};
 #[tokio::test]
 async fn frames_go_both_ways_and_each_side_knows_the_other() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     let (at_alice, at_bob) = link(&mut alice, &mut bob).await;
     assert_eq!(at_alice.peer.uri, "spiffe://example.org/net/bob");
     assert_eq!(at_bob.peer.uri, "spiffe://example.org/net/alice");
@@ -31,7 +32,8 @@ async fn frames_go_both_ways_and_each_side_knows_the_other() {
 #[tokio::test]
 async fn a_closed_link_sends_its_queued_frames_and_both_sides_get_a_reason() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     // Once from the side that dialled, once from the other.
     for _ in 0..2 {
         let (at_alice, at_bob) = link(&mut alice, &mut bob).await;
@@ -52,7 +54,8 @@ async fn a_closed_link_sends_its_queued_frames_and_both_sides_get_a_reason() {
 #[tokio::test]
 async fn a_link_id_is_never_used_again() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     let (first, at_bob) = link(&mut alice, &mut bob).await;
     alice.transport.close(first.link, "once".into());
     bob.down(at_bob.link).await;
@@ -68,7 +71,8 @@ async fn a_link_id_is_never_used_again() {
 #[tokio::test]
 async fn an_urgent_frame_overtakes_bulk() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     let (at_alice, _) = link(&mut alice, &mut bob).await;
     for sequence in 1..=200 {
         alice.transport.send(at_alice.link, SendPriority::Bulk, &chunk(sequence, 16 * 1024));
@@ -85,7 +89,8 @@ async fn an_urgent_frame_overtakes_bulk() {
 #[tokio::test]
 async fn an_unexpected_peer_is_refused_with_its_name() {
     let authority = TestAuthority::new();
-    let (mut alice, bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let bob = authority.peer("bob").await;
     let wanted = sorcha_peer_core::types::PeerId::of_uri("spiffe://example.org/net/carol");
     alice.transport.dial(OpId(7), bob.address(), Some(wanted));
     let found = "spiffe://example.org/net/bob".to_owned();
@@ -117,7 +122,8 @@ async fn a_peer_with_the_maximum_number_of_links_refuses_another() {
     let authority = TestAuthority::new();
     let tls = authority.tls("net", "full", jiff::Timestamp::now(), &[]);
     let mut full = Peer::start(tls, 1).await;
-    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     let (at_alice, at_full) = link(&mut alice, &mut full).await;
     bob.dial(2, &full);
     let error = bob.dial_failed().await.to_string();
@@ -181,8 +187,9 @@ async fn two_hundred_links_carry_frames() {
 #[tokio::test]
 async fn a_shutdown_ends_within_its_deadline_and_closes_every_link() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob, mut carol) =
-        (authority.peer("alice").await, authority.peer("bob").await, authority.peer("carol").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
+    let mut carol = authority.peer("carol").await;
     let (_, at_bob) = link(&mut alice, &mut bob).await;
     let (at_carol, _) = link(&mut carol, &mut alice).await;
     let started = Stopwatch::start();
@@ -207,7 +214,8 @@ async fn a_shutdown_ends_within_its_deadline_and_closes_every_link() {
 #[tokio::test]
 async fn a_shutdown_does_not_wait_for_a_peer_that_reads_nothing() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     let (at_alice, _) = link(&mut alice, &mut bob).await;
     // Bob's driver reads no inputs: his inputs fill up, then the windows, then the queue here.
     for sequence in 0..400 {

@@ -236,7 +236,8 @@ impl rustls::client::ResolvesClientCert for NoCertificate {
 #[tokio::test]
 async fn connections_without_tls_do_not_block_peers() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     let mut idle = Vec::new();
     for _ in 0..20 {
         let mut garbage = TcpStream::connect(alice.at).await.unwrap();

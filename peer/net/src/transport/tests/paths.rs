@@ -32,7 +32,8 @@ async fn punch(authority: &TestAuthority, paris_expects: &str, rome_expects: &st
     let mut office = authority.peer("office").await;
     let (paris, paris_at) = start_shop(authority, "paris", &mut office).await;
     let (rome, rome_at) = start_shop(authority, "rome", &mut office).await;
-    let (op, after) = (OpId(2), Duration::ZERO);
+    let op = OpId(2);
+    let after = Duration::ZERO;
     paris.transport.punch(Punch {
         op,
         peer: id_of(paris_expects),
@@ -56,7 +57,8 @@ async fn punch(authority: &TestAuthority, paris_expects: &str, rome_expects: &st
 async fn two_peers_link_from_the_ports_at_which_a_third_sees_them() {
     let [mut paris, mut rome, _office] = punch(&TestAuthority::new(), "rome", "paris").await;
     let mut dialled_addresses = rome.transport.subscribe_dialled_addresses();
-    let (at_paris, at_rome) = (paris.up().await, rome.up().await);
+    let at_paris = paris.up().await;
+    let at_rome = rome.up().await;
     assert_eq!((at_paris.opened, at_paris.path), (LinkOrigin::Dialled(OpId(2)), LinkPath::Punched));
     assert_eq!((at_rome.opened, at_rome.path), (LinkOrigin::Accepted, LinkPath::Punched));
     rome.transport.send(at_rome.link, SendPriority::Control, &ping(1));
@@ -78,7 +80,8 @@ async fn each_side_of_a_punch_refuses_a_peer_that_was_not_introduced() {
 async fn a_local_link_and_its_replacement_confirm_no_address() {
     let authority = TestAuthority::new();
     let tls = authority.tls("net", "alice", Timestamp::now(), &[]);
-    let (mut alice, mut bob) = (Peer::start(Arc::clone(&tls), 10).await, authority.peer("bob").await);
+    let mut alice = Peer::start(Arc::clone(&tls), 10).await;
+    let mut bob = authority.peer("bob").await;
     let mut dialled_addresses = bob.transport.subscribe_dialled_addresses();
     alice.transport.dial_local(OpId(1), bob.at, id_of("bob"));
     assert_eq!((alice.up().await.path, bob.up().await.path), (LinkPath::Local, LinkPath::Local));

@@ -33,7 +33,8 @@ fn push(sequence: u64) -> Frame {
     };
     let signed = encode_header(&header);
     let envelope = Envelope::new(header, signed, vec![5; 71].into(), vec![7; 600].into());
-    let (envelope, body) = (Carried::Whole(Arc::new(envelope)), Some(Bytes::from(vec![1; 200]).into()));
+    let envelope = Carried::Whole(Arc::new(envelope));
+    let body = Some(Bytes::from(vec![1; 200]).into());
     let push = Push::plain(envelope, body, 1, 1);
     Frame { sequence, ack: 3, ack_bits: 1, message: Message::Push(push) }
 }
@@ -41,11 +42,13 @@ fn push(sequence: u64) -> Frame {
 #[tokio::test]
 async fn waiting_pushes_arrive_in_order_and_both_sides_count_the_bytes_of_their_groups() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     let (at_alice, at_bob) = link(&mut alice, &mut bob).await;
     exchange_hellos([(&mut alice, at_alice.link), (&mut bob, at_bob.link)]).await;
     let send = |sequence| alice.transport.send(at_alice.link, SendPriority::Push, &push(sequence)).unwrap();
-    let (sent, mut received) = ((1..=500).map(send).sum::<usize>(), 0);
+    let sent = (1..=500).map(send).sum::<usize>();
+    let mut received = 0;
     for sequence in 1..=500 {
         let Input::Frame { frame, bytes, .. } = bob.next().await else { panic!("no frame") };
         assert_eq!(frame, push(sequence));

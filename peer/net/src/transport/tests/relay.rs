@@ -97,7 +97,8 @@ impl Network {
     }
 
     async fn with_alice(authority: &TestAuthority, mut alice: Peer) -> Self {
-        let (mut bob, mut carol) = (authority.peer("bob").await, authority.peer("carol").await);
+        let mut bob = authority.peer("bob").await;
+        let mut carol = authority.peer("carol").await;
         let alice_to_carol = link_to_relay(&mut alice, &mut carol).await;
         let bob_to_carol = link_to_relay(&mut bob, &mut carol).await;
         Self { alice, bob, carol, alice_to_carol, bob_to_carol }
@@ -136,7 +137,8 @@ impl MockLink {
         let channel = grpc_channel(stream).await;
         let (outgoing, frames) = mpsc::channel(16);
         let answer = PeerLinkClient::new(channel).stream(ReceiverStream::new(frames)).await;
-        let (mut incoming, id) = (answer.unwrap().into_inner(), peer.up().await.link);
+        let mut incoming = answer.unwrap().into_inner();
+        let id = peer.up().await.link;
         let mut frame = sorcha_peer_wire::frame_to_proto(&hello());
         if let Some(Body::Hello(hello)) = &mut frame.body {
             hello.extensions.extend(extensions);
@@ -225,16 +227,19 @@ async fn a_relayed_link_carries_many_windows_both_ways() {
 #[tokio::test]
 async fn a_relay_reads_no_plaintext_and_cannot_substitute_another_peer() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     let mut from = MockLink::open(&authority, &mut alice, &[38]).await;
     let mut to = MockLink::open(&authority, &mut bob, &[38]).await;
-    let (relay, mut seen) = (from.id, Vec::new());
+    let relay = from.id;
+    let mut seen = Vec::new();
     let dials = async {
         alice.transport.dial_through(OpId(1), relay, id("dave"));
         let error = alice.dial_failed().await;
         assert!(matches!(&error, DialError::OtherPeer { found, .. } if found.ends_with("/bob")), "{error}");
         alice.transport.dial_through(OpId(2), relay, id("bob"));
-        let (at_alice, _) = (alice.up().await, bob.up().await);
+        let at_alice = alice.up().await;
+        let _ = bob.up().await;
         alice.transport.send(at_alice.link, SendPriority::Bulk, &chunk(1, CHUNK_BYTES));
         assert_eq!(bob.frame().await.1, chunk(1, CHUNK_BYTES));
     };
@@ -321,7 +326,8 @@ async fn a_shutdown_of_the_relay_or_of_an_end_closes_the_relayed_link_at_once() 
     for is_relay in [true, false] {
         let mut network = Network::start(&TestAuthority::new()).await;
         network.relayed_link().await;
-        let (leaving, start) = (if is_relay { &network.carol } else { &network.bob }, Stopwatch::start());
+        let leaving = if is_relay { &network.carol } else { &network.bob };
+        let start = Stopwatch::start();
         leaving.transport.shutdown(TIMEOUT).await;
         assert!(start.elapsed_without_load() < TIMEOUT / 2, "{:?}", start.elapsed());
         for _ in 0..=u32::from(is_relay) {
@@ -397,7 +403,8 @@ async fn malformed_relay_frames_end_at_most_their_connection() {
 #[tokio::test]
 async fn a_relay_closes_a_connection_that_it_would_have_to_buffer_beyond_its_window() {
     let authority = TestAuthority::new();
-    let (mut carol, mut bob) = (authority.peer("carol").await, authority.peer("bob").await);
+    let mut carol = authority.peer("carol").await;
+    let mut bob = authority.peer("bob").await;
     let bob_to_carol = link_to_relay(&mut bob, &mut carol).await;
     let at_carol = LinkId(1);
     // Bob's inputs fill up, so he stops reading his link to the relay.

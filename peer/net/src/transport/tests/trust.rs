@@ -48,7 +48,8 @@ async fn assert_no_answer(trusted: &Peer, tls: &TlsState) {
 
 #[tokio::test]
 async fn a_peer_of_an_unknown_ca_is_refused_in_both_directions() {
-    let (ours, theirs) = (TestAuthority::new(), TestAuthority::new());
+    let ours = TestAuthority::new();
+    let theirs = TestAuthority::new();
     let other = Peer::start(theirs.tls("net", "mallory", Timestamp::now(), &[&ours]), 10).await;
     let error_of_other = "it refuses this peer's certificate (CertificateUnknown)";
     assert_no_link(ours.peer("alice").await, other, "is signed by an unknown CA", error_of_other).await;
@@ -58,7 +59,8 @@ async fn a_peer_of_an_unknown_ca_is_refused_in_both_directions() {
 async fn an_expired_certificate_is_refused_in_both_directions() {
     let past = Timestamp::now() - SignedDuration::from_hours(31 * 24);
     let authority = TestAuthority::at(past);
-    let (trusted, tls) = (authority.peer("alice").await, authority.tls("net", "old", past, &[]));
+    let trusted = authority.peer("alice").await;
+    let tls = authority.tls("net", "old", past, &[]);
     assert_no_answer(&trusted, &tls).await;
     let other = Peer::start(tls, 10).await;
     let error_of_other = "is not dialled: the certificate expired at";
@@ -69,7 +71,8 @@ async fn an_expired_certificate_is_refused_in_both_directions() {
 async fn a_certificate_that_is_not_valid_yet_is_refused_in_both_directions() {
     let authority = TestAuthority::new();
     let future = Timestamp::now() + SignedDuration::from_hours(24);
-    let (trusted, tls) = (authority.peer("alice").await, authority.tls("net", "early", future, &[]));
+    let trusted = authority.peer("alice").await;
+    let tls = authority.tls("net", "early", future, &[]);
     assert_no_answer(&trusted, &tls).await;
     let other = Peer::start(tls, 10).await;
     let error_of_other = "is not dialled: the certificate is not valid before";
@@ -80,10 +83,8 @@ async fn a_certificate_that_is_not_valid_yet_is_refused_in_both_directions() {
 #[tokio::test]
 async fn a_peer_of_another_network_is_refused_in_both_directions() {
     let authority = TestAuthority::new();
-    let (mut alice, mut other) = (
-        authority.peer("alice").await,
-        Peer::start(authority.tls("elsewhere", "bob", Timestamp::now(), &[]), 10).await,
-    );
+    let mut alice = authority.peer("alice").await;
+    let mut other = Peer::start(authority.tls("elsewhere", "bob", Timestamp::now(), &[]), 10).await;
     let error =
         "spiffe://example.org/elsewhere/bob belongs to the network 'elsewhere', and this peer to 'net'";
     alice.dial(1, &other);
@@ -119,7 +120,8 @@ async fn the_next_handshake_uses_reloaded_certificates() {
 
 #[tokio::test]
 async fn a_client_cannot_skip_the_check_by_session_resumption() {
-    let (authority, stranger) = (TestAuthority::new(), TestAuthority::new());
+    let authority = TestAuthority::new();
+    let stranger = TestAuthority::new();
     let tls = authority.tls("net", "alice", Timestamp::now(), &[&stranger]);
     let alice = Peer::start(tls.clone(), 10).await;
     let mut config =
@@ -148,12 +150,10 @@ async fn a_client_cannot_skip_the_check_by_session_resumption() {
 #[tokio::test]
 async fn a_link_is_replaced_when_either_certificate_changes_and_stays_open_meanwhile() {
     let authority = TestAuthority::new();
-    let (of_alice, of_bob) = (
-        authority.tls("net", "alice", Timestamp::now(), &[]),
-        authority.tls("net", "bob", Timestamp::now(), &[]),
-    );
-    let (mut alice, mut bob) =
-        (Peer::start(of_alice.clone(), 10).await, Peer::start(of_bob.clone(), 10).await);
+    let of_alice = authority.tls("net", "alice", Timestamp::now(), &[]);
+    let of_bob = authority.tls("net", "bob", Timestamp::now(), &[]);
+    let mut alice = Peer::start(of_alice.clone(), 10).await;
+    let mut bob = Peer::start(of_bob.clone(), 10).await;
     let (first, _) = link(&mut alice, &mut bob).await;
     alice.transport.trust_changed();
     alice.transport.certificate_seen(first.link, &of_bob.current().certificate);
@@ -184,7 +184,8 @@ async fn a_link_is_replaced_when_either_certificate_changes_and_stays_open_meanw
 async fn a_link_is_replaced_if_the_certificate_changes_during_its_handshake() {
     let authority = TestAuthority::new();
     let of_alice = authority.tls("net", "alice", Timestamp::now(), &[]);
-    let (mut alice, bob) = (Peer::start(of_alice.clone(), 10).await, authority.peer("bob").await);
+    let mut alice = Peer::start(of_alice.clone(), 10).await;
+    let bob = authority.peer("bob").await;
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     alice.transport.dial(OpId(1), Address::new(proxy.local_addr().unwrap().to_string()), None);
     let (mut client, _) = proxy.accept().await.unwrap();
@@ -206,7 +207,8 @@ async fn a_link_is_replaced_if_the_certificate_changes_during_its_handshake() {
 
 #[tokio::test]
 async fn a_link_to_a_peer_that_is_no_longer_trusted_is_closed() {
-    let (authority, old) = (TestAuthority::new(), TestAuthority::new());
+    let authority = TestAuthority::new();
+    let old = TestAuthority::new();
     let of_alice = authority.tls("net", "alice", Timestamp::now(), &[&old]);
     let mut alice = Peer::start(of_alice.clone(), 10).await;
     let mut bob = Peer::start(old.tls("net", "bob", Timestamp::now(), &[&authority]), 10).await;

@@ -17,7 +17,9 @@ pub fn carried(input: &[u8]) {
     let (mut stream, buffer) = tunnel_end(TransportKind::Rest);
     let mut context = Context::from_waker(Waker::noop());
     assert!(Pin::new(&mut stream).poll_write(&mut context, b"data of this side").is_ready());
-    let (mut rest, mut received, mut read) = (input, 0, 0_u64);
+    let mut rest = input;
+    let mut received = 0;
+    let mut read = 0_u64;
     while let Some((length, after)) = rest.split_first_chunk::<2>() {
         let (call, after) = after.split_at(after.len().min(usize::from(u16::from_be_bytes(*length))));
         rest = after;

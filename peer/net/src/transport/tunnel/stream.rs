@@ -383,7 +383,8 @@ impl AsyncWrite for TunnelStream {
 impl Drop for TunnelStream {
     fn drop(&mut self) {
         let mut state = self.buffer.0.state.lock();
-        (state.outgoing_ended, state.is_closed) = (true, true);
+        state.outgoing_ended = true;
+        state.is_closed = true;
         state.incoming = BytesMut::new();
         drop(state);
         self.buffer.notify();
@@ -407,7 +408,8 @@ mod tests {
 
     #[tokio::test]
     async fn written_bytes_are_kept_until_acknowledged_and_received_once() {
-        let ((mut near, near_buffer), (mut far, far_buffer)) = (end(), end());
+        let (mut near, near_buffer) = end();
+        let (mut far, far_buffer) = end();
         near.write_all(b"hello, world").await.unwrap();
         near.shutdown().await.unwrap();
         for (from, max) in [(0, 5), (0, 5), (3, 4), (9, 2), (5, 100), (0, 100)] {
@@ -477,7 +479,8 @@ mod tests {
             data in prop::collection::vec(any::<u8>(), 1..600),
             cuts in prop::collection::vec((0u64..600, 1usize..200), 0..60),
         ) {
-            let ((mut near, near_buffer), (_far, far_buffer)) = (end(), end());
+            let (mut near, near_buffer) = end();
+            let (_far, far_buffer) = end();
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             runtime.block_on(near.write_all(&data)).unwrap();
             for (from, max) in cuts {

@@ -32,7 +32,8 @@ impl UnmatchedRanges {
         // Read first, so that a transaction that expires meanwhile is among the own ranges. The floor rises before all are removed.
         let mut oldest_held = store.kept_from();
         oldest_held.insert(None, store.stats().oldest.unwrap_or(WallTime::from_unix_ms(u64::MAX)));
-        let (own, evicted) = (OwnRanges::read(store), store.removed_ranges().evicted().published);
+        let own = OwnRanges::read(store);
+        let evicted = store.removed_ranges().evicted().published;
 
         self.0.extend(new);
         self.0.retain(|range| {

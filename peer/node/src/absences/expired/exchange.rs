@@ -36,7 +36,8 @@ impl RequestSchedule {
         node: &NodeHandle,
         transport: &Transport,
     ) -> Result<Vec<ExpiredRange>, Stopped> {
-        let (linked, now) = (list_linked(node).await?, Instant::now());
+        let linked = list_linked(node).await?;
+        let now = Instant::now();
         self.0.retain(|link, _| linked.contains_key(link));
         let mut due: Vec<(Instant, LinkId)> =
             linked.keys().map(|link| (self.0.entry(*link).or_insert((now, now)).1, *link)).collect();

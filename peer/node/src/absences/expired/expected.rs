@@ -80,7 +80,8 @@ impl ExpectedTimes {
     /// Notes which series the peer follows now, and narrows their periods to the time in which it has.
     pub(super) fn narrow(&mut self, periods: &mut Periods, now: WallTime) {
         let SavedTimes { numbered_unix_ms, since_unix_ms, .. } = &mut self.times;
-        let (now, before) = (now.as_unix_ms(), std::mem::take(since_unix_ms));
+        let now = now.as_unix_ms();
+        let before = std::mem::take(since_unix_ms);
         let or_now = |time: u64| if time == NEVER { now } else { time };
         *numbered_unix_ms = or_now(*numbered_unix_ms);
         if before.len() < SERIES_MAX {

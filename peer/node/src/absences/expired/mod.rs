@@ -44,10 +44,13 @@ async fn find_missed(
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
     let mut expected = ExpectedTimes::load(node.state_directory(), start);
-    let (mut schedule, mut unmatched) = (RequestSchedule::default(), UnmatchedRanges::default());
-    let (mut obstacles_before, mut has_warned) = (None, false);
+    let mut schedule = RequestSchedule::default();
+    let mut unmatched = UnmatchedRanges::default();
+    let mut obstacles_before = None;
+    let mut has_warned = false;
     loop {
-        let (now, head) = (wall_now(), *node.store().head().borrow());
+        let now = wall_now();
+        let head = *node.store().head().borrow();
         let mut periods = read_periods(node, open_age, now).await?;
         expected.note_store(head, node.store().last_unnumbered());
         expected.narrow(&mut periods, now);
@@ -57,7 +60,8 @@ async fn find_missed(
         expected.save().await;
 
         if !periods.is_empty() {
-            let (status, quarantined) = (node.status().await?, node.ask(Command::QuarantinedOrigins).await?);
+            let status = node.status().await?;
+            let quarantined = node.ask(Command::QuarantinedOrigins).await?;
             if status.clock.peers > 0 {
                 expected.limit_to(node.time_bounds().await?.latest);
             }

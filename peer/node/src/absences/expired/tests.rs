@@ -57,7 +57,8 @@ async fn full_and_partial_peers_learn_of_losses_that_no_later_number_shows() {
     let network = TestNetwork::new("test.local", "test");
     let teller = start(&network, "teller", "").await;
     fill(teller.parts.node.store(), &[1, 2, 3], 9).await;
-    let (node, transport) = (teller.parts.node.clone(), teller.parts.transport.clone());
+    let node = teller.parts.node.clone();
+    let transport = teller.parts.transport.clone();
     tokio::spawn(async move { answer_requests(&node, &transport).await });
 
     let cases = [
@@ -71,7 +72,8 @@ async fn full_and_partial_peers_learn_of_losses_that_no_later_number_shows() {
             teller.parts.peer_address
         );
         let asker = start(&network, name, &settings).await;
-        let (node, transport) = (asker.parts.node.clone(), asker.parts.transport.clone());
+        let node = asker.parts.node.clone();
+        let transport = asker.parts.transport.clone();
         tokio::spawn(async move { answer_requests(&node, &transport).await });
         teller.until("a link", |status| status.peers_linked.min(status.peers_known) > askers.len()).await;
         asker.until("a link", |status| status.peers_linked.min(status.peers_known) > 0).await;
@@ -155,7 +157,8 @@ fn a_member_expects_transactions_since_it_was_added_or_has_rejoined() {
 
 #[test]
 fn what_other_peers_report_is_counted_once_and_does_not_reach_subscribers() {
-    let (removed, stream) = (RemovedWhileAway::default(), range(Series::AllOpen, (1, 1)).stream);
+    let removed = RemovedWhileAway::default();
+    let stream = range(Series::AllOpen, (1, 1)).stream;
     removed.set(BTreeMap::from([((None, stream.origin, 100), vec![(2, 3)])]));
     removed.set_reported(BTreeMap::from([(stream, vec![(3, 5), (4, 4)])]));
     assert_eq!(removed.count(), 4);

@@ -12,7 +12,8 @@ use super::*;
 use crate::telemetry::readiness::Certificate;
 
 fn cursor(name: &str, behind: u64, parked: u32) -> CursorLag {
-    let (name, state) = (name.to_owned(), CursorState::default());
+    let name = name.to_owned();
+    let state = CursorState::default();
     CursorLag { name, state, behind, has_gap: false, ahead: 0, parked, server: None }
 }
 
@@ -169,7 +170,8 @@ fn events_are_counted_once() {
 
 #[test]
 fn the_list_matches_the_output_and_no_gauge_has_the_name_of_a_counter() {
-    let (list, text) = (Metrics::default().list(), rendered());
+    let list = Metrics::default().list();
+    let text = rendered();
     let names: BTreeSet<&str> = list.iter().map(|figure| figure.name.as_str()).collect();
     for line in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
         let (name, kind) = line.split_once(' ').expect("a type");
@@ -186,7 +188,8 @@ fn the_list_matches_the_output_and_no_gauge_has_the_name_of_a_counter() {
 fn the_activity_for_the_dashboard_follows_the_counters() {
     let metrics = Metrics::default();
     let before = metrics.activity();
-    let (id, from) = (TxId::from_bytes([1; 32]), PeerId::of_uri("spiffe://a/b/c"));
+    let id = TxId::from_bytes([1; 32]);
+    let from = PeerId::of_uri("spiffe://a/b/c");
     metrics.count_event(&Event::Received { id, from, hops: 1, body_bytes: 100, age_ms: 1_200 });
     metrics.count_sent_frame(SendPriority::Push, 1, 300);
     metrics.count_received_frame(200);

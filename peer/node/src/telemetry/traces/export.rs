@@ -145,7 +145,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let collector = listener.local_addr().unwrap().to_string();
         let answering = async {
-            let (mut pauses, mut last_call) = (Vec::new(), None);
+            let mut pauses = Vec::new();
+            let mut last_call = None;
             for answer in answers {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let before = last_call.replace(Stopwatch::start());
@@ -156,7 +157,8 @@ mod tests {
             }
             pauses
         };
-        let (body, stop) = (Bytes::from_static(b"{}"), CancellationToken::new());
+        let body = Bytes::from_static(b"{}");
+        let stop = CancellationToken::new();
         tokio::join!(export(&collector, &body, &stop), answering)
     }
 

@@ -76,7 +76,8 @@ async fn export_spans(
     mut arrivals: mpsc::Receiver<Arrival>,
     stop: &CancellationToken,
 ) {
-    let (mut is_reachable, mut rejects) = (true, false);
+    let mut is_reachable = true;
+    let mut rejects = false;
     let mut batch = Vec::new();
     while arrivals.recv_many(&mut batch, BATCH_MAX).await > 0 {
         if batch.len() < BATCH_MAX
@@ -103,7 +104,8 @@ async fn export_spans(
                     tracing::info!(collector, "the trace collector accepts spans again");
                 }
                 if rejected.spans > 0 && !rejects {
-                    let (count, reason) = (rejected.spans, &rejected.reason);
+                    let count = rejected.spans;
+                    let reason = &rejected.reason;
                     tracing::warn!(collector, reason, "the trace collector rejects {count} of {spans} spans");
                 }
                 rejects = rejected.spans > 0;

@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn spans_of_two_peers_form_one_trace() {
-        let (alice, bob) = (here("alice"), here("bob"));
+        let alice = here("alice");
+        let bob = here("bob");
         let id = TxId::of_header(b"one");
         let at = WallTime::from_unix_ms(10_000);
         let published = Arrival { id, from: None, hops: 0, age_ms: 0, at }.span(&alice, None);

@@ -21,10 +21,12 @@ fn variable(name: &str, default: u64) -> u64 {
 
 #[test]
 fn removals_hold_admissions_come_back_and_all_members_agree() {
-    let (first, count) = (variable("SORCHA_FIRST_SEED", 0), variable("SORCHA_HISTORIES", HISTORIES_DEFAULT));
+    let first = variable("SORCHA_FIRST_SEED", 0);
+    let count = variable("SORCHA_HISTORIES", HISTORIES_DEFAULT);
     let network_key = RecoveryCode::generate().unwrap().network_key();
     let issuers: Vec<Issuer> = (0..ROOTS).map(|_| issuer()).collect();
-    let (mut failures, mut shortest): (Vec<String>, Option<Vec<String>>) = (Vec::new(), None);
+    let mut failures: Vec<String> = Vec::new();
+    let mut shortest: Option<Vec<String>> = None;
     for seed in first..first + count {
         let mut world = World::new(seed, &network_key, &issuers);
         if let Err(fault) = world.run() {

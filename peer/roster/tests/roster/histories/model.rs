@@ -110,7 +110,8 @@ impl Model {
 
     /// Compares what a roster says about a name with what its machine knows.
     pub(super) fn check(&self, name: &str, roster: &Roster, known: &Knowledge) -> Result<(), String> {
-        let (sure, possible) = (self.removals(name, &known.sure), self.removals(name, &known.possible));
+        let sure = self.removals(name, &known.sure);
+        let possible = self.removals(name, &known.possible);
         let mut binding = self.admissions(name, &known.sure, known);
         binding.retain(|(_, admission)| possible.is_subset(&admission.knew.sure));
         if let Some(key) = roster.key_of(name) {

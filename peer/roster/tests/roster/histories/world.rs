@@ -102,11 +102,13 @@ impl<'a> World<'a> {
     }
 
     fn found(&mut self) -> Result<(), String> {
-        let (key, mut roster) = (self.new_key(), Roster::new(self.network_key.public_key()));
+        let key = self.new_key();
+        let mut roster = Roster::new(self.network_key.public_key());
         roster.set_issuer(self.network_key, ("office", self.issuers[0].root()), false, self.now).unwrap();
         self.issuers[0].admit(&mut roster, &uri("office"), &key, self.now).unwrap();
         self.roots_used = 1;
-        let (mut known, knew) = (Knowledge::default(), Knowledge::default());
+        let mut known = Knowledge::default();
+        let knew = Knowledge::default();
         let admission = Admission { name: "office", key: key.clone(), root: 0, at: self.now, knew };
         self.model.record(Event::Admission(admission), &mut known);
         self.add_machine(Disk { name: "office", key, roster, root: Some(0), invitations: Vec::new(), known });
@@ -190,7 +192,9 @@ impl<'a> World<'a> {
     /// Returns whether the receiver has learnt anything.
     fn send(&mut self, from: usize, to: usize) -> Result<bool, String> {
         let Disk { key, roster, known, .. } = &self.machines[from].disk;
-        let (key, roster, known) = (key.clone(), roster.clone(), known.clone());
+        let key = key.clone();
+        let roster = roster.clone();
+        let known = known.clone();
         let receiver = &mut self.machines[to].disk;
         let mut is_new = receiver.roster.merge(&roster, None).map_err(|error| error.to_string())?;
         let is_from_member = receiver.roster.member_with_key(&key).is_some();
@@ -231,7 +235,8 @@ impl<'a> World<'a> {
     }
 
     fn cancel(&mut self, machine: usize, invitation: usize) {
-        let ((root, issuer), now) = (self.issuer(machine).unwrap(), self.clock(machine));
+        let (root, issuer) = self.issuer(machine).unwrap();
+        let now = self.clock(machine);
         self.log.push(format!("{machine} cancels its invitation {invitation}"));
         let disk = &mut self.machines[machine].disk;
         let issued = &disk.invitations[invitation].1;
@@ -240,8 +245,11 @@ impl<'a> World<'a> {
     }
 
     fn join(&mut self, machine: usize, invitation: usize) -> Result<(), String> {
-        let ((root, issuer), at, key) = (self.issuer(machine).unwrap(), self.clock(machine), self.new_key());
-        let (count, disk) = (self.machines.len(), &mut self.machines[machine].disk);
+        let (root, issuer) = self.issuer(machine).unwrap();
+        let at = self.clock(machine);
+        let key = self.new_key();
+        let count = self.machines.len();
+        let disk = &mut self.machines[machine].disk;
         let (invitation, issued, knew) = &mut disk.invitations[invitation];
         let name = NAMES.into_iter().find(|name| *name == invitation.uri.peer()).unwrap();
         match issuer.redeem(&mut disk.roster, issued, &invitation.join_request(&key), at) {
@@ -264,19 +272,22 @@ impl<'a> World<'a> {
     }
 
     fn readmit(&mut self, machine: usize, name: &'static str) {
-        let ((root, issuer), at) = (self.issuer(machine).unwrap(), self.clock(machine));
+        let (root, issuer) = self.issuer(machine).unwrap();
+        let at = self.clock(machine);
         let disk = &mut self.machines[machine].disk;
         if issuer.readmit(&mut disk.roster, &uri(name), at) == Ok(true) {
             self.log.push(format!("{machine} readmits {name}"));
             self.model.note_signing(root, &disk.known);
-            let (key, knew) = (disk.roster.key_of(name).unwrap().clone(), disk.known.clone());
+            let key = disk.roster.key_of(name).unwrap().clone();
+            let knew = disk.known.clone();
             self.model.record(Event::Admission(Admission { name, key, root, at, knew }), &mut disk.known);
         }
     }
 
     /// A thief has no recovery code, and removes only the name of an issuer.
     fn remove(&mut self, machine: usize, name: &'static str) -> Result<(), String> {
-        let ((root, issuer), now) = (self.issuer(machine).unwrap(), self.clock(machine));
+        let (root, issuer) = self.issuer(machine).unwrap();
+        let now = self.clock(machine);
         self.log.push(format!("{machine} removes {name}"));
         let disk = &mut self.machines[machine].disk;
         if issuer.remove(&mut disk.roster, name, now).map_err(|error| error.to_string())? {
@@ -298,14 +309,17 @@ impl<'a> World<'a> {
         {
             return Ok(());
         }
-        let (root, now) = (self.roots_used, self.clock(machine));
+        let root = self.roots_used;
+        let now = self.clock(machine);
         self.roots_used += 1;
         self.log.push(format!("{machine} is promoted with root {root}"));
         let disk = &mut self.machines[machine].disk;
         disk.root = Some(root);
         disk.roster.set_issuer(self.network_key, (disk.name, self.issuers[root].root()), false, now).unwrap();
         // Typing the recovery code on a member confirms that member.
-        let (name, key, knew) = (disk.name, disk.key.clone(), disk.known.clone());
+        let name = disk.name;
+        let key = disk.key.clone();
+        let knew = disk.known.clone();
         let at = disk.roster.member(name).unwrap().since;
         self.model.record(Event::Admission(Admission { name, key, root, at, knew }), &mut disk.known);
         self.renew(machine)?;
@@ -314,7 +328,8 @@ impl<'a> World<'a> {
 
     /// Removes the roots of a name, except that of the machine itself.
     fn remove_roots(&mut self, machine: usize, peer: &str, since: Option<Timestamp>) -> Result<(), String> {
-        let ((root, issuer), now) = (self.issuer(machine).unwrap(), self.clock(machine));
+        let (root, issuer) = self.issuer(machine).unwrap();
+        let now = self.clock(machine);
         let disk = &mut self.machines[machine].disk;
         let entries: Vec<_> = disk
             .roster
@@ -325,7 +340,8 @@ impl<'a> World<'a> {
         for entry in entries.iter().filter(|_| issuer.check_clock(now).is_ok()) {
             let removed = self.issuers.iter().position(|issuer| issuer.root() == entry.root).unwrap();
             self.log.push(format!("{machine} removes root {removed}, distrusted since {since:?}"));
-            let (before, knew) = (disk.roster.clone(), disk.known.clone());
+            let before = disk.roster.clone();
+            let knew = disk.known.clone();
             let replaced =
                 issuer.replace_issuer(&mut disk.roster, self.network_key, (entry, NETWORK), since, now);
             replaced.map_err(|error| error.to_string())?;
@@ -339,7 +355,8 @@ impl<'a> World<'a> {
                     let key = key.cloned();
                     admissions.iter().map(|(_, it)| *it).filter(move |it| Some(&it.key) == key.as_ref())
                 };
-                let (old, new) = (before.key_of(name), disk.roster.key_of(name));
+                let old = before.key_of(name);
+                let new = disk.roster.key_of(name);
                 if old.is_some() && old != new && name != disk.name && !of_key(old).any(is_distrusted) {
                     return Err(format!("{name} went with an issuer that was trusted"));
                 }
@@ -361,7 +378,8 @@ impl<'a> World<'a> {
     /// All machines meet until none has news for another.
     fn spread(&mut self) -> Result<(), String> {
         for _ in 0..10 {
-            let (count, mut is_new) = (self.machines.len(), false);
+            let count = self.machines.len();
+            let mut is_new = false;
             for (from, to) in (0..count).flat_map(|from| (0..count).map(move |to| (from, to))) {
                 if from != to && self.machines[from].disk.roster != self.machines[to].disk.roster {
                     is_new |= self.send(from, to)?;
@@ -416,7 +434,8 @@ impl<'a> World<'a> {
         let members: Vec<usize> = (0..self.machines.len()).filter(|index| self.is_member(*index)).collect();
         let Some(issuer) = members.iter().find(|index| self.issuer(**index).is_some()) else { return Ok(()) };
         let roster = &self.machines[*issuer].disk.roster;
-        let (keys, listed) = (keys(roster), keys_in_format_1(roster));
+        let keys = keys(roster);
+        let listed = keys_in_format_1(roster);
         if let Some(other) = members.iter().find(|index| self.machines[**index].disk.roster != *roster) {
             Err(format!("machines {issuer} and {other} disagree"))
         } else if let Some(name) = keys.keys().find(|name| roster.valid_certificate(name, self.now).is_none())

@@ -80,19 +80,26 @@ pub fn read(paths: &[PathBuf]) -> Result<Vec<BulkFile>, BadInput> {
 impl BulkFile {
     /// Runs the scenario and compares the results with its thresholds.
     pub fn run(&self) -> Report {
-        let (delay_ms, through_wire) = (self.delay_ms, false);
-        let (bandwidth_bps, lasts) = (self.mbps * 1_000_000, self.watched_s * 1_000_000);
+        let delay_ms = self.delay_ms;
+        let through_wire = false;
+        let bandwidth_bps = self.mbps * 1_000_000;
+        let lasts = self.watched_s * 1_000_000;
         let Outcome { figures, trace } = if let Some(backlog) = &self.backlog {
             backlog.run(self.others, delay_ms, lasts)
         } else if self.away > 0 && self.geography.regions > 1 {
             NewSite { peers: self.others + 1, geography: self.geography, history: self.away, most: lasts }
                 .run()
         } else if self.away > 0 {
-            let (peers, gap, body_bytes) = (self.others + 1, self.away, 1024);
-            let (live_every, most) = (50_000, lasts);
+            let peers = self.others + 1;
+            let gap = self.away;
+            let body_bytes = 1024;
+            let live_every = 50_000;
+            let most = lasts;
             CatchUp { peers, gap, body_bytes, delay_ms, bandwidth_bps, live_every, most, through_wire }.run()
         } else {
-            let (links, bodies, body_bytes) = (self.others, self.bodies, 1 << 20);
+            let links = self.others;
+            let bodies = self.bodies;
+            let body_bytes = 1 << 20;
             SlowLine { links, bodies, body_bytes, bandwidth_bps, delay_ms, lasts, through_wire }.run()
         };
         let judged =

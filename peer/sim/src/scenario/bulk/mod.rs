@@ -115,7 +115,9 @@ impl CatchUp {
         }
         world.run_until(LINKED);
         world.start(away, &known);
-        let (mut held, mut seconds, mut live) = (0, None, Vec::new());
+        let mut held = 0;
+        let mut seconds = None;
+        let mut live = Vec::new();
         let is_linked = |world: &World| {
             world.state.machines[away].core.as_ref().is_some_and(|core| core.view().status().peers_linked > 0)
         };
@@ -143,7 +145,8 @@ impl CatchUp {
         let to = |peers: Range<usize>| {
             Times::of(journeys.iter().flat_map(|journey| journey.times_to(peers.clone())))
         };
-        let (live_there, live_elsewhere) = (to(away..self.peers), to(0..away));
+        let live_there = to(away..self.peers);
+        let live_elsewhere = to(0..away);
         let missing =
             live.len() - all + journeys.len() * self.peers - live_there.len() - live_elsewhere.len();
         let figures = Figures::from([
@@ -209,7 +212,8 @@ impl SlowLine {
         for _ in 0..self.bodies {
             world.submit(0, random::bytes(&mut bodies, self.body_bytes), "");
         }
-        let (mut asked, mut live) = (0, Vec::new());
+        let mut asked = 0;
+        let mut live = Vec::new();
         let sent = world.state.machines[0].egress.bytes_sent;
         let mut waiting_max = 0;
         while world.state.now < LINKED + self.lasts {
@@ -279,7 +283,8 @@ fn store_transactions(
     };
     let envelope = crate::seal::envelope(header, &origin.certificate);
     for peer in peers {
-        let (envelope, body) = (envelope.clone(), body.clone());
+        let envelope = envelope.clone();
+        let body = body.clone();
         let disk = &mut world.state.machines[peer].disk;
         disk.write(Write::Transaction { op: OpId(0), envelope, body, submitted: None });
         disk.begin();

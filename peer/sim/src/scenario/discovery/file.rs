@@ -109,7 +109,8 @@ pub(super) fn parse(text: &str) -> Result<Discovery, String> {
     within("newcomers", read.newcomers as f64, 0.0, 10_000.0)?;
     within("watchedS", read.watched_s, 30.0, 86_400.0)?;
     within("seeds", read.seeds as f64, 1.0, 1_000.0)?;
-    let (addresses, peers) = (read.addresses, read.peers);
+    let addresses = read.addresses;
+    let peers = read.peers;
     if addresses + 10 > peers {
         return Err(format!("addresses: {addresses} of {peers} peers leave fewer than 10 others"));
     }

@@ -179,7 +179,8 @@ impl Run<'_> {
             order = newcomers.map(|_| self.world.add((0..scenario.addresses).collect())).collect();
         }
         order.shuffle(&mut random::child(scenario.seed, "order", 0));
-        let (from, count) = (self.world.state.now, order.len() as u64);
+        let from = self.world.state.now;
+        let count = order.len() as u64;
         for (place, number) in order.iter().enumerate() {
             self.run_until_with_submissions(from + (scenario.start_s * 1e6) as Micros * place as u64 / count);
             self.world.start(*number, &KnownRecords::default());
@@ -235,10 +236,13 @@ impl Run<'_> {
         last_start: Micros,
         began: Instant,
     ) -> DiscoveryReport {
-        let (scenario, liars) = (self.scenario, &self.liars);
+        let scenario = self.scenario;
+        let liars = &self.liars;
         let acquaintance = self.world.state.acquaintance.take().expect("acquaintances are watched");
         let world = &self.world;
-        let (now, machines, ledger) = (world.state.now, &world.state.machines, &world.state.ledger);
+        let now = world.state.now;
+        let machines = &world.state.machines;
+        let ledger = &world.state.ledger;
         let honest_new: Vec<usize> = new.iter().copied().filter(|peer| !liars.contains(peer)).collect();
         let seconds = |time: Option<Micros>| time.map_or(f64::INFINITY, |time| time as f64 / 1e6);
         let first = |peer: &usize| {
@@ -251,7 +255,8 @@ impl Run<'_> {
                 honest_new.iter().map(|peer| acquaintance.reached(*peer, mark)).collect();
             seconds(reached.and_then(|all| all.into_iter().max()).map(|at| at.saturating_sub(last_start)))
         };
-        let (most_known_s, all_known_s) = (last_to(1), last_to(2));
+        let most_known_s = last_to(1);
+        let all_known_s = last_to(2);
 
         let journeys = self.tokens.iter().filter_map(|token| ledger.journey(*token));
         let missed: Vec<Vec<usize>> = journeys

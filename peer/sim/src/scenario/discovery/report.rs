@@ -195,7 +195,8 @@ impl fmt::Display for DiscoveryReport {
             row("fewest links of a newcomer to honest peers", self.honest_links_min.to_string())?;
         }
         row("transactions / deliveries missing", format!("{} / {}", self.accepted, self.missing))?;
-        let (all, dials) = (&self.traffic, self.dials_per_peer);
+        let all = &self.traffic;
+        let dials = self.dials_per_peer;
         let sent = format!("{dials:.1} dials, {:.0} frames, {:.0} KiB", all.frames, all.bytes / 1024.0);
         row("sent by a peer", sent)?;
         let by_kind = self.kinds.iter().filter(|kind| kind.frames > 0.0);
@@ -211,7 +212,9 @@ impl fmt::Display for DiscoveryReport {
             let evidence = self.evidence.iter().map(|(kind, count)| format!("{kind} {count}"));
             row("evidence", evidence.collect::<Vec<_>>().join(", "))?;
         }
-        let (virtual_s, real_s, memory) = (self.virtual_s, self.real_s, mebibytes(self.memory_peak_bytes));
+        let virtual_s = self.virtual_s;
+        let real_s = self.real_s;
+        let memory = mebibytes(self.memory_peak_bytes);
         let run = format!("{virtual_s:.0} s virtual, {real_s:.0} s real, {memory:.0} MiB, {}", self.trace);
         row("duration, memory, trace", run)
     }

@@ -108,8 +108,9 @@ impl Account {
         transaction: &Transaction,
         is_usable: impl Fn(&DiskId) -> bool + Copy,
     ) -> bool {
-        let (record, index, register) =
-            (&self.identities[&identity], transaction.index, &transaction.header().register);
+        let record = &self.identities[&identity];
+        let index = transaction.index;
+        let register = &transaction.header().register;
         let rivals =
             || self.identities.iter().filter(|(other, _)| other.life == identity.life).map(|(_, it)| it);
         let is_after_start =

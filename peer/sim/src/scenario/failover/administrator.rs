@@ -25,7 +25,8 @@ const BURST: usize = 2_700;
 const BURST_ORIGIN: usize = 10;
 
 pub(super) async fn administer(cluster: Rc<Cluster>) {
-    let (environment, mix) = (&cluster.environment, &cluster.environment.mix);
+    let environment = &cluster.environment;
+    let mix = &cluster.environment.mix;
     while !environment.is_healed.get() {
         let name = mix.cursors[environment.pick(mix.cursors.len())].name;
         if let Some(process) = cluster.process(environment.pick(mix.keepers))
@@ -71,8 +72,10 @@ fn set_aside(process: &Process, name: &str) -> Option<Request> {
 }
 
 fn retry_or_drop(process: &Process, name: &str) -> Option<Request> {
-    let (environment, disk) = (&process.environment, process.disk.borrow());
-    let (replica, mut entries) = (disk.replica(name)?, Vec::new());
+    let environment = &process.environment;
+    let disk = process.disk.borrow();
+    let replica = disk.replica(name)?;
+    let mut entries = Vec::new();
     for (id, entry) in replica.parked.present().filter(|_| environment.chance(0.4)) {
         let state = if environment.chance(0.25) {
             environment.checker().note_dropped(name, id);

@@ -50,9 +50,10 @@ pub(super) async fn consume(worker: Rc<Worker>) {
 
 /// The error is `None` if there was no answer.
 async fn take(worker: &Worker, connection: &Connection) -> Result<Option<LeasedBatch>, Option<CursorError>> {
-    let (environment, name) = (&worker.cluster.environment, worker.cursor.name);
-    let (process, is_ordered) =
-        (connection.connect().await.ok_or(None)?, worker.cursor.style == Style::Ordered);
+    let environment = &worker.cluster.environment;
+    let name = worker.cursor.name;
+    let process = connection.connect().await.ok_or(None)?;
+    let is_ordered = worker.cursor.style == Style::Ordered;
     let take = Take {
         max: 1 + environment.pick(if environment.mix.is_large() { 400 } else { 8 }),
         wait: WAIT,
@@ -86,7 +87,8 @@ async fn take(worker: &Worker, connection: &Connection) -> Result<Option<LeasedB
 }
 
 async fn work(worker: &Worker, connection: &Connection, mut batch: LeasedBatch) {
-    let (environment, count) = (&worker.cluster.environment, batch.events.len());
+    let environment = &worker.cluster.environment;
+    let count = batch.events.len();
     environment.pause(0..if environment.worker_fault(0.03) { 3 * SECOND } else { 60 * MS }).await;
     let [crashes_at, fails_at, extends_at, leaves_at] =
         [0.02, 0.03, 0.1, 0.02].map(|share| environment.worker_fault(share).then(|| environment.pick(count)));

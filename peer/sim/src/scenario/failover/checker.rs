@@ -89,7 +89,8 @@ impl Checker {
     }
 
     pub(super) fn publish(&mut self, header: Header, is_poison: bool) {
-        let (index, Header { origin, incarnation, .. }) = (self.published.len(), &header);
+        let index = self.published.len();
+        let Header { origin, incarnation, .. } = &header;
         let numbers = match header.private {
             Some(id) => vec![(Series::Private(id), header.sequence)],
             None => vec![
@@ -260,7 +261,8 @@ impl Checker {
         } else if have_crossed {
             self.count("repeats after claims that crossed");
         } else {
-            let (at, crashes) = (at as f64 / 1e6, &self.crashes);
+            let at = at as f64 / 1e6;
+            let crashes = &self.crashes;
             let detail = format!(
                 "keeper {keeper} delivers transaction {index} of {name}, acknowledged at {at:.3} s; crashes at {crashes:?} µs"
             );
@@ -336,8 +338,8 @@ impl Checker {
     }
 
     fn note_claim(&mut self, disk: &Disk, name: &str, tenure @ (identity, claim): Tenure, now: Micros) {
-        let (account, cursor) =
-            (self.accounts.get_mut(name).expect("a cursor of the mix"), &disk.cursors[name]);
+        let account = self.accounts.get_mut(name).expect("a cursor of the mix");
+        let cursor = &disk.cursors[name];
         account.record(identity).claims.entry(claim).or_insert(now);
         let has_filter =
             !fails_over(name) || disk.replica(name).is_some_and(|replica| replica.filter.is_some());
@@ -363,7 +365,8 @@ impl Checker {
         replica: &CursorReplica,
         index: usize,
     ) -> bool {
-        let (account, transaction) = (&self.accounts[name], &self.published[index]);
+        let account = &self.accounts[name];
+        let transaction = &self.published[index];
         let record = &account.identities[&identity];
         if [&record.settled, &record.left_out, &record.before_earliest, &account.dropped, &self.erased]
             .iter()
@@ -384,8 +387,8 @@ impl Checker {
         identity: CursorIdentity,
         old: &CursorState,
     ) -> Option<String> {
-        let (StoredCursor { state, .. }, replica) =
-            (&disk.cursors[name], disk.replica(name).unwrap_or_default());
+        let StoredCursor { state, .. } = &disk.cursors[name];
+        let replica = disk.replica(name).unwrap_or_default();
         let runs = [(1, state.position)].into_iter().chain(state.ahead.iter().copied());
         let changed = runs.filter(|run| old.ahead.binary_search(run).is_err());
         for entry in changed.flat_map(|run| old.lacks(run)).flat_map(|run| disk.log.within(run)) {
@@ -491,9 +494,11 @@ impl Checker {
     /// What a cursor that is served from this disk still owes its subscribers, with the property that demands it.
     pub(super) fn find_outstanding(&self, disk: &Disk, name: &str) -> Option<(&'static str, String)> {
         let (identity, _) = disk.tenure(name).expect("the server has the cursor");
-        let (account, replica) = (&self.accounts[name], disk.replica(name).unwrap_or_default());
+        let account = &self.accounts[name];
+        let replica = disk.replica(name).unwrap_or_default();
         let is_open = |transaction: &&Rc<Transaction>| {
-            let (id, is_private) = (transaction.id(), transaction.header().private.is_some());
+            let id = transaction.id();
+            let is_private = transaction.header().private.is_some();
             let is_usable =
                 |it: &DiskId| !self.lost_disks.contains(it) && (!is_private || self.mix.is_member(it.keeper));
             let stays_listed = replica.parked.get(&id).is_some_and(|entry| match entry.state {

@@ -73,7 +73,8 @@ impl Cluster {
 
     /// Has a keeper hand its cursors over. Returns it if it still runs then.
     pub(super) async fn hand_over(&self, index: usize) -> Option<Rc<Process>> {
-        let (process, until) = (self.process(index)?, self.environment.now() + HAND_OVER_MAX);
+        let process = self.process(index)?;
+        let until = self.environment.now() + HAND_OVER_MAX;
         process.has_handed_over.set(false);
         process.handle(Input::HandOver);
         while !process.has_handed_over.get() && self.environment.now() < until {
@@ -106,8 +107,8 @@ impl Cluster {
     /// The server of a cursor, if all its keepers have stored that claim. The checker is told of such an agreement.
     pub(super) fn find_agreed_server(&self, name: &str) -> Option<Rc<Process>> {
         let server = self.server(name)?;
-        let (tenure, filter) =
-            (server.disk.borrow().tenure(name)?, server.disk.borrow().cursors[name].filter.clone()?);
+        let tenure = server.disk.borrow().tenure(name)?;
+        let filter = server.disk.borrow().cursors[name].filter.clone()?;
         for (index, disk) in self.disks.borrow().iter().enumerate() {
             let disk = disk.borrow();
             let is_keeper = disk.incarnation > 0 && (fails_over(name) || index == LOCAL_KEEPER);
@@ -129,7 +130,9 @@ impl Cluster {
 /// Most transactions arrive at once, some seconds later, and a few only by reconciliation or after the faults have ended.
 async fn maintain_log(process: Rc<Process>) {
     let environment = &process.environment;
-    let (mut seen, mut under_way, is_member) = (0, BTreeMap::new(), environment.mix.is_member(process.index));
+    let mut seen = 0;
+    let mut under_way = BTreeMap::new();
+    let is_member = environment.mix.is_member(process.index);
     while process.is_running.get() {
         let new = environment.checker().published[seen..].to_vec();
         seen += new.len();
@@ -165,7 +168,8 @@ async fn maintain_log(process: Rc<Process>) {
 
 /// Returns whether an erasure has arrived.
 fn receive_erasure(process: &Process) -> bool {
-    let (checker, mut disk) = (process.environment.checker(), process.disk.borrow_mut());
+    let checker = process.environment.checker();
+    let mut disk = process.disk.borrow_mut();
     if disk.erasures.len() == checker.erased.len() || process.environment.chance(0.7) {
         return false;
     }
@@ -180,8 +184,9 @@ fn receive_erasure(process: &Process) -> bool {
 }
 
 fn apply_retention(process: &Process) {
-    let (environment, now, mut disk) =
-        (&process.environment, process.environment.now(), process.disk.borrow_mut());
+    let environment = &process.environment;
+    let now = process.environment.now();
+    let mut disk = process.disk.borrow_mut();
     while !environment.is_healed.get() {
         let is_due = match (&environment.mix.retention, disk.log.held()) {
             (Retention::Ages(ages), [oldest, ..]) => oldest.arrived_at + ages[process.index] <= now,

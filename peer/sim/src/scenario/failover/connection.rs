@@ -64,7 +64,8 @@ impl Connection {
     }
 
     pub(super) fn note_success(&mut self) {
-        (self.misdirected_since, self.takes_over) = (None, false);
+        self.misdirected_since = None;
+        self.takes_over = false;
     }
 
     /// Returns whether the connection has moved to a linked keeper.
@@ -120,7 +121,8 @@ impl Connection {
             environment.executor.sleep(STANDBY_PAUSE).await;
         } else if !is_new && waited >= TAKE_OVER_AFTER {
             environment.checker().note_take_over(environment.now());
-            (self.takes_over, self.misdirected_since) = (true, None);
+            self.takes_over = true;
+            self.misdirected_since = None;
             return;
         }
         self.address = keeper;

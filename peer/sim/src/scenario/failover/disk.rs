@@ -175,7 +175,8 @@ impl StoreView for Disk {
     }
 
     fn replicated_cursor(&self, name: &str) -> Option<ReplicatedCursor> {
-        let (replica, cursor) = (self.replica(name)?, self.cursors.get(name)?);
+        let replica = self.replica(name)?;
+        let cursor = self.cursors.get(name)?;
         Some(ReplicatedCursor { replica, state: cursor.state.clone(), exported_to: cursor.exported_to })
     }
 

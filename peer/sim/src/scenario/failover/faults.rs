@@ -28,7 +28,8 @@ pub(super) async fn inject_faults(cluster: &Rc<Cluster>) {
 
 /// A running keeper: usually one that has claimed a cursor.
 fn choose_victim(cluster: &Cluster) -> Option<usize> {
-    let (environment, mut keepers) = (&cluster.environment, cluster.running());
+    let environment = &cluster.environment;
+    let mut keepers = cluster.running();
     let serves = |keeper: &Rc<Process>| environment.mix.names().any(|name| keeper.has_claimed(name));
     if keepers.iter().any(serves) && environment.chance(0.7) {
         keepers.retain(serves);

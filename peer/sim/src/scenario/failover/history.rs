@@ -27,7 +27,8 @@ const ORIGINS: usize = 2;
 
 pub(super) async fn play(environment: Rc<Environment>) {
     let cluster = Rc::new(Cluster::new(Rc::clone(&environment)));
-    let (mix, executor) = (&environment.mix, &environment.executor);
+    let mix = &environment.mix;
+    let executor = &environment.executor;
     publish_backlog(&environment);
     executor.spawn(publish(Rc::clone(&environment)));
     (0..mix.keepers).for_each(|keeper| cluster.start(keeper));
@@ -61,7 +62,8 @@ pub(super) async fn play(environment: Rc<Environment>) {
 }
 
 fn start_workers(cluster: &Rc<Cluster>, cursor: CursorMix) -> Vec<Rc<Worker>> {
-    let (environment, is_stream) = (&cluster.environment, cursor.style == Style::Stream);
+    let environment = &cluster.environment;
+    let is_stream = cursor.style == Style::Stream;
     environment.count(if fails_over(cursor.name) { "cursors that fail over" } else { "local cursors" });
     let start = |_| {
         let worker = Rc::new(Worker::new(Rc::clone(cluster), cursor));
@@ -110,7 +112,8 @@ async fn publish(environment: Rc<Environment>) {
         if environment.is_healed.get() {
             return;
         }
-        let (number, register) = (environment.pick(ORIGINS), REGISTERS[environment.pick(REGISTERS.len())]);
+        let number = environment.pick(ORIGINS);
+        let register = REGISTERS[environment.pick(REGISTERS.len())];
         match environment.draw(0..200) {
             0..4 => origins[number] = start(number),
             4 => drop(origins[number].next_header(register, environment.wall())),
@@ -155,8 +158,8 @@ fn find_unfinished(cluster: &Cluster, name: &str) -> Option<(&'static str, Strin
 /// Waits until the cursors owe their subscribers nothing more.
 async fn await_processed(cluster: &Cluster) {
     let environment = &cluster.environment;
-    let (mut origin, until) =
-        (Origin::start(0, environment.wall().as_unix_ms()), environment.now() + RECOVERY_MAX);
+    let mut origin = Origin::start(0, environment.wall().as_unix_ms());
+    let until = environment.now() + RECOVERY_MAX;
     while let Some((property, detail)) =
         environment.mix.names().find_map(|name| find_unfinished(cluster, name))
     {

@@ -54,7 +54,8 @@ async fn is_processed_in_time(
     origin: &mut Origin,
     condition: impl Fn() -> bool,
 ) -> bool {
-    let (index, until) = (environment.checker().published.len(), environment.now() + INTERRUPTION_MAX);
+    let index = environment.checker().published.len();
+    let until = environment.now() + INTERRUPTION_MAX;
     environment.publish(origin, REGISTERS[0], 0.0);
     let has_processed =
         |name| environment.checker().account(name).identities.values().any(|it| it.settled.contains(&index));

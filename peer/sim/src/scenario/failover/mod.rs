@@ -115,7 +115,8 @@ impl FailoverReport {
             *self.counts.entry(what).or_default() += count;
         }
         for (property, message) in &checker.violations {
-            let (message, mix) = (message.clone(), format!("{:?}", environment.mix));
+            let message = message.clone();
+            let mix = format!("{:?}", environment.mix);
             self.violations.push(FailoverViolation { seed, property, message, mix });
         }
     }

@@ -79,7 +79,8 @@ impl Origin {
     }
 
     pub(super) fn next_header(&mut self, register: &'static str, published: WallTime) -> Header {
-        let (is_private, last) = (register == PRIVATE_NAME, self.last.entry(register).or_default());
+        let is_private = register == PRIVATE_NAME;
+        let last = self.last.entry(register).or_default();
         *last += 1;
         self.last_open += u64::from(!is_private);
         Header {

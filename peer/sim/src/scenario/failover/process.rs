@@ -63,7 +63,8 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) fn start(environment: &Rc<Environment>, index: usize, disk: Rc<RefCell<Disk>>) -> Rc<Self> {
-        let (wall, started) = (environment.wall_at(index), environment.now());
+        let wall = environment.wall_at(index);
+        let started = environment.now();
         let incarnation = {
             let mut disk = disk.borrow_mut();
             disk.log.head = position_before_start(disk.log.head, wall, 0);
@@ -122,7 +123,8 @@ impl Process {
         let environment = &self.environment;
         let inbox = &environment.inboxes[self.index].messages;
         while self.is_running.get() {
-            let (due, received) = (self.next_due(), inbox.borrow_mut().pop_front());
+            let due = self.next_due();
+            let received = inbox.borrow_mut().pop_front();
             if let Some((from, message)) = received {
                 self.handle(Input::Message(environment.ids[from], message));
             } else if due <= environment.now() {
@@ -254,11 +256,13 @@ impl Process {
     }
 
     fn write(&self, name: &str, write: &CursorWrite) -> Result<bool, StoreFault> {
-        let (environment, now) = (&self.environment, self.environment.now());
+        let environment = &self.environment;
+        let now = self.environment.now();
         self.draw_fault("failed writes")
             .inspect_err(|_| self.faulty_until.set(now + environment.draw(0..3 * SECOND)))?;
         let mut disk = self.disk.borrow_mut();
-        let (cursor, replica) = (disk.cursors.get(name).cloned(), disk.replica(name));
+        let cursor = disk.cursors.get(name).cloned();
+        let replica = disk.replica(name);
         let applies = disk.write(name, write, now);
         if applies {
             environment.checker().check_write(&disk, name, cursor, replica.as_deref(), now);
@@ -269,7 +273,8 @@ impl Process {
     /// Tells the checker if a client creates or moves a cursor here, which is when this keeper makes its first claim.
     fn note_start(&self, name: &str, write: &CursorWrite) {
         let (CursorWrite::Change(change), disk) = (write, self.disk.borrow()) else { return };
-        let (identity, server) = (change.update.identity, self.environment.ids[self.index]);
+        let identity = change.update.identity;
+        let server = self.environment.ids[self.index];
         if change.update.claim == Some(Claim { number: 1, server })
             && disk.tenure(name).is_none_or(|(known, _)| known != identity)
         {
@@ -278,7 +283,8 @@ impl Process {
     }
 
     fn note_subscriptions(&self) {
-        let (disk, mut subscriptions) = (self.disk.borrow(), self.subscriptions.borrow_mut());
+        let disk = self.disk.borrow();
+        let mut subscriptions = self.subscriptions.borrow_mut();
         for name in self.environment.mix.names() {
             let generation = self.service.borrow().status(name, self.now().time, &*disk).generation;
             if generation > subscriptions.get(name).map_or(0, |(known, _)| *known) {
@@ -288,7 +294,8 @@ impl Process {
     }
 
     fn answer(&self, id: RequestId, result: Result<Reply, CursorError>) {
-        let (environment, mut clients) = (&self.environment, self.clients.borrow_mut());
+        let environment = &self.environment;
+        let mut clients = self.clients.borrow_mut();
         let Some(client) = clients.get_mut(&id) else { return };
         let (_, tenure) = self.subscriptions.borrow().get(client.cursor).copied().unwrap_or_default();
         if let Ok(Reply::Batch(batch)) = &result {
@@ -308,7 +315,8 @@ impl Process {
 
     /// Begins a request of the current task, which must [`Self::close`] it.
     pub(super) fn send(&self, cursor: &'static str, request: Request) -> RequestId {
-        let (id, task) = (RequestId(self.next_serial()), self.environment.executor.current());
+        let id = RequestId(self.next_serial());
+        let task = self.environment.executor.current();
         self.clients.borrow_mut().insert(id, Client { cursor, task, answers: VecDeque::new() });
         self.handle(Input::Request { id, cursor: cursor.into(), request });
         id

@@ -39,8 +39,8 @@ pub(super) async fn subscribe(worker: Rc<Worker>) {
 /// Succeeds if the worker itself ends the stream. The error is `None` if the connection has broken.
 async fn open_and_read(worker: &Worker, connection: &mut Connection) -> Result<(), Option<CursorError>> {
     let process = connection.connect().await.ok_or(None)?;
-    let (registers, subscription) =
-        (worker.registers_at(process.index), worker.subscription(process.index, connection.takes_over));
+    let registers = worker.registers_at(process.index);
+    let subscription = worker.subscription(process.index, connection.takes_over);
     let id = process.send(worker.cursor.name, Request::OpenStream(subscription, ClientKind::Program));
     let result = match process.receive(id, 5 * SECOND).await {
         Some(Ok((Reply::Stream { generation, reader, .. }, tenure))) => {
@@ -60,7 +60,8 @@ async fn open_and_read(worker: &Worker, connection: &mut Connection) -> Result<(
 
 impl OpenStream<'_> {
     async fn run(&mut self, connection: &mut Connection) -> Result<(), Option<CursorError>> {
-        let (worker, process) = (self.worker, Rc::clone(&self.source.process));
+        let worker = self.worker;
+        let process = Rc::clone(&self.source.process);
         let environment = &process.environment;
         while !process.is_answered(self.id) {
             self.send_events();
@@ -86,8 +87,10 @@ impl OpenStream<'_> {
 
     /// The keeper's side: runs the reader until it waits, or the connection is full.
     fn send_events(&mut self) {
-        let (Source { process, tenure, .. }, name) = (&self.source, self.worker.cursor.name);
-        let (environment, disk) = (&process.environment, process.disk.borrow());
+        let Source { process, tenure, .. } = &self.source;
+        let name = self.worker.cursor.name;
+        let environment = &process.environment;
+        let disk = process.disk.borrow();
         let record =
             |mark| process.handle(Input::Streamed { cursor: name.into(), generation: self.generation, mark });
         while self.buffered.len() < BUFFERED_MAX && !process.is_answered(self.id) {

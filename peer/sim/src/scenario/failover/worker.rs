@@ -41,8 +41,10 @@ impl Worker {
     }
 
     pub(super) fn subscription(&self, keeper: usize, takes_over: bool) -> Subscription {
-        let (environment, registers) = (&self.cluster.environment, self.registers_at(keeper));
-        let (mix, names_registers) = (&environment.mix, self.cursor.names_registers);
+        let environment = &self.cluster.environment;
+        let registers = self.registers_at(keeper);
+        let mix = &environment.mix;
+        let names_registers = self.cursor.names_registers;
         let members = if !names_registers || !registers.contains(PRIVATE_NAME) {
             Members::All
         } else if mix.is_member(keeper) {

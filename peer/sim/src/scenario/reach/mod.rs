@@ -294,7 +294,8 @@ impl Reach {
 
         let links = live.iter().map(|peer| world.state.network.open_ends(*peer).len()).collect();
         let mut lots = random::child(self.seed, "lots", 0);
-        let (mut tokens, mut stretches) = (Vec::new(), Stretches::default());
+        let mut tokens = Vec::new();
+        let mut stretches = Stretches::default();
         for _ in 0..self.transactions {
             world.state.ledger.begin_stretch();
             let is_newcomers = self.members == 0 && !newcomers.is_empty() && lots.random_bool(0.5);
@@ -325,7 +326,8 @@ impl Reach {
             )
         };
         let edit = Edit { members: members.iter().map(member).collect(), ..Edit::default() };
-        let (uri, now) = (&founder.identity.uri, founder.now(world.state.now).wall.as_unix_ms());
+        let uri = &founder.identity.uri;
+        let now = founder.now(world.state.now).wall.as_unix_ms();
         let first = Declaration::founded(&world.state.settings.config.network, PRIVATE, uri, [0; 16])
             .edited(&edit, uri, now);
         world.declare(founder.number, first.expect("the founder may, and the members fit"));
@@ -377,13 +379,15 @@ fn settle(world: &mut World) -> Micros {
     let began = world.state.now;
     // Peers behind routers wait for some seconds before they link to each other.
     let stable_for = LINKS_STABLE_FOR * if world.state.settings.has_routers { 4 } else { 1 };
-    let (mut links, mut since) = (0, began);
+    let mut links = 0;
+    let mut since = began;
     while world.state.now - began < SETTLING_MAX {
         world.run_until(world.state.now + LINKS_STABLE_FOR / 6);
         let now: usize =
             (0..world.state.machines.len()).map(|peer| world.state.network.open_ends(peer).len()).sum();
         if now != links {
-            (links, since) = (now, world.state.now);
+            links = now;
+            since = world.state.now;
         } else if world.state.now - since >= stable_for {
             break;
         }

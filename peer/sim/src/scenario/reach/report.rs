@@ -116,7 +116,8 @@ impl fmt::Display for ReachReport {
             c.seed,
         )?;
         if c.members > 0 {
-            let (members, outsiders) = (c.members, self.outsiders_holding);
+            let members = c.members;
+            let outsiders = self.outsiders_holding;
             writeln!(
                 f,
                 "in a private register; the figures are of its {members} members; {outsiders} other peers hold any of it\n"

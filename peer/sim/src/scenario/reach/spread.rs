@@ -68,7 +68,10 @@ impl Spread {
     /// Computes the spread of transactions, each with its audience: the honest peers that had joined when it was submitted and are alive at
     /// the end.
     pub(super) fn of(samples: &[(&Journey, Vec<usize>)]) -> Self {
-        let (mut all, mut most, mut last, mut incomplete) = (Vec::new(), Vec::new(), Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut most = Vec::new();
+        let mut last = Vec::new();
+        let mut incomplete = 0;
         let ms = |time: &Micros| *time as f64 / 1e3;
         for (journey, audience) in samples {
             let mut times: Vec<Micros> = audience.iter().filter_map(|peer| journey.time_to(*peer)).collect();

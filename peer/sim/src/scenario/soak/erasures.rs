@@ -48,7 +48,8 @@ pub(super) fn erase(world: &mut World, register: Register, draw: u64) {
             && may_erase(known, &register.signer(machine, world))
     });
     let Some((at, known)) = owners.choose(rng) else { return };
-    let (peer, erasure) = (at.number, draft(world, at, known, register.signer(at, world), rng));
+    let peer = at.number;
+    let erasure = draft(world, at, known, register.signer(at, world), rng);
     world.erase(peer, erasure);
 }
 
@@ -61,13 +62,15 @@ pub(super) fn erase_without_right(world: &mut World, register: Register, draw: u
         others.partition(|(machine, known)| !known.changes(&machine.identity.uri, Role::Owner).is_empty());
     let others = if former.is_empty() || rng.random_bool(0.3) { never } else { former };
     let Some((at, known)) = others.choose(rng) else { return };
-    let (peer, erasure) = (at.number, draft(world, at, known, at.identity.uri.clone(), rng));
+    let peer = at.number;
+    let erasure = draft(world, at, known, at.identity.uri.clone(), rng);
     world.erase(peer, erasure.clone());
     world.offer_erasure(peer, erasure);
 }
 
 fn draft(world: &World, at: &Machine, known: &Declaration, signer: String, rng: &mut ChaCha8Rng) -> Erasure {
-    let (machines, register) = (&world.state.machines, known.id());
+    let machines = &world.state.machines;
+    let register = known.id();
     // No application knows the id of a transaction that no peer has stored.
     let is_stored = |id: &TxId| machines.iter().any(|machine| machine.disk.store.find(id).is_some());
     let private = world.state.checker.iter().flat_map(|checker| checker.secrecy.transactions());

@@ -203,7 +203,9 @@ impl Mix {
         let rng = &mut random::child(seed, "soak registers", 0);
         let mut share =
             |of_seeds: f64| if rng.random_bool(of_seeds) { rng.random_range(0.2..0.6) } else { 0.0 };
-        let (partial, old, nat) = (share(0.5), share(0.3) / 2.0, share(0.6));
+        let partial = share(0.5);
+        let old = share(0.3) / 2.0;
+        let nat = share(0.6);
         let change_every_seconds =
             rng.random_range(1.0..4.0) * if self.retention_seconds > 0 { 4.0 } else { 1.0 };
         let registers = Some(RegisterMix { change_every_seconds, pry_every_seconds: 1.0, partial, old });
@@ -320,8 +322,10 @@ impl Mix {
         if self.erasures.is_some() && self.registers.is_none() {
             return Err("erasures need private registers; add the section registers".to_owned());
         }
-        let (erasures, routers) = (self.erasures.unwrap_or_default(), self.routers.unwrap_or_default());
-        let (registers, sites) = (self.registers.unwrap_or_default(), self.sites.unwrap_or_default());
+        let erasures = self.erasures.unwrap_or_default();
+        let routers = self.routers.unwrap_or_default();
+        let registers = self.registers.unwrap_or_default();
+        let sites = self.sites.unwrap_or_default();
         if usize::from(sites.geography.regions) > REGIONS_MAX {
             return Err(format!(
                 "sites.geography.regions is {}; write 0 to {REGIONS_MAX}",

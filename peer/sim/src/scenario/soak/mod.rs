@@ -101,7 +101,8 @@ impl Soak {
                 break;
             }
         }
-        (report.real_s, report.memory_peak_bytes) = (began.elapsed().as_secs_f64(), memory_peak_bytes());
+        report.real_s = began.elapsed().as_secs_f64();
+        report.memory_peak_bytes = memory_peak_bytes();
         Ok(report)
     }
 
@@ -179,7 +180,9 @@ impl Soak {
         let (healed, converged) = played.unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-            let (property, at, detail) = (Property::NoPanic, world.state.now, text.to_owned());
+            let property = Property::NoPanic;
+            let at = world.state.now;
+            let detail = text.to_owned();
             violations.push(Violation { property, at, peers: Vec::new(), detail });
             (world.state.now, world.state.now)
         });

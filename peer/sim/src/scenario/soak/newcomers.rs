@@ -94,7 +94,8 @@ impl NewcomerRun {
                 machine.holds = OpenRegisters::chosen([RegisterId::of_open(OPEN[0])]);
             }
         }
-        let (history, violations) = (History::default(), Vec::new());
+        let history = History::default();
+        let violations = Vec::new();
         Self { world, rng, holders, newcomers, revoked, private: None, last_sequence: 0, history, violations }
     }
 
@@ -108,7 +109,8 @@ impl NewcomerRun {
     /// Puts a private register on the holders' disks, in which all machines may write.
     fn found_register(&mut self) {
         self.start_holders();
-        let (state, mut edit) = (&self.world.state, Edit::default());
+        let state = &self.world.state;
+        let mut edit = Edit::default();
         for machine in &state.machines {
             let roles = Roles { is_writer: true, is_owner: machine.number == 0 };
             edit.members.insert(machine.identity.uri.clone(), roles);
@@ -167,7 +169,8 @@ impl NewcomerRun {
         };
         let envelope = seal::envelope(header, &origin.certificate);
         for machine in &mut self.world.state.machines[peers] {
-            let (envelope, body) = (envelope.clone(), body.clone());
+            let envelope = envelope.clone();
+            let body = body.clone();
             machine.disk.write(Write::Transaction { op: OpId(0), envelope, body, submitted: None });
             machine.disk.begin();
             machine.disk.commit();

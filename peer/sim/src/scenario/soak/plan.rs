@@ -166,12 +166,14 @@ impl Plan {
             let register = *registers::PRIVATE.choose(rng).expect("there are some");
             // Half of the changes coincide with another one.
             for _ in 0..rng.random_range(1..=2) {
-                let (at, draw) = (at + rng.random_range(0..50_000), rng.random());
+                let at = at + rng.random_range(0..50_000);
+                let draw = rng.random();
                 plan.act(at, Some("changes of registers"), move |world, _| register.change(world, draw));
             }
         });
         self.each("soak cutoffs", rates.change_every_seconds / 2.0, |plan, rng, at, _| {
-            let (register, draw) = (*registers::PRIVATE.choose(rng).expect("there are some"), rng.random());
+            let register = *registers::PRIVATE.choose(rng).expect("there are some");
+            let draw = rng.random();
             plan.act(at, None, move |world, _| register.sign_cutoffs(world, draw));
         });
         self.each("soak pry", rates.pry_every_seconds, |plan, rng, at, peer| {
@@ -184,7 +186,8 @@ impl Plan {
         let Some(rates) = mix.erasures else { return };
         let crashes = mix.moment_every_seconds > 0.0;
         self.each("soak erase", rates.erase_every_seconds, |plan, rng, at, peer| {
-            let (register, draw) = (*registers::PRIVATE.choose(rng).expect("there are some"), rng.random());
+            let register = *registers::PRIVATE.choose(rng).expect("there are some");
+            let draw = rng.random();
             plan.act(at, None, move |world, client| erasures::submit(world, client, register, draw));
             let at = at + rng.random_range(3_000..200_000);
             if crashes && rng.random_bool(0.3) {
@@ -202,7 +205,8 @@ impl Plan {
             plan.act(at, Some("erasures"), move |world, _| erasures::erase(world, register, draw));
         });
         self.each("soak erase without right", 3.0 * rates.erase_every_seconds, |plan, rng, at, _| {
-            let (register, draw) = (*registers::PRIVATE.choose(rng).expect("there are some"), rng.random());
+            let register = *registers::PRIVATE.choose(rng).expect("there are some");
+            let draw = rng.random();
             plan.act(at, Some("erasures by non-owners"), move |world, _| {
                 erasures::erase_without_right(world, register, draw);
             });
@@ -239,7 +243,8 @@ impl Plan {
     fn network(&mut self, mix: &Mix) {
         let heal = |world: &mut World, _: &mut Client| world.set_partition(Partition::none());
         self.each("soak partition", mix.partition_every_seconds, |plan, rng, at, _| {
-            let (draw, one_way): (u64, bool) = (rng.random(), rng.random_bool(0.2));
+            let draw: u64 = rng.random();
+            let one_way: bool = rng.random_bool(0.2);
             let fault = if one_way { "one-way partitions" } else { "partitions" };
             plan.act(at, Some(fault), move |world, _| {
                 let side =

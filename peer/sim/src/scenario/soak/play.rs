@@ -186,12 +186,14 @@ fn await_convergence(world: &mut World) -> bool {
         world.state.checker.as_ref().map_or(0, |checker| checker.holdings.transactions_seen())
     };
     let deadline = |world: &World| world.state.now + CONVERGENCE_MAX + held_back(world);
-    let (mut seen, mut until) = (count(world), deadline(world));
+    let mut seen = count(world);
+    let mut until = deadline(world);
     while world.state.now < until {
         step(world);
         // Some transactions appear late: only a malicious peer held them, or they are dated ahead of most clocks.
         if count(world) > seen || held_back(world) > 0 {
-            (seen, until) = (count(world), deadline(world));
+            seen = count(world);
+            until = deadline(world);
         }
         let idle = world.state.ledger.submissions.iter().all(|submission| {
             submission.reply.is_some() || world.state.machines[submission.peer].epoch != submission.epoch
@@ -285,7 +287,8 @@ fn leave(world: &mut World, client: &mut Client, seed: u64) {
     }
     world.cut_off(leaver);
     for number in 0..3 {
-        let (number, bytes) = (u64::MAX - number, rng.random_range(1..2_000));
+        let number = u64::MAX - number;
+        let bytes = rng.random_range(1..2_000);
         let has_registers = !world.state.machines[leaver].registers.is_empty();
         let register = if has_registers { registers::choose_register(&mut rng) } else { "sim" };
         client.submit(world, Draft { peer: leaver, number, bytes, keyed: false, register });
@@ -322,10 +325,11 @@ fn is_drained(world: &mut World, leaver: usize) -> bool {
     let machines = &world.state.machines;
     let others: Vec<&Machine> =
         machines.iter().filter(|other| !other.gone && other.number != leaver).collect();
-    let (machine, mut kept) =
-        (&machines[leaver], machines[leaver].disk.store.index.since(floor(machines)).to_vec());
+    let machine = &machines[leaver];
+    let mut kept = machines[leaver].disk.store.index.since(floor(machines)).to_vec();
     for (id, known) in machine.registers.iter().filter(|(id, _)| machine.counts_as_member(machine, id)) {
-        let (store, has_old) = (&machine.disk.store, others.iter().any(|other| other.keeps_bodies));
+        let store = &machine.disk.store;
+        let has_old = others.iter().any(|other| other.keeps_bodies);
         // A drain does not wait for an old version to take an erased transaction, nor for members that all refuse its erasure.
         let is_unshared = |tx: &TxId| !others.iter().any(|other| other.disk.store.erasures.names(*id, tx));
         let held = store.of_register(*id).map(|held| held.key());

@@ -35,7 +35,8 @@ pub(super) fn recover(world: &mut World, register: Register) -> bool {
     let Some((owner, view)) = candidates.next().filter(|_| is_needed) else { return false };
     let now = owner.now(world.state.now).wall.as_unix_ms();
     let claim = view.for_claim.recovered(&owner.identity.uri, now).expect("the peer may own the register");
-    let (owner, recoveries) = (owner.number, claim.recoveries);
+    let owner = owner.number;
+    let recoveries = claim.recoveries;
     let asked = views
         .iter()
         .filter(|(machine, view)| view.is_member || claim.has(&machine.identity.uri, Role::Member));
@@ -112,7 +113,8 @@ fn refused<'a>(at: &Machine, signer: &'a Machine, id: RegisterId) -> Vec<&'a Kep
 /// Whether two members differ in one of the ways that docs/internals/registers.md describes: each refuses the other as an owner,
 /// or one applies a declaration of its own that a witness has returned to it, and that the other refuses.
 fn is_split(one: &Machine, other: &Machine, id: RegisterId) -> bool {
-    let (by_one, by_other) = (refused(one, other, id), refused(other, one, id));
+    let by_one = refused(one, other, id);
+    let by_other = refused(other, one, id);
     !by_one.is_empty() && !by_other.is_empty()
         || by_one.iter().chain(&by_other).any(|own| own.basis == Basis::Witnessed)
 }

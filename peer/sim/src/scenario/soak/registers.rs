@@ -147,7 +147,8 @@ impl Register {
         else {
             return;
         };
-        let (peer, mut edit) = (machine.identity.uri.clone(), Edit::of(&known));
+        let peer = machine.identity.uri.clone();
+        let mut edit = Edit::of(&known);
         match (edit.members.get_mut(&peer), rng.random_range(0..10)) {
             (None, _) => drop(edit.members.insert(peer, Roles { is_writer: true, is_owner: false })),
             (Some(roles), 0..3) if self.may_own(&peer) => roles.is_owner ^= true,
@@ -182,7 +183,8 @@ impl Register {
     /// An owner removes a member that is no owner. Returns the register's id, that member, and all members before.
     pub(super) fn remove_member(self, world: &mut World) -> Option<(RegisterId, usize, Vec<usize>)> {
         let (at, known) = self.editors(world).pop()?;
-        let (machines, id) = (&world.state.machines, known.id());
+        let machines = &world.state.machines;
+        let id = known.id();
         // An owner that was never told of its own removal still signs, and the members do not follow it.
         let follows = |machine: &Machine| {
             self.founder.is_none()
@@ -200,7 +202,8 @@ impl Register {
 
     /// Hands the next declaration to a peer, unless the edit is not allowed.
     pub(super) fn sign(self, world: &mut World, at: usize, known: &Declaration, mut edit: Edit) {
-        let (machine, id) = (&world.state.machines[at], known.id());
+        let machine = &world.state.machines[at];
+        let id = known.id();
         let last_of = |writer: &Machine| {
             Some((writer.identity.uri.clone(), *machine.disk.store.last_numbers.get(&(id, writer.id))?))
         };

@@ -110,7 +110,8 @@ impl fmt::Display for SoakReport {
                 if run.violations.is_empty() { "holds" } else { "VIOLATED" }
             )?;
         }
-        let (runs, real_s) = (self.runs.len(), self.real_s);
+        let runs = self.runs.len();
+        let real_s = self.real_s;
         writeln!(
             f,
             "\n{runs} runs, {:.1} virtual hours, {} transactions acknowledged, {real_s:.1} s, {:.1} runs/s, at most {:.0} MiB",

@@ -125,7 +125,8 @@ fn a_jump_of_the_clock_does_not_end_a_ban() {
     for (name, length_ms) in [("short", 10_000), ("long", 60_000)] {
         let subject = Subject::Peer(PeerId::of_uri(name));
         let until = Some(WallTime::from_unix_ms(since.as_unix_ms() + length_ms));
-        let (name, reason) = (name.to_owned(), String::new());
+        let name = name.to_owned();
+        let reason = String::new();
         network.input(0, Input::Ban(Ban { subject, name, by: BannedBy::Person, reason, since, until }));
     }
     network.machines[0].wall_ahead_ms = 60 * MINUTE_MS;

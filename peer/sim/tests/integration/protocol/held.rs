@@ -77,7 +77,8 @@ fn a_lost_acknowledgement_is_made_up_for_by_a_question() {
     network.probe.tamper = Some(Box::new(|from, _, frame| {
         let lost = from == 1 && matches!(frame.message, Message::Ack);
         if from == 1 {
-            (frame.ack, frame.ack_bits) = (0, 0);
+            frame.ack = 0;
+            frame.ack_bits = 0;
         }
         !lost
     }));
@@ -522,7 +523,8 @@ fn the_only_durable_peer_among_many_is_asked_about_the_outbox() {
     network.probe.tamper = Some(Box::new(|from, _, frame| {
         let lost = from == 5 && matches!(frame.message, Message::Ack);
         if from == 5 {
-            (frame.ack, frame.ack_bits) = (0, 0);
+            frame.ack = 0;
+            frame.ack_bits = 0;
         }
         !lost
     }));
@@ -534,7 +536,8 @@ fn the_only_durable_peer_among_many_is_asked_about_the_outbox() {
 fn a_ping_is_answered_by_the_round_trip_or_by_the_end_of_the_link() {
     let mut network = linked(3);
     let peer = |at: usize, network: &Network| network.machines[at].id;
-    let (first, second) = (peer(1, &network), peer(2, &network));
+    let first = peer(1, &network);
+    let second = peer(2, &network);
     network.input(0, Input::Ping { token: 1, peer: first });
     network.run_for(SECOND);
     assert!(

@@ -19,7 +19,8 @@ fn a_large_body_that_a_path_swallows_holds_up_small_transactions_for_seconds_onl
         network.run_until(3 * SECOND, "they are linked", |network| network.linked() == [1, 1]);
         network.run_for(3 * SECOND);
         let is_repaired = std::rc::Rc::new(std::cell::Cell::new(false));
-        let (repaired, mut is_dead) = (is_repaired.clone(), false);
+        let repaired = is_repaired.clone();
+        let mut is_dead = false;
         network.probe.tamper = Some(Box::new(move |_, _, frame| {
             match &frame.message {
                 // A new connection works again.

@@ -157,7 +157,8 @@ fn a_path_that_drops_idle_connections_loses_one_link_and_then_keeps_its_heartbea
     let mut network = Network::new(10);
     // A NAT before peer 3 forgets a connection after 20 s. The tamper function has no clock of its own.
     let second = Rc::new(Cell::new(0));
-    let (now, mut last_used) = (Rc::clone(&second), BTreeMap::new());
+    let now = Rc::clone(&second);
+    let mut last_used = BTreeMap::new();
     network.probe.tamper = Some(Box::new(move |from, to, frame| {
         let last = last_used.entry((from.min(to), from.max(to))).or_insert(0);
         let passes =

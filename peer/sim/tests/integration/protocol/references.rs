@@ -249,7 +249,8 @@ fn a_renewed_certificate_travels_whole_until_its_record_is_known() {
     });
     know_one_another(&mut network);
     network.machines[0].certificate = Bytes::from_static(b"renewed");
-    let (mut seen, mut known) = (Vec::new(), Vec::new());
+    let mut seen = Vec::new();
+    let mut known = Vec::new();
     let origin = network.machines[0].id;
     for token in 0..40 {
         network.probe.sent.clear();

@@ -96,7 +96,8 @@ fn a_body_that_does_not_unpack_is_not_acknowledged_as_held() {
     network.probe.tamper = Some(Box::new(|from, _, frame| {
         if let (0, Message::Push(push)) = (from, &frame.message) {
             // The form in which `sorcha-peer-wire` reports it.
-            let (id, detail) = (push.envelope.id(), "they make 3".to_owned());
+            let id = push.envelope.id();
+            let detail = "they make 3".to_owned();
             frame.message = Message::Garbled { id, chunk: None, detail };
         }
         true
@@ -114,7 +115,8 @@ fn a_frame_that_is_not_understood_is_not_acknowledged() {
     network.run_until(3 * SECOND, "they are linked", |network| network.linked() == [1, 1]);
     network.run_for(3 * SECOND);
     let acknowledged = std::rc::Rc::new(std::cell::Cell::new(false));
-    let (seen, mut number) = (acknowledged.clone(), None);
+    let seen = acknowledged.clone();
+    let mut number = None;
     network.probe.tamper = Some(Box::new(move |from, _, frame| {
         if let (0, Message::Push(_)) = (from, &frame.message) {
             // A later version's kind of frame.

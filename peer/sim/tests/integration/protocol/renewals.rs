@@ -13,7 +13,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Runs for longer than a record is valid. Returns how many copies of a renewal were sent for each receiver.
 fn copies_of_renewals(network: &mut Network) -> f64 {
     network.run_for(2 * MINUTE);
-    let (mut renewals, mut copies) = (BTreeSet::new(), 0);
+    let mut renewals = BTreeSet::new();
+    let mut copies = 0;
     for _ in 0..100 {
         network.probe.sent.clear();
         network.run_for(MINUTE);

@@ -99,7 +99,8 @@ impl Script {
             zone: String::new(),
         };
         let signed = Bytes::from(format!("{record:?}"));
-        let (signature, certificate) = (Bytes::from_static(b"s"), Bytes::from_static(b"c"));
+        let signature = Bytes::from_static(b"s");
+        let certificate = Bytes::from_static(b"c");
         let record = SignedRecord { peer: record.peer(), record, signed, signature, certificate };
         self.receive(
             link,
@@ -167,9 +168,12 @@ impl Script {
     fn answers(&mut self, round: u64, content: impl Fn(u64) -> SyncContent) -> usize {
         self.sent.clear();
         for turn in 0..1000 {
-            let (lower, upper) = (SyncBound::MIN, SyncBound::MAX);
+            let lower = SyncBound::MIN;
+            let upper = SyncBound::MAX;
             let ranges = vec![SyncRange { lower, upper, content: content(turn) }];
-            let (opening, floor, want) = (turn == 0, WallTime::default(), Vec::new());
+            let opening = turn == 0;
+            let floor = WallTime::default();
+            let want = Vec::new();
             self.receive(
                 1,
                 Message::Sync(Sync {

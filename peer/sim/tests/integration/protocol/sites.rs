@@ -14,7 +14,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// A linked network with a site and a zone for each peer. Only pushes and announcements spread in it: it reconciles once an hour.
 fn labelled(labels: &[(&str, &str)]) -> Network {
     let mut network = Network::with(labels.len(), |at, config| {
-        (config.site, config.zone) = (labels[at].0.to_owned(), labels[at].1.to_owned());
+        config.site = labels[at].0.to_owned();
+        config.zone = labels[at].1.to_owned();
         config.sync_interval = 3600 * SECOND;
     });
     network.run_for(60 * SECOND);

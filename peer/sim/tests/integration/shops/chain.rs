@@ -107,7 +107,8 @@ impl Chain {
 
     /// The route of the link that both peers use for each other.
     pub(super) fn route(&self, one: usize, other: usize) -> Option<Route> {
-        let (link, far) = (self.view(one, other)?.link?.link, self.view(other, one)?.link?.link);
+        let link = self.view(one, other)?.link?.link;
+        let far = self.view(other, one)?.link?.link;
         let network = &self.world.state.network;
         if far != opposite(link) {
             None
@@ -195,7 +196,8 @@ impl fmt::Display for Chain {
         let Settings { seed, conditions, .. } = &state.settings;
         writeln!(f, "\nat {} µs, seed {seed}, {:?}", state.now, conditions.delay)?;
         for machine in &state.machines {
-            let (peer, lans) = (machine.number, &state.network.lans);
+            let peer = machine.number;
+            let lans = &state.network.lans;
             writeln!(
                 f,
                 "peer {peer}: {:?}, {:?}, {:?}",

@@ -64,7 +64,8 @@ fn a_member_in_another_shop_cannot_make_a_till_dial_into_its_lan() {
 #[test]
 fn a_replayed_beacon_causes_few_dials_and_discloses_no_address() {
     let mut chain = Chain::settled(&[Router::default(); 2], 1);
-    let (peer, address) = (chain.world.state.machines[2].id, SocketAddr::from(([192, 168, 1, 99], 7450)));
+    let peer = chain.world.state.machines[2].id;
+    let address = SocketAddr::from(([192, 168, 1, 99], 7450));
     for _ in 0..500 {
         chain.world.send_input(1, Input::BeaconHeard { peer, address });
         chain.run_for(SECOND);

@@ -39,8 +39,8 @@ fn the_syns_cross_so_that_even_nats_that_reset_let_a_link_through() {
 #[test]
 fn difficult_nats_link_or_fall_back_within_ten_seconds_and_are_tried_once_in_ten_minutes() {
     let home = Router::default();
-    let (random, resetting) =
-        (Router { ports: Ports::Random, ..home }, Router { resets_early_syn: true, ..home });
+    let random = Router { ports: Ports::Random, ..home };
+    let resetting = Router { resets_early_syn: true, ..home };
     for routers in
         [[random, random], [random, home], [home, random], [resetting, resetting], [resetting, home]]
     {

@@ -85,7 +85,8 @@ fn a_slow_link_to_a_dead_process_does_not_make_its_successor_a_duplicate() {
 
 #[test]
 fn all_properties_hold_under_random_faults_behind_routers() {
-    let (mut local, mut punched) = (0, 0);
+    let mut local = 0;
+    let mut punched = 0;
     for registers in [false, true] {
         let soak =
             Soak { seeds: scale(10), peers: Some(12), seconds: 20, registers, ..soak_behind_routers(1) };

@@ -34,7 +34,8 @@ struct Frame {
 
 /// The frames of all groups after `applied`, by number. A damaged frame is listed where no intact one has its number.
 fn frames_after(bytes: &Bytes, store: u64, applied: u64) -> BTreeMap<u64, Frame> {
-    let (mut frames, mut at) = (BTreeMap::<u64, Frame>::new(), 0);
+    let mut frames = BTreeMap::<u64, Frame>::new();
+    let mut at = 0;
     while at < bytes.len() {
         let frame = frame_at(bytes, at, store);
         at = frame.as_ref().filter(|frame| frame.is_intact).map_or(at + PAGE_BYTES, |frame| frame.end);
@@ -113,7 +114,8 @@ fn frame_at(bytes: &Bytes, at: usize, store: u64) -> Option<Frame> {
     // Release 780105f wrote the beginning of a SHA-256 digest instead.
     let is_intact = checksum(content) == expected || Sha256::digest(content)[..CHECKSUM_BYTES] == *expected;
     let is_plausible = (1..=JOURNAL_BLOCK_BYTES).contains(&(length as u64));
-    let (payload, end) = (bytes.slice(begin..end), end.next_multiple_of(PAGE_BYTES));
+    let payload = bytes.slice(begin..end);
+    let end = end.next_multiple_of(PAGE_BYTES);
     (is_intact || is_plausible).then_some(Frame { number, payload, end, is_intact })
 }
 

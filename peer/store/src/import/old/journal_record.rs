@@ -102,9 +102,10 @@ struct RemoveFromOutboxRecord {
 
 impl PersistRecord {
     fn envelope(&self) -> Option<Arc<Envelope>> {
-        let (signed, signature) = (self.signed.clone(), self.signature.clone());
-        let (header, again) =
-            (sorcha_peer_wire::decode_header(signed.clone()).ok()?, published_again(self.again_unix_ms));
+        let signed = self.signed.clone();
+        let signature = self.signature.clone();
+        let header = sorcha_peer_wire::decode_header(signed.clone()).ok()?;
+        let again = published_again(self.again_unix_ms);
         Some(Arc::new(Envelope::published_again(header, signed, again, signature, self.certificate.clone())))
     }
 }

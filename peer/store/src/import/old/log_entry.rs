@@ -58,7 +58,8 @@ impl LogEntry {
         (certificate, body): (Bytes, Bytes),
         signatures: &SignatureCache,
     ) -> Option<OldTransaction> {
-        let (body, again) = (Body::new(body), published_again(self.again_unix_ms));
+        let body = Body::new(body);
+        let again = published_again(self.again_unix_ms);
         let is_whole = body.root() == header.body_root && body.bytes().len() as u64 == header.body_bytes;
         let envelope = Envelope::published_again(header, self.signed, again, self.signature, certificate);
         let is_intact =

@@ -71,10 +71,12 @@ pub(crate) struct OldStore {
 impl OldStore {
     /// Opens the database of a state directory. `None`: it is the marker of a store of this format.
     pub(crate) fn open(directory: &Path) -> Result<Option<Self>, OpenError> {
-        let (file, mut findings) = (directory.join(DATABASE_FILE), Findings::default());
+        let file = directory.join(DATABASE_FILE);
+        let mut findings = Findings::default();
         for link in [DATABASE_FILE, JOURNAL_FILE].map(|file| directory.join(file)) {
             if let (Ok(target), Ok(false)) = (link.read_link(), link.try_exists()) {
-                let (link, target) = (link.display(), target.display());
+                let link = link.display();
+                let target = target.display();
                 return Err(OpenError::Unusable(format!(
                     "{link} is a link to {target}, which is missing: mount its disk, and try again"
                 )));
@@ -117,8 +119,8 @@ impl OldStore {
             let message = "the journal is missing or cut short, and the peer did not shut down cleanly: its last transactions may be lost";
             findings.add_unknown_loss(FaultKind::Journal, message.to_owned());
         }
-        let (bytes, journal) =
-            (metadata.len() + journal.len() as u64, journal::read_groups(&journal, state.store, state.group));
+        let bytes = metadata.len() + journal.len() as u64;
+        let journal = journal::read_groups(&journal, state.store, state.group);
         // Without the database the journal's first group may be any.
         let first = if state.group == 0 && pages.is_some() {
             journal.first().map_or(1, |group| group.number)

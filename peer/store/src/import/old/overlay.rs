@@ -45,7 +45,8 @@ impl OverlayFile {
         if let Some(block) = state.blocks.get(&index) {
             return Ok(block.clone());
         }
-        let (mut block, offset) = (vec![0; BLOCK_BYTES as usize], index * BLOCK_BYTES);
+        let mut block = vec![0; BLOCK_BYTES as usize];
+        let offset = index * BLOCK_BYTES;
         let there = state.file_end.saturating_sub(offset).min(BLOCK_BYTES) as usize;
         match self.file.read_exact_at(&mut block[..there], offset) {
             Err(_) if self.hides_errors.load(Ordering::Relaxed) => Ok(vec![0; BLOCK_BYTES as usize]),

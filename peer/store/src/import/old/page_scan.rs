@@ -74,7 +74,8 @@ fn leaf_rows(
         next += 4 * count;
         Some(table.as_chunks().0.iter().map(|end| u32::from_le_bytes(*end) as usize).collect())
     };
-    let (key_ends, value_ends): (Vec<usize>, Vec<usize>) = (read_ends(key_width)?, read_ends(value_width)?);
+    let key_ends: Vec<usize> = read_ends(key_width)?;
+    let value_ends: Vec<usize> = read_ends(value_width)?;
     let mut begin = next;
     let mut ranges = |width: Option<usize>, ends: Vec<usize>| {
         let ends = width.map_or(ends, |width| (1..=count).map(|index| begin + width * index).collect());
@@ -337,7 +338,8 @@ mod tests {
         // The last two have a wrong checksum, and the id of another register.
         let pages = [(1, 0, 7), (3, 0, 7), (2, 0, 7), (4, 1, 7), (5, 0, 8)].map(|(revision, seed, id)| {
             let mut record = RegisterRecord::default();
-            (record.id, record.revision) = (Bytes::copy_from_slice(&[id; 16]), revision);
+            record.id = Bytes::copy_from_slice(&[id; 16]);
+            record.revision = revision;
             let mut row = record.encode_to_vec();
             let checksum = Some(checksum::compute(&row, seed));
             row.extend(LogEntry { checksum, ..LogEntry::default() }.encode_to_vec());

@@ -102,9 +102,10 @@ impl OldState {
                 is_outbox_lost: number(META_OUTBOX_LOST)?.is_some(),
                 ..Summary::default()
             };
-            let (store, group) = (number(META_STORE)?, number(META_GROUP)?.unwrap_or(0));
-            let (live_bytes, private_bytes) =
-                (number(META_BYTES)?.unwrap_or(0), number(META_PRIVATE_BYTES)?.unwrap_or(0));
+            let store = number(META_STORE)?;
+            let group = number(META_GROUP)?.unwrap_or(0);
+            let live_bytes = number(META_BYTES)?.unwrap_or(0);
+            let private_bytes = number(META_PRIVATE_BYTES)?.unwrap_or(0);
             let is_labelled = number(META_LABELLED)? == Some(summary.incarnation);
             Ok((Self { store, group, summary, live_bytes, private_bytes, ..Self::default() }, is_labelled))
         })?;
@@ -185,7 +186,8 @@ impl OldState {
 
     /// A damaged cursor starts again from the beginning: its subscriber gets transactions twice, but misses none.
     fn read_cursors(&mut self, tables: &mut TableReader<'_>) {
-        let (cursors, mut damaged) = (&mut self.cursors, Vec::new());
+        let cursors = &mut self.cursors;
+        let mut damaged = Vec::new();
         tables.visit(CURSORS, "the cursors", |name, position| {
             cursors.push(CursorRecord { name: name.to_owned(), position, ..CursorRecord::default() });
         });

@@ -72,7 +72,8 @@ impl<'a> Reader<'a> {
                 };
                 let placement = self.placement(&transaction);
                 visit(transaction, placement, self.findings.has_damage())?;
-                (after, count) = (position, count + 1);
+                after = position;
+                count = count + 1;
             }
         }
     }
@@ -93,7 +94,8 @@ impl<'a> Reader<'a> {
         pages: &PageScan,
         visit: &mut Visit<'_>,
     ) -> Result<(), OpenError> {
-        let (mut indexed, mut held) = (RoaringTreemap::new(), self.state.set_aside.clone());
+        let mut indexed = RoaringTreemap::new();
+        let mut held = self.state.set_aside.clone();
         let mut indexed_at = HashMap::new();
         let has_ids = self.visit_ids(|id, position, is_held| {
             indexed_at.insert(position, id_prefix(id));
@@ -134,7 +136,8 @@ impl<'a> Reader<'a> {
                 unreadable.insert(position);
                 continue;
             };
-            let (envelope, mut placement) = (&transaction.envelope, self.placement(&transaction));
+            let envelope = &transaction.envelope;
+            let mut placement = self.placement(&transaction);
             if envelope.header().private.is_some() {
                 placement.moved_from = private_positions.insert(envelope.id(), position);
             } else if !is_known && envelope.key().published.as_unix_ms() < self.state.summary.floor_unix_ms {

@@ -33,7 +33,8 @@ pub(super) fn random_filter(rng: &mut StdRng) -> CursorFilter {
 /// `sent`: the ids of all transactions that the store was ever given.
 pub(super) fn compare(store: &Store, model: &Model, sent: &[TxId], rng: &mut StdRng) {
     // First, because it waits for all earlier operations.
-    let (outbox, limit) = (model.outbox(), rng.random_range(0..40));
+    let outbox = model.outbox();
+    let limit = rng.random_range(0..40);
     let listed = wait(|reply| store.list_outbox(limit, reply));
     assert_eq!((&listed.oldest[..], listed.len), (&outbox[..limit.min(outbox.len())], outbox.len() as u64));
     compare_summaries(store, model);
@@ -42,7 +43,8 @@ pub(super) fn compare(store: &Store, model: &Model, sent: &[TxId], rng: &mut Std
     compare_ids(store, model, sent, rng);
     compare_log(store, model, 0, usize::MAX);
     for _ in 0..4 {
-        let (position, limit) = (rng.random_range(0..=model.head), rng.random_range(1..30));
+        let position = rng.random_range(0..=model.head);
+        let limit = rng.random_range(1..30);
         compare_log(store, model, position, limit);
         let end_max = rng.random_range(position..=model.head);
         compare_filtered(store, model, (position, end_max), limit, &random_filter(rng));
@@ -119,7 +121,8 @@ fn compare_cursors(store: &Store, model: &Model) {
             model.removed.range(..=model.position_before_oldest()).any(|(position, _)| !state.has(*position));
         let has_gap = has_lost && model.has_removed((state.position + 1, u64::MAX), filter);
         let ahead = model.held().filter(|(position, _)| *position > state.position && state.has(*position));
-        let (behind, ahead) = (unread.count() as u64, ahead.count() as u64);
+        let behind = unread.count() as u64;
+        let ahead = ahead.count() as u64;
         CursorLag {
             name: name.clone(),
             state: state.clone(),
@@ -166,13 +169,15 @@ fn compare_body(store: &Store, id: &TxId, row: Option<&Row>, rng: &mut StdRng) {
         return assert_eq!((store.body(id), store.chunk(id, 0)), (Ok(None), Ok(None)));
     };
     assert!(store.body(id) == Ok(Some(body.clone())), "the body of {id}");
-    let (start, length) = (rng.random_range(0..=body.len()), rng.random_range(0..=body.len()));
+    let start = rng.random_range(0..=body.len());
+    let length = rng.random_range(0..=body.len());
     let part = body.slice(start..body.len().min(start + length));
     assert!(
         store.body_part(id, start as u64, length) == Ok(Some(part)),
         "{length} bytes of {id} from {start}"
     );
-    let (count, index) = (header.chunk_count(), rng.random_range(0..header.chunk_count()));
+    let count = header.chunk_count();
+    let index = rng.random_range(0..header.chunk_count());
     let (data, proof, register) = store.chunk(id, index).expect("readable").expect("held");
     assert!(tree::verify(tree::leaf(&data), index.into(), count.into(), &proof, &header.body_root));
     assert_eq!((register, store.chunk(id, count)), (header.private, Ok(None)));
@@ -183,7 +188,8 @@ fn compare_log(store: &Store, model: &Model, after: u64, limit: usize) {
     let end = if expected.len() == limit { expected[limit - 1].0 } else { model.head };
     let recent = store.recent_log_after(after, limit);
     for items in [store.log_after(after, limit).expect("readable")].into_iter().chain(recent) {
-        let (mut next, mut found) = (after + 1, Vec::new());
+        let mut next = after + 1;
+        let mut found = Vec::new();
         for item in items {
             let (from, to) = match item {
                 LogItem::Transaction(stored) => {

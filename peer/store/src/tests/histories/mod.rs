@@ -25,10 +25,8 @@ fn variable(name: &str, default: u64) -> u64 {
 
 #[test]
 fn all_reads_agree_with_a_model_after_random_operations() {
-    let (first, count) = (
-        variable("SORCHA_FIRST_SEED", 0),
-        variable("SORCHA_HISTORIES", sorcha_test_size::scale(HISTORIES_DEFAULT)),
-    );
+    let first = variable("SORCHA_FIRST_SEED", 0);
+    let count = variable("SORCHA_HISTORIES", sorcha_test_size::scale(HISTORIES_DEFAULT));
     let fails = |seed: &u64| {
         let mut history = History::new(*seed);
         let has_failed = catch_unwind(AssertUnwindSafe(|| history.run())).is_err();
@@ -58,7 +56,8 @@ struct History {
 
 impl History {
     fn new(seed: u64) -> Self {
-        let (mut rng, clock) = (StdRng::seed_from_u64(seed), Arc::new(AtomicU64::new(BEGIN_MS)));
+        let mut rng = StdRng::seed_from_u64(seed);
+        let clock = Arc::new(AtomicU64::new(BEGIN_MS));
         let shown = Arc::clone(&clock);
         let mut settings =
             Settings { clock: Arc::new(move || at(shown.load(Ordering::Relaxed))), ..small_settings() };
@@ -183,16 +182,18 @@ impl History {
             let open = if rng.random_bool(0.02) { OPEN[4] } else { OPEN[rng.random_range(0..4)] };
             let (envelope, body) =
                 with_header(transaction(*sequence, self.model.now.as_unix_ms() - age, body), |header| {
-                    (header.register, header.private) =
-                        (private.unwrap_or(open).to_owned(), private.map(id_of));
-                    (header.origin, header.incarnation) =
-                        (PeerId::of_uri(origin), private.map_or(self.incarnation, |_| 1));
+                    header.register = private.unwrap_or(open).to_owned();
+                    header.private = private.map(id_of);
+                    header.origin = PeerId::of_uri(origin);
+                    header.incarnation = private.map_or(self.incarnation, |_| 1);
                 });
-            let (from, length) = (rng.random_range(0..300), rng.random_range(0..30));
+            let from = rng.random_range(0..300);
+            let length = rng.random_range(0..30);
             rng.fill_bytes(&mut signature[from..from + length]);
             let signature =
                 Bytes::copy_from_slice(&signature[..[330, 330, 330, 298, 64][rng.random_range(0..5)]]);
-            let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
+            let header = envelope.header().clone();
+            let signed = envelope.signed().clone();
             let transaction =
                 (Arc::new(Envelope::new(header, signed, signature, envelope.certificate().clone())), body);
             if self.model.allows(envelope.header()) {
@@ -300,7 +301,8 @@ impl History {
     }
 
     fn change_cursor(&mut self) {
-        let (name, head) = (format!("cursor {}", self.rng.random_range(0..4)), self.model.head);
+        let name = format!("cursor {}", self.rng.random_range(0..4));
+        let head = self.model.head;
         let position = self.rng.random_range(0..=head / 2);
         match (self.rng.random_range(0..6), self.model.cursors.get_mut(&name)) {
             (0, _) => {
@@ -343,7 +345,8 @@ impl History {
         let open = self.model.removed.values().filter(|row| row.header().private.is_none());
         assert!(open.map(|row| row.envelope.key().published).all(|published| published < recovered.floor));
         assert!(recovered.floor <= self.model.floor);
-        (self.store, self.model.floor) = (store, recovered.floor);
+        self.store = store;
+        self.model.floor = recovered.floor;
         self.compare();
     }
 }

@@ -139,7 +139,8 @@ impl Model {
             match (self.allows(row.header()), row.is_set_aside) {
                 (true, true) => {
                     self.rows.remove(&position);
-                    (self.head, row.is_set_aside) = (self.head + 1, false);
+                    self.head = self.head + 1;
+                    row.is_set_aside = false;
                     self.rows.insert(self.head, row);
                 }
                 (false, false) => {

@@ -106,7 +106,8 @@ fn a_changed_position_in_an_old_log_costs_one_transaction_and_is_reported() {
         for number in others.chain([50, 100]) {
             let old =
                 OldStore { format, transactions: transactions.clone(), journalled: 0, is_killed: false };
-            let (mut image, body) = (old.image(), format!("pay {number} to Ann"));
+            let mut image = old.image();
+            let body = format!("pay {number} to Ann");
             let has_body = |page: &[u8]| page.windows(body.len()).any(|window| window == body.as_bytes());
             flip_bit_in(&mut image, &(START + number).to_le_bytes(), flip, has_body);
             let (directory, report) = run_import(&image);
@@ -120,7 +121,8 @@ fn a_changed_position_in_an_old_log_costs_one_transaction_and_is_reported() {
 #[test]
 fn a_changed_bit_in_an_old_outbox_is_noticed_and_its_transaction_is_sent_again() {
     let old = OldStore { journalled: 0, is_killed: false, ..OldStore::new(20, 10) };
-    let (mut image, key) = (old.image(), old.transactions[0].0.key());
+    let mut image = old.image();
+    let key = old.transactions[0].0.key();
     let row = [key.published.as_unix_ms().to_be_bytes().as_slice(), key.id.as_bytes()].concat();
     flip_bit_in(&mut image, &row, (20, 1), |_| true);
     let (directory, report) = run_import(&image);
@@ -148,7 +150,8 @@ fn a_missing_group_of_a_journal_without_positions_gives_no_position_to_another_t
 
 #[test]
 fn a_loss_in_the_journal_costs_no_idempotency_key_of_the_database() {
-    let (old, expired) = (OldStore::new(20, 10), small(1000).0.id());
+    let old = OldStore::new(20, 10);
+    let expired = small(1000).0.id();
     let mut image = old.image_with(|changes| {
         Ok(changes
             .open_table(IDEMPOTENCY_KEYS)?

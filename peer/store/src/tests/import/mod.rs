@@ -98,7 +98,8 @@ struct JournalTransaction {
 
 /// The transactions with real signatures, by which rows without a checksum are verified.
 fn sign(transactions: Vec<Transaction>) -> Vec<Transaction> {
-    let (directory, now) = (temporary_directory(), Timestamp::now());
+    let directory = temporary_directory();
+    let now = Timestamp::now();
     let uri: SpiffeId = "spiffe://test/test/origin".parse().expect("a SPIFFE URI");
     let authority = Authority::generate("test", now, ROOT_VALIDITY).expect("a CA can be made");
     let issued = authority.issue(&IssueRequest::new(uri.clone(), now)).expect("issued");
@@ -142,11 +143,13 @@ impl OldStore {
         for (name, number) in numbers.into_iter().chain([(META_HEAD, START + stored.len() as u64)]) {
             changes.open_table(META)?.insert(name, number)?;
         }
-        let (mut log, mut ids) = (changes.open_table(LOG)?, changes.open_table(IDS)?);
-        let (mut segments, mut certificates) =
-            (changes.open_table(SEGMENTS)?, changes.open_table(CERTIFICATES)?);
+        let mut log = changes.open_table(LOG)?;
+        let mut ids = changes.open_table(IDS)?;
+        let mut segments = changes.open_table(SEGMENTS)?;
+        let mut certificates = changes.open_table(CERTIFICATES)?;
         for (position, (envelope, body)) in (START + 1..).zip(stored) {
-            let (body, digest) = (body.bytes(), envelope.certificate_digest().as_bytes());
+            let body = body.bytes();
+            let digest = envelope.certificate_digest().as_bytes();
             let mut row = LogRow {
                 signed: envelope.signed().clone(),
                 signature: envelope.signature().clone(),
@@ -163,7 +166,8 @@ impl OldStore {
                 segments.insert((position, number), segment)?;
             }
         }
-        let (first, mut outbox_key) = (stored[0].0.id(), [0; 40]);
+        let first = stored[0].0.id();
+        let mut outbox_key = [0; 40];
         outbox_key[..8].copy_from_slice(&stored[0].0.key().published.as_unix_ms().to_be_bytes());
         outbox_key[8..].copy_from_slice(first.as_bytes());
         changes.open_table(OUTBOX)?.insert(&outbox_key, ())?;
@@ -174,7 +178,8 @@ impl OldStore {
     }
 
     fn encode_journal(&self) -> Vec<u8> {
-        let (stored, mut journal) = (self.transactions.len() - self.journalled, Vec::new());
+        let stored = self.transactions.len() - self.journalled;
+        let mut journal = Vec::new();
         for (number, (envelope, body)) in (0..).zip(&self.transactions[stored..]) {
             let persist = Some(JournalTransaction {
                 signed: envelope.signed().clone(),
@@ -221,7 +226,8 @@ impl OldStore {
         let options = options(directory);
         let (shared, recovered) =
             startup::open_directory(&options, &settings(65_536), None, None).expect("the store opens");
-        let (store, count) = (Store { shared, own: options.own }, self.transactions.len());
+        let store = Store { shared, own: options.own };
+        let count = self.transactions.len();
         assert_eq!((recovered.transactions, recovered.outbox, store.stats().damaged), (count as u64, 1, 0));
         assert!(recovered.incarnation > 5);
         for (position, one) in (START + 1..).zip(&self.transactions).step_by(count.div_ceil(100)) {
@@ -261,7 +267,8 @@ fn run_import(image: &Image) -> (TempDir, RepairReport) {
 
 /// What a kill leaves of an import at this point.
 fn interrupt(image: &Image, point: ImportProgress, wait: impl Fn(&Path)) -> Image {
-    let (directory, mut left) = (image.restore(), None);
+    let directory = image.restore();
+    let mut left = None;
     let mut on_progress = |progress| {
         if progress == point {
             wait(directory.path());
@@ -283,7 +290,8 @@ fn stores_of_formats_3_to_6_are_imported_with_their_journals_and_positions() {
     for (format, is_killed) in [(3, true), (4, false), (5, true), (6, false), (6, true)] {
         let journalled = if is_killed { 3 } else { 0 };
         let old = OldStore { format, transactions: transactions.clone(), journalled, is_killed };
-        let (image, directory) = (old.image(), old.image().restore());
+        let image = old.image();
+        let directory = old.image().restore();
         let before = check(directory.path()).expect("checked");
         old.assert_starts_whole(directory.path());
         let after = check(directory.path()).expect("checked");
@@ -298,8 +306,8 @@ fn stores_of_formats_3_to_6_are_imported_with_their_journals_and_positions() {
 fn check_and_stats_do_not_change_an_old_store() {
     let image = OldStore::new(20, 150_000).image();
     let directory = image.restore();
-    let (report, stats) =
-        (check(directory.path()).expect("checked"), read_stats(directory.path()).expect("read"));
+    let report = check(directory.path()).expect("checked");
+    let stats = read_stats(directory.path()).expect("read");
     assert_eq!((report.transactions, report.faults), (20, Vec::new()));
     assert_eq!((stats.format, stats.transactions, stats.position, stats.outbox), (6, 20, START + 20, 1));
     assert!(Image::read(directory.path()) == image);
@@ -315,8 +323,8 @@ fn the_statistics_follow_the_deletions_in_the_journal_as_the_import_does() {
         JournalOperation { delete_cursor: Some("billing".to_owned()), ..Default::default() },
     ];
     let group = JournalGroup { operations, head: Some(START + 5) };
-    let (mut image, mut journal) =
-        (old.image(), encode_frame(STORE_NUMBER, GROUP + 1, &group.encode_to_vec()));
+    let mut image = old.image();
+    let mut journal = encode_frame(STORE_NUMBER, GROUP + 1, &group.encode_to_vec());
     journal.resize(JOURNAL_BYTES, 0);
     image.0.insert(JOURNAL_FILE.to_owned(), journal);
     let directory = image.restore();
@@ -376,8 +384,10 @@ fn an_import_that_is_killed_while_it_copies_continues_with_what_it_has() {
 
 #[test]
 fn an_import_continues_from_each_state_that_a_kill_leaves() {
-    let (old, later) = (OldStore::new(20, 150_000), OldStore::new(25, 150_000));
-    let (image, later_image) = (old.image(), later.image());
+    let old = OldStore::new(20, 150_000);
+    let later = OldStore::new(25, 150_000);
+    let image = old.image();
+    let later_image = later.image();
     let copying = interrupt(&image, ImportProgress::Copied(0, Some(17)), |_| ());
     let copied = interrupt(&image, ImportProgress::Verifying, |_| ());
     let mut neither = copied.clone();
@@ -405,7 +415,8 @@ fn an_import_continues_from_each_state_that_a_kill_leaves() {
 #[test]
 fn an_import_by_way_of_another_folder_leaves_nothing_there() {
     let old = OldStore::new(20, 150_000);
-    let (directory, via) = (old.image().restore(), temporary_directory());
+    let directory = old.image().restore();
+    let via = temporary_directory();
     let refusal =
         import(directory.path(), Some(&via.path().join("missing")), &mut |_| ()).expect_err("refused");
     assert!(refusal.to_string().contains("name a folder that exists"), "{refusal}");
@@ -420,9 +431,12 @@ fn an_import_by_way_of_another_folder_leaves_nothing_there() {
 /// A released peer that starts while the other disk is away replaces the link with an empty store.
 #[test]
 fn a_moved_store_is_deleted_only_by_its_own_import() {
-    let (old, other) = (OldStore::new(20, 10).image(), OldStore::new(5, 10).image());
-    let (directory, via) = (old.restore(), temporary_directory());
-    let (link, away) = (directory.path().join(DATABASE_FILE), via.path().join("away"));
+    let old = OldStore::new(20, 10).image();
+    let other = OldStore::new(5, 10).image();
+    let directory = old.restore();
+    let via = temporary_directory();
+    let link = directory.path().join(DATABASE_FILE);
+    let away = via.path().join("away");
     let import_via = || import(directory.path(), Some(via.path()), &mut |_| ());
     let killed = catch_panic(|| import(directory.path(), Some(via.path()), &mut |_| panic!("killed")));
     assert!(killed.is_err());

@@ -17,7 +17,8 @@ use crate::{CursorFilter, read_stats};
 
 /// Opens an old store, and reads its transactions. Returns their positions after [`START`].
 fn read_old(image: &Image) -> (OpenedStore, Vec<u64>) {
-    let (directory, mut numbers) = (image.restore(), Vec::new());
+    let directory = image.restore();
+    let mut numbers = Vec::new();
     let mut opened = open_old(directory.path()).expect("readable").expect("an old store");
     let visited = opened.visit_transactions((0, 0), |transaction, _, _| {
         numbers.push(transaction.position - START);
@@ -102,7 +103,8 @@ fn the_raw_pages_yield_the_state_and_the_transactions_from_the_floor_on() {
     image.0.get_mut(DATABASE_FILE).expect("the database")[..PAGE_BYTES].fill(0);
     let (opened, numbers) = read_old(&image);
     assert_eq!(numbers, [3, 4, 5]);
-    let (state, summary) = (&opened.state, &opened.state.summary);
+    let state = &opened.state;
+    let summary = &opened.state.summary;
     assert_eq!((state.group, summary.head, summary.incarnation), (GROUP, START + 5, 5));
     assert_eq!((summary.starts.get(&START), summary.is_outbox_lost), (Some(&0), true));
     assert_eq!(summary.removed_labels[0].position, START + 5);

@@ -18,7 +18,8 @@ fn failure(errno: Errno) -> StoreError {
 #[test]
 fn a_deleted_file_is_not_released_before_it_is_written_back() {
     let directory = temporary_directory();
-    let (folder, path) = (folder_with_room(directory.path(), MIB), directory.path().join("file"));
+    let folder = folder_with_room(directory.path(), MIB);
+    let path = directory.path().join("file");
     let content = b"three".repeat(300_000);
     folder.write_file("file", &content).expect("written");
     folder.reader("file".to_owned()).hold();
@@ -36,7 +37,8 @@ fn a_deleted_file_is_not_released_before_it_is_written_back() {
 #[test]
 fn a_writer_notices_that_its_file_is_short_moved_or_replaced() {
     let directory = temporary_directory();
-    let (folder, path) = (folder_with_room(directory.path(), MIB), directory.path().join("file"));
+    let folder = folder_with_room(directory.path(), MIB);
+    let path = directory.path().join("file");
     let writer = folder.create("file").expect("created");
     writer.write(0, b"three").expect("written");
     assert!(writer.is_in_place(5) && !writer.is_in_place(6));
@@ -108,7 +110,8 @@ fn only_unreadable_pages_are_read_again_and_only_with_patience() {
     for (errno, patience, expected) in
         [(Errno::IO, Duration::MAX, 3), (Errno::IO, Duration::ZERO, 1), (Errno::MFILE, Duration::MAX, 1)]
     {
-        let (retries, attempts) = (ReadRetries::default(), Cell::new(0));
+        let retries = ReadRetries::default();
+        let attempts = Cell::new(0);
         retries.set_patience(patience);
         let result = retries
             .run(|| if attempts.replace(attempts.get() + 1) < 2 { Err(failure(errno)) } else { Ok(()) });

@@ -8,7 +8,9 @@ use crate::{CheckReport, FaultKind, RepairReport};
 
 #[test]
 fn faults_and_losses_beyond_the_list_are_counted() {
-    let (mut findings, mut later, listed) = (Findings::default(), Findings::default(), LISTED_MAX as u64);
+    let mut findings = Findings::default();
+    let mut later = Findings::default();
+    let listed = LISTED_MAX as u64;
     assert!(!findings.has_damage());
     findings.add_unknown_loss(FaultKind::Journal, "first".to_owned());
     assert!(findings.has_damage() && findings.lost_count() == 1);

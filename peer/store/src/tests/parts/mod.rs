@@ -57,7 +57,8 @@ pub(crate) fn private_record(position: u64, is_set_aside: bool) -> TransactionRe
 }
 
 fn to_record(position: u64, (envelope, body): Transaction) -> TransactionRecord {
-    let (placement, key) = (crate::log::record::Placement::default(), Some([position as u8; 16]));
+    let placement = crate::log::record::Placement::default();
+    let key = Some([position as u8; 16]);
     TransactionRecord { position, envelope, received: clock(), body: body.into(), placement, key }
 }
 

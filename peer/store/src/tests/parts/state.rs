@@ -56,7 +56,8 @@ fn only_the_oldest_starts_are_forgotten() {
 fn state_with_losses() -> State {
     let mut state = State::default();
     for position in 1..=5 {
-        let (enters_outbox, is_set_aside) = (matches!(position, 3 | 4), position == 5);
+        let enters_outbox = matches!(position, 3 | 4);
+        let is_set_aside = position == 5;
         state.add_transaction(position, Placement { enters_outbox, is_set_aside, moved_from: None });
     }
     let cursor = CursorRecord { name: "billing".to_owned(), position: 2, ..CursorRecord::default() };
@@ -71,10 +72,13 @@ fn state_with_losses() -> State {
 
 #[test]
 fn a_snapshot_restores_the_state_also_if_it_is_applied_twice() {
-    let (mut original, mut state) = (state_with_losses(), State::default());
+    let mut original = state_with_losses();
+    let mut state = State::default();
     let (origin, number) = last(OTHER, 9);
-    (original.incarnation, original.key_age_ms, original.floor, original.is_outbox_lost) =
-        (7, 8, at(9), true);
+    original.incarnation = 7;
+    original.key_age_ms = 8;
+    original.floor = at(9);
+    original.is_outbox_lost = true;
     original.reasons.note_sealed(6);
     original.removed.add_label(origin, "news", false, 1, 0);
     original.removed.add_label(origin, "test/orders", true, 1, 0);

@@ -30,7 +30,8 @@ fn readers_wait_only_at_reserved_positions_until_their_transactions_return() {
 
 #[test]
 fn a_read_is_repeated_after_a_return_and_after_a_bounded_number_of_repairs() {
-    let ((_directory, shared), mut attempts) = (store_without_threads(0), 0_u32);
+    let (_directory, shared) = store_without_threads(0);
+    let mut attempts = 0_u32;
     let read = shared.read(|| {
         attempts += 1;
         shared.damage.note_returned(u64::from(attempts == 1), &RoaringTreemap::new());
@@ -69,7 +70,8 @@ fn the_maintenance_thread_takes_each_request_once() {
 
 #[test]
 fn the_log_in_memory_has_the_last_second_up_to_a_limit_and_no_gap() {
-    let (mut log, envelope) = (RecentLog::default(), small(1).0);
+    let mut log = RecentLog::default();
+    let envelope = small(1).0;
     for (positions, received, first) in
         [(1..=1, 5000, 1), (2..=2, 6000, 1), (3..=3, 6001, 2), (5..=5, 6001, 5), (6..=2053, 6001, 6)]
     {

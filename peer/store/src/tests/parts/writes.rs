@@ -15,9 +15,10 @@ fn append(store: &Store, changes: impl IntoIterator<Item = Change>) {
 
 /// Takes `small(position)` back from a file in `damaged/`.
 fn take_back(position: u64, enters_outbox: bool) -> WriteOperation {
-    let ((envelope, body), placement) =
-        (small(position), Placement { enters_outbox, ..Placement::default() });
-    let (body, received) = (StoredBody::from(body), clock());
+    let (envelope, body) = small(position);
+    let placement = Placement { enters_outbox, ..Placement::default() };
+    let body = StoredBody::from(body);
+    let received = clock();
     WriteOperation::TakeBack(Box::new(stored::Transaction {
         position,
         envelope,
@@ -61,7 +62,8 @@ fn the_key_of_a_serving_peer_counts_unless_it_is_taken_or_expired() {
     for (number, received, owner, overtaken) in
         [(1, 100, None, 0), (2, 101, Some(2), 0), (2, 102, Some(2), 0), (3, 103, Some(2), 1)]
     {
-        let ((envelope, body), source) = (small(number), Source::ServingPeer("key".to_owned()));
+        let (envelope, body) = small(number);
+        let source = Source::ServingPeer("key".to_owned());
         wait(|reply| store.persist(envelope, body, source, at(received), reply));
         assert_eq!(store.find_idempotency_key("key"), Ok(owner.map(|owner| small(owner).0.id())));
         assert_eq!(store.stats().overtaken_keys, overtaken);
@@ -78,7 +80,8 @@ fn a_cursor_beyond_the_limit_is_refused_and_the_others_go_on() {
     append(&store, (1..CURSORS_MAX).map(cursor).map(Change::SaveCursor));
     let gathering = store.gather();
     let answers = ["last", "further", "1"].map(|name| {
-        let (name, state) = (name.to_owned(), CursorState::default());
+        let name = name.to_owned();
+        let state = CursorState::default();
         store.shared.push_for_thread(WriteOperation::Acknowledge { name, state, filter: None })
     });
     drop(gathering);
@@ -126,11 +129,14 @@ fn a_store_knows_which_positions_it_has_assigned() {
 
 #[test]
 fn an_operation_weighs_its_content_and_an_overhead() {
-    let ((envelope, body), peer) = (small(1), record("other", 1));
+    let (envelope, body) = small(1);
+    let peer = record("other", 1);
     let register = Arc::new(update("test/orders", &[(OWN, 1), (OTHER, 1)]));
-    let (header_bytes, peer_bytes) = (envelope.signed().len(), peer.signed.len());
+    let header_bytes = envelope.signed().len();
+    let peer_bytes = peer.signed.len();
     let declaration_bytes = register.declarations[0].signed.len();
-    let (name, state) = ("billing".to_owned(), CursorState { position: 0, ahead: vec![(2, 2), (4, 4)] });
+    let name = "billing".to_owned();
+    let state = CursorState { position: 0, ahead: vec![(2, 2), (4, 4)] };
     let change = Box::new(CursorChange { positions: state.clone(), ..CursorChange::default() });
     let private = vec![(register.id, clock()); 10];
     for (operation, bytes) in [

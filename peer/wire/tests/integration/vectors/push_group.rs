@@ -22,7 +22,8 @@ fn pushes() -> Vec<Frame> {
             bytes(field),
             signed("/origin/certificate"),
         );
-        let (envelope, body) = (Carried::Whole(Arc::new(envelope)), Some(bytes::Bytes::from(BODY).into()));
+        let envelope = Carried::Whole(Arc::new(envelope));
+        let body = Some(bytes::Bytes::from(BODY).into());
         let push = Push::plain(envelope, body, 1, 1);
         Frame { sequence, ack: 12, ack_bits: 5, message: Message::Push(push) }
     };
@@ -32,7 +33,8 @@ fn pushes() -> Vec<Frame> {
 #[test]
 fn this_version_writes_the_vector_of_a_group() {
     let pushes = pushes();
-    let (mut group, mut open) = (frame_to_proto(&pushes[0]), OpenGroup::after(&pushes[0]).expect("a push"));
+    let mut group = frame_to_proto(&pushes[0]);
+    let mut open = OpenGroup::after(&pushes[0]).expect("a push");
     for push in &pushes[1..] {
         open.append(&mut group, push).expect("it joins");
     }

@@ -28,8 +28,8 @@ fn private_id() -> RegisterId {
 }
 
 fn declarations() -> [(&'static str, Declaration); 3] {
-    let (owner, writer) =
-        (Roles { is_writer: true, is_owner: true }, Roles { is_writer: true, is_owner: false });
+    let owner = Roles { is_writer: true, is_owner: true };
+    let writer = Roles { is_writer: true, is_owner: false };
     let mut edit = Edit::default();
     edit.members.extend([(URI.to_owned(), owner), (PARTNER.to_owned(), writer)]);
     let first = Declaration::founded("payments", NAME, URI, NONCE).edited(&edit, URI, NOW_MS).unwrap();
@@ -57,7 +57,8 @@ fn headers() -> [(&'static str, Header); 2] {
 }
 
 fn frames() -> Vec<(&'static str, Frame)> {
-    let (id, open) = (private_id(), header().register_id());
+    let id = private_id();
+    let open = header().register_id();
     let [.., (_, latest)] = declarations();
     let digest = latest.digest();
     let mut sums = vec![0; 2];
@@ -72,8 +73,8 @@ fn frames() -> Vec<(&'static str, Frame)> {
     let declare =
         |declarations, wanted, refused| Message::RegisterDeclarations { declarations, wanted, refused };
     let sync = |scope, register| {
-        let (lower, content) =
-            (SyncBound { register, ..SyncBound::MIN }, SyncContent::Fingerprint(Fingerprint::default()));
+        let lower = SyncBound { register, ..SyncBound::MIN };
+        let content = SyncContent::Fingerprint(Fingerprint::default());
         Message::Sync(Sync {
             round: 9,
             ranges: vec![SyncRange { lower, upper: SyncBound::MAX, content }],

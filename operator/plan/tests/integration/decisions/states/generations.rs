@@ -28,10 +28,12 @@ impl History {
 
 #[test]
 fn a_paused_network_is_ready_only_while_no_change_waits() {
-    let (state, mut history) = (three_peers(), History::default());
+    let state = three_peers();
+    let mut history = History::default();
     history.reconcile(&state, 1, "Ready");
     for change in ["image: sorcha-peer:2", "bans: [laptop]", "networkPolicy: {enabled: false}"] {
-        let (changed, mut history) = (state.spec(change).paused(), history.clone());
+        let changed = state.spec(change).paused();
+        let mut history = history.clone();
         assert_eq!(history.reconcile(&changed, 2, "Ready"), "False ChangesPending 2");
         assert_eq!(history.reconcile(&changed, 2, "Stalled"), "True Paused 2");
         assert_eq!(history.reconcile(&state.paused(), 3, "Ready"), "True AllPeersReady 3");
@@ -40,7 +42,8 @@ fn a_paused_network_is_ready_only_while_no_change_waits() {
 
 #[test]
 fn a_failed_request_delays_only_a_change() {
-    let (state, mut history) = (three_peers().with(|it| it.is_interrupted = true), History::default());
+    let state = three_peers().with(|it| it.is_interrupted = true);
+    let mut history = History::default();
     assert_eq!(history.reconcile(&state, 1, "Ready"), "True AllPeersReady 1");
     let changed = state.spec("bans: [laptop]");
     assert_eq!(history.reconcile(&changed, 2, "Ready"), "False ChangesPending 2");
@@ -53,7 +56,8 @@ fn a_failed_request_delays_only_a_change() {
 
 #[test]
 fn new_settings_of_a_backup_count_after_a_run_with_them() {
-    let (state, mut history) = (backed_up("").after(60_000), History::default());
+    let state = backed_up("").after(60_000);
+    let mut history = History::default();
     let changed = state.spec("backup: {to: s3://bucket, credentialsSecret: wrong}");
     let failing = changed.writer(|it| it.fault = Some("access is denied".into()));
     let restarting = |state: &State| state.with(|it| it.backup.is_rolled_out = false);

@@ -42,7 +42,8 @@ impl State {
         let mut observed = Box::new(Cluster::at_rest(manifest(spec)).observed);
         assert_eq!(observed.now_unix_ms, NOW_MS);
         for pod in observed.pools.values_mut().flat_map(|pool| pool.pods.values_mut()) {
-            (pod.created_unix_ms, pod.ready_changed_unix_ms) = (NOW_MS, Some(NOW_MS));
+            pod.created_unix_ms = NOW_MS;
+            pod.ready_changed_unix_ms = Some(NOW_MS);
         }
         Self { network: Box::new(validate(&manifest(spec)).expect(spec)), observed }
     }
@@ -189,12 +190,15 @@ fn silent(pod: &mut ObservedPod) {
 }
 
 fn unready(pod: &mut ObservedPod) {
-    (pod.is_ready, pod.peer) = (false, None);
+    pod.is_ready = false;
+    pod.peer = None;
 }
 
 fn unstarted(pod: &mut ObservedPod) {
     unready(pod);
-    (pod.is_running, pod.has_started, pod.has_served) = (false, false, false);
+    pod.is_running = false;
+    pod.has_started = false;
+    pod.has_served = false;
 }
 
 fn crashing(pod: &mut ObservedPod) {

@@ -26,7 +26,8 @@ fn a_rollout_waits_for_an_unhealthy_peer_and_then_stops() {
 #[test]
 fn an_outdated_peer_gets_two_minutes_to_become_ready() {
     let state = three_peers().pod(2, outdated);
-    let (hanging, pending) = (state.pod(2, unready), state.pod(2, unstarted));
+    let hanging = state.pod(2, unready);
+    let pending = state.pod(2, unstarted);
     for state in [&hanging, &pending] {
         assert_eq!([120_000, 120_001].map(|ms| state.after(ms).steps()), ["", "replace 2"]);
         assert_eq!(state.pod(2, terminating).after(120_001).steps(), "");

@@ -63,12 +63,14 @@ type Answers = Vec<(&'static str, &'static str, &'static str)>;
 /// A router that accepts `SOAPAction` only in this spelling. Returns its address and the requests that it gets.
 async fn router(answers: Answers) -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (at, requests) = (listener.local_addr().unwrap(), Arc::<Mutex<Vec<String>>>::default());
+    let at = listener.local_addr().unwrap();
+    let requests = Arc::<Mutex<Vec<String>>>::default();
     let received = Arc::clone(&requests);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let mut stream = BufReader::new(stream);
-            let (mut request, mut length) = (String::new(), 0);
+            let mut request = String::new();
+            let mut length = 0;
             while stream.read_line(&mut request).await.unwrap() > 2 {
                 let line = request.lines().last().unwrap_or_default().to_ascii_lowercase();
                 length = line.strip_prefix("content-length: ").map_or(length, |text| text.parse().unwrap());

@@ -123,7 +123,8 @@ impl CertificateFiles {
         now: Timestamp,
     ) -> Result<VerifiedChain, EnrolmentError> {
         let certificates = certificates_from_pem(certificate).map_err(answer_error)?;
-        let (leaf, intermediates) = (&certificates[0], &certificates[1..]);
+        let leaf = &certificates[0];
+        let intermediates = &certificates[1..];
         let roots = TrustBundle::from_pem(trust).map_err(answer_error)?;
         let chain = roots.check_chain(leaf, intermediates, now).map_err(answer_error)?;
         let is_of_key = SigningKey::from_pem(key).ok().and_then(|key| key.is_of(leaf).ok());
@@ -224,7 +225,8 @@ impl CertificateFiles {
         received: &Roots,
         source: &[u8],
     ) -> Result<Timestamp, EnrolmentError> {
-        let (identity, now) = ((certificate.as_bytes(), key.as_bytes()), Timestamp::now());
+        let identity = (certificate.as_bytes(), key.as_bytes());
+        let now = Timestamp::now();
         let chain = self.check(identity, &received.trust, now)?;
         if self.needs_roots_from_operator() {
             self.set_received_roots(received.clone());

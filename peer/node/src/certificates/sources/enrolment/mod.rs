@@ -167,7 +167,8 @@ impl Enrolment {
                 }
                 next_roots = Instant::now() + ROOTS_INTERVAL.mul_f64(0.5 + random::fraction());
             }
-            let (files, state) = (Arc::clone(&self.files), Arc::clone(&tls));
+            let files = Arc::clone(&self.files);
+            let state = Arc::clone(&tls);
             let checking = spawn_blocking(move || {
                 if let Err(error) = files.update_roots() {
                     tracing::debug!("cannot update the roots: {error}");
@@ -176,7 +177,8 @@ impl Enrolment {
             });
             let (why, is_usable) = match checking.await {
                 Ok(CertificateState::Valid) => {
-                    (retries, next_request) = (RequestRetries::new(), None);
+                    retries = RequestRetries::new();
+                    next_request = None;
                     report(None);
                     continue;
                 }
@@ -192,7 +194,8 @@ impl Enrolment {
             match self.renew().await {
                 Ok(until) => {
                     tracing::info!(why, %until, "the operator issued a new certificate");
-                    (retries, next_request) = (RequestRetries::new(), None);
+                    retries = RequestRetries::new();
+                    next_request = None;
                     report(None);
                     // `tls` reports an error of the reload.
                     let state = Arc::clone(&tls);

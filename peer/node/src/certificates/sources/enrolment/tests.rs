@@ -92,7 +92,8 @@ impl Operator {
         let service = self.clone();
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
-                let (acceptor, service) = (acceptor.clone(), service.clone());
+                let acceptor = acceptor.clone();
+                let service = service.clone();
                 tokio::spawn(async move {
                     let Ok(tls) = acceptor.accept(tcp).await else { return };
                     let service = TowerToHyperService::new(EnrolmentServer::new(service));
@@ -173,7 +174,8 @@ async fn a_refusal_or_a_wrong_server_changes_no_file() {
 #[tokio::test]
 async fn a_peer_that_missed_a_change_of_the_root_recovers() {
     let directory = tempfile::tempdir().unwrap();
-    let (first, second) = (authority(), authority());
+    let first = authority();
+    let second = authority();
     let tls = directory.path().join("tls");
     // Issued 45 days ago; only the root of that time is known.
     let mut request = IssueRequest::new(uri("alice"), Timestamp::now() - 45 * DAY);
@@ -197,7 +199,8 @@ async fn a_peer_that_missed_a_change_of_the_root_recovers() {
 #[tokio::test]
 async fn a_peer_outside_a_cluster_gets_new_roots_from_the_operator() {
     let directory = tempfile::tempdir().unwrap();
-    let (first, second) = (authority(), authority());
+    let first = authority();
+    let second = authority();
     let tls = directory.path().join("tls");
     let request = IssueRequest::new(uri("alice"), Timestamp::now() - 7 * DAY);
     write_identity(&tls, &first.issue(&request).unwrap(), first.certificate_pem()).unwrap();
@@ -217,7 +220,8 @@ async fn a_peer_outside_a_cluster_gets_new_roots_from_the_operator() {
 #[tokio::test]
 async fn a_new_root_leads_to_one_renewal() {
     let directory = tempfile::tempdir().unwrap();
-    let (first, second) = (authority(), authority());
+    let first = authority();
+    let second = authority();
     let both = format!("{}{}", second.certificate_pem(), first.certificate_pem());
     let operator = Operator::new(first, "secret");
     let at = operator.serve("operator", Vec::new()).await;
