@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use sorcha_settings::setting;
 
-use crate::path::TraversalConfig;
-use crate::payload::Codings;
-use crate::register::OpenRegisters;
+use crate::data::payload::Codings;
+use crate::data::register::OpenRegisters;
+use crate::network::path::TraversalConfig;
 use crate::types::{Address, PeerId, WallTime};
 
 /// How the core behaves.

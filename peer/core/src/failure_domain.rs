@@ -2,7 +2,7 @@
 //! transaction is stored outside the failure domain of its own peer.
 
 use crate::config::ProtocolConfig;
-use crate::envelope::Record;
+use crate::data::envelope::Record;
 
 /// A kind of failure domain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

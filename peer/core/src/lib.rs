@@ -14,67 +14,46 @@
 //! later by an input with that token, failures included. Input from the network never panics and
 //! never fails the core: what is wrong with it becomes an [`event::Event::Evidence`].
 
-pub mod address;
-mod backoff;
-pub mod ban;
-pub mod chunk_set;
-pub mod clock_trust;
+mod collections;
 pub mod config;
 mod context;
-mod copy_checks;
+mod data;
 pub mod delivery;
-mod digests;
 mod dissemination;
 mod durability;
-pub mod envelope;
-pub mod erasure;
-mod erasure_table;
 mod erasures;
 pub mod event;
 pub mod failover;
 pub mod failure_domain;
-mod fingerprint;
-mod generations;
-mod grid;
-pub mod headers;
-pub mod label;
 mod links;
 mod membership;
 pub mod message;
-pub mod participation;
-pub mod path;
-pub mod payload;
+mod network;
 pub mod peer;
-pub mod presence;
-mod refused_registers;
-pub mod register;
-mod register_table;
 mod registers;
-mod reputation;
 mod restore;
-mod sequential_map;
 pub mod sha256;
-mod shared_key;
-pub mod site;
 mod submission;
 mod sync;
 #[cfg(test)]
 mod testing;
-mod timers;
 mod traversal;
-pub mod tree;
 mod trust;
 pub mod types;
 pub mod view;
 
 /// Functions that all peers of a network must compute identically, besides ids and trees. proto/vectors has test vectors for each.
 pub mod rules {
+    pub use crate::data::envelope::mark;
     pub use crate::dissemination::salt;
-    pub use crate::envelope::mark;
-    pub use crate::grid::{rank, row};
+    pub use crate::network::grid::{rank, row};
 }
 
 pub use config::{Identity, ProtocolConfig};
+pub use context::clock_trust;
+pub use data::{chunk_set, envelope, erasure, headers, label, participation, payload, register, tree};
 pub use event::{Input, Output};
 pub use membership::KnownRecords;
+pub use network::{address, ban, path, site};
 pub use peer::{Peer, Start};
+pub use view::presence;

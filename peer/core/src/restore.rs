@@ -11,12 +11,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::{Context, Operations, Signal};
+use crate::data::envelope::Header;
+use crate::data::register::{RegisterId, StoredAs};
 use crate::dissemination::Dissemination;
-use crate::envelope::Header;
 use crate::event::{
     Output, RestoreOutcome, RestoreRefusal, RestoredTransaction, StoreFault, Verdict, Verifiable,
 };
-use crate::register::{RegisterId, StoredAs};
 use crate::types::bounds::BODY_BYTES_MAX;
 use crate::types::{OpId, PeerId, WallTime};
 
@@ -229,8 +229,8 @@ mod tests {
     use super::*;
     use crate::config::{Identity, ProtocolConfig};
     use crate::context::StoreStatus;
+    use crate::data::tree::Body;
     use crate::testing::envelope;
-    use crate::tree::Body;
     use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
     use crate::types::{Now, Time};
 

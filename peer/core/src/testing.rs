@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::envelope::{Envelope, Header, Record, SignedRecord};
-use crate::headers::Headers;
+use crate::data::envelope::{Envelope, Header, Record, SignedRecord};
+use crate::data::headers::Headers;
+use crate::data::tree::Body;
 use crate::message::Push;
-use crate::tree::Body;
 use crate::types::{Address, PeerId, WallTime};
 
 /// An envelope of this number with a body of this length; its header bytes are unique to the number.

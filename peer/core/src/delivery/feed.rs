@@ -14,7 +14,7 @@ use super::look_back::{LookBack, WindowSummary};
 use super::order::{FeedItem, PREDECESSOR_WAIT, READ_AHEAD_MAX, Series, StreamOrder};
 use super::skipped::{SequenceRun, SkippedNumbers};
 use crate::config::INCARNATION_SPREAD_MS;
-use crate::envelope::Header;
+use crate::data::envelope::Header;
 use crate::types::{Now, PeerId, Time, WallTime};
 
 /// Transactions inspected before the start position, to learn which sequence each origin has reached (guess: reordering is local).

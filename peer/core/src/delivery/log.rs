@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::skipped::SkippedNumbers;
-use crate::envelope::Envelope;
-use crate::erasure::SignedErasure;
+use crate::data::envelope::Envelope;
+use crate::data::erasure::SignedErasure;
 use crate::types::WallTime;
 
 /// A position of the log, or a run of positions without transactions.

@@ -26,8 +26,8 @@ use std::time::Duration;
 
 use super::cursor::Run;
 use super::skipped::SequenceRun;
-use crate::envelope::Header;
-use crate::register::RegisterId;
+use crate::data::envelope::Header;
+use crate::data::register::RegisterId;
 use crate::types::{PeerId, Time};
 
 /// How long a transaction waits for its predecessors after its arrival. Reconciliation runs every 10 s.

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use super::tables::intake::Incoming;
 use super::tables::{DisseminationOperation, Tables};
 use crate::context::Context;
+use crate::context::timers::Timer;
+use crate::data::register::{RegisterId, StoredAs};
 use crate::event::{Output, SendPriority};
 use crate::links::Links;
 use crate::membership::Network;
 use crate::message::Message;
-use crate::register::{RegisterId, StoredAs};
-use crate::timers::Timer;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, TxId};
 

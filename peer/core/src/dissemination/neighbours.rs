@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::context::Context;
-use crate::envelope::Header;
+use crate::data::envelope::Header;
 use crate::event::TransportKind;
 use crate::links::{Links, Session};
-use crate::site::SiteId;
+use crate::network::site::SiteId;
 use crate::types::{LinkId, PeerId};
 
 /// Rounds of offers in one mean one-way delay, and the shortest round. Guess: waiting for a round adds little to a hop of three delays.

@@ -2,7 +2,7 @@
 
 use super::retention;
 use crate::context::Context;
-use crate::register::{RegisterId, Scope};
+use crate::data::register::{RegisterId, Scope};
 use crate::types::{PeerId, Time, TxId, WallTime};
 
 /// What a complete reconciliation round has shown another peer to hold.

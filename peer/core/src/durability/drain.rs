@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use super::private_drain::PrivateDrain;
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{PeerId, Time, TxId};
 

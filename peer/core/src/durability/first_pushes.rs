@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::envelope::Envelope;
-use crate::payload::Payload;
+use crate::data::envelope::Envelope;
+use crate::data::payload::Payload;
 
 /// An envelope, with its body if that is small.
 pub(super) type Transaction = (Arc<Envelope>, Option<Payload>);

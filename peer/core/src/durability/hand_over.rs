@@ -8,11 +8,11 @@ use std::time::Duration;
 use super::drain::Drain;
 use super::partners::{choose_link, holds_all_open};
 use super::private_drain::PrivateDrain;
+use crate::context::timers::Timer;
 use crate::context::{Context, Phase};
+use crate::data::register::{OpenRegisters, RegisterId};
 use crate::event::Event;
 use crate::links::{Links, Session};
-use crate::register::{OpenRegisters, RegisterId};
-use crate::timers::Timer;
 use crate::types::{LinkId, PeerId, TxId};
 use crate::view::DrainView;
 

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::overload::{Overload, SubmissionQueue, WAITS_MAX};
+use crate::collections::sequential_map::SequentialMap;
+use crate::data::register::{RegisterId, StoredAs};
 use crate::failure_domain::{FailureDomain, FailureDomains};
-use crate::register::{RegisterId, StoredAs};
-use crate::sequential_map::SequentialMap;
 use crate::types::bounds::HOLDERS_MAX;
 use crate::types::{PeerId, Time, TxId};
 

@@ -5,7 +5,7 @@ use std::fmt;
 use sorcha_registers::Role;
 
 use crate::context::Context;
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 
 /// What keeps a transaction in the outbox, other than a missing or slow link.
 #[derive(Debug)]

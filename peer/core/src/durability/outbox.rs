@@ -15,9 +15,9 @@ use std::time::Duration;
 use super::first_pushes::Candidate;
 use super::obstacle::Obstacle;
 use crate::context::Context;
-use crate::envelope::SyncKey;
+use crate::data::envelope::SyncKey;
+use crate::data::register::RegisterId;
 use crate::event::{OutboxItem, OutboxList};
-use crate::register::RegisterId;
 
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUBLISHED_AHEAD_MS_MAX};
 use crate::types::{Now, PeerId, Time, TxId, WallTime};

@@ -5,8 +5,8 @@ use rand::seq::IndexedRandom;
 
 use super::holders::Holder;
 use crate::context::Context;
+use crate::data::register::OpenRegisters;
 use crate::links::{Links, Session};
-use crate::register::OpenRegisters;
 use crate::types::PeerId;
 
 /// `peer` as a holder; `None` if it has reported that it does not store durably.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{PeerId, TxId};
 

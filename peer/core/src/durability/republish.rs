@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::first_pushes::Transaction;
 use super::{Durability, DurabilityOperation, floor_at};
 use crate::context::Context;
-use crate::envelope::Envelope;
+use crate::data::envelope::Envelope;
+use crate::data::payload::Payload;
 use crate::event::{Loaded, Output};
-use crate::payload::Payload;
 use crate::types::{OpId, TxId, WallTime};
 
 impl Durability {

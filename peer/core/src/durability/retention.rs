@@ -9,13 +9,13 @@
 
 use std::time::Duration;
 
-use crate::clock_trust::{STEADY_AFTER, has_jumped};
+use crate::context::clock_trust::{STEADY_AFTER, has_jumped};
+use crate::context::register_table::Register;
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations};
+use crate::data::register::RegisterId;
 use crate::event::{Event, Output, RetentionLimits, RetentionStep, StoreFault};
 use crate::links::Links;
-use crate::register::RegisterId;
-use crate::register_table::Register;
-use crate::timers::Timer;
 use crate::types::bounds::RETAINED_AGE_MIN;
 use crate::types::{Now, OpId, Time, WallTime};
 

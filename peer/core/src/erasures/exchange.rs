@@ -16,17 +16,17 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 
 use crate::context::Context;
-use crate::digests::{count_parts, find_differing, split_into_frames, sum_parts};
-use crate::erasure::{
+use crate::context::erasure_table::RegisterErasures;
+use crate::context::register_table::Register;
+use crate::data::erasure::{
     Confirmation, Confirmations, ERASURE_SUMS_MAX, ErasureMessage, ErasureSummary, MARKS_PER_FRAME_MAX,
     SignedErasure, erased_ids,
 };
-use crate::erasure_table::RegisterErasures;
+use crate::data::register::RegisterId;
 use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::Message;
-use crate::register::RegisterId;
-use crate::register_table::Register;
+use crate::message::digests::{count_parts, find_differing, split_into_frames, sum_parts};
 use crate::types::{LinkId, PeerId, TxId};
 
 /// Erasures in one part of a summary, as long as `ERASURE_SUMS_MAX` allows: their list takes 1 KB.

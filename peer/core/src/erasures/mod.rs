@@ -13,12 +13,12 @@ use std::time::Duration;
 
 pub(crate) use self::exchange::send_summaries;
 use self::purge::Purges;
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Signal};
-use crate::erasure::{ErasureMessage, SignedErasure};
+use crate::data::erasure::{ErasureMessage, SignedErasure};
+use crate::data::register::{RegisterId, SignerCheck};
 use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
 use crate::links::Links;
-use crate::register::{RegisterId, SignerCheck};
-use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
 

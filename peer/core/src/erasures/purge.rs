@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::exchange;
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations};
-use crate::erasure::{Confirmation, Confirmations, ErasureMessage};
+use crate::data::erasure::{Confirmation, Confirmations, ErasureMessage};
+use crate::data::participation::Participation;
+use crate::data::register::RegisterId;
 use crate::event::Output;
 use crate::links::Links;
-use crate::participation::Participation;
-use crate::register::RegisterId;
-use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId, Time};
 
 /// From an erasure until the purge, so that a series of commands costs one. Guess.

@@ -11,18 +11,18 @@ use std::time::Duration;
 #[cfg(doc)]
 use super::Output;
 use super::restore::RestoredTransaction;
-use crate::ban::{Ban, Subject};
-use crate::envelope::{Envelope, SignedRecord, SyncKey};
-use crate::erasure::SignedErasure;
+use crate::data::envelope::{Envelope, SignedRecord, SyncKey};
+use crate::data::erasure::SignedErasure;
+use crate::data::headers::Headers;
+use crate::data::participation::ParticipationChange;
+use crate::data::payload::Payload;
+use crate::data::register::{RegisterId, SignedDeclaration, StoredAs, TransactionNumber};
+use crate::data::shared_key::SharedKey;
+use crate::data::tree::Body;
 use crate::failure_domain::FailureDomain;
-use crate::headers::Headers;
 use crate::message::{Fingerprint, Frame, LinkPeer, SyncBound};
-use crate::participation::ParticipationChange;
-use crate::path::{LinkEnds, LinkPath, LocalAddress};
-use crate::payload::Payload;
-use crate::register::{RegisterId, SignedDeclaration, StoredAs, TransactionNumber};
-use crate::shared_key::SharedKey;
-use crate::tree::Body;
+use crate::network::ban::{Ban, Subject};
+use crate::network::path::{LinkEnds, LinkPath, LocalAddress};
 use crate::types::{Address, Hash, LinkId, OpId, PeerId, TransportKind, TxId, WallTime};
 
 /// An external event or the result of an effect.

@@ -1,9 +1,9 @@
 //! Events for logs and metrics. The core does not depend on them being read.
 
 use super::{DialError, StoreFault};
-use crate::ban::Ban;
+use crate::data::participation::Participation;
 use crate::message::LinkPeer;
-use crate::participation::Participation;
+use crate::network::ban::Ban;
 use crate::types::{Address, LinkId, PeerId, TxId, WallTime};
 use crate::view::State;
 

@@ -12,13 +12,13 @@ use bytes::Bytes;
 #[cfg(doc)]
 use super::Input;
 use super::{Event, LoadWhat, RangeQuery, RestoreOutcome, StoreFault};
-use crate::ban::Ban;
-use crate::envelope::{Envelope, Header, Record, SignedRecord, SyncKey};
-use crate::erasure::{Confirmations, SignedErasure};
+use crate::data::envelope::{Envelope, Header, Record, SignedRecord, SyncKey};
+use crate::data::erasure::{Confirmations, SignedErasure};
+use crate::data::register::{RegisterId, RegisterUpdate, Selection, SignedDeclaration, SignerCheck};
+use crate::data::tree::Body;
 use crate::message::Frame;
-use crate::path::Punch;
-use crate::register::{RegisterId, RegisterUpdate, Selection, SignedDeclaration, SignerCheck};
-use crate::tree::Body;
+use crate::network::ban::Ban;
+use crate::network::path::Punch;
 use crate::types::{Address, LinkId, OpId, PeerId, TxId, WallTime};
 
 /// Something the driver shall do.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::envelope::Envelope;
-use crate::tree::Body;
+use crate::data::envelope::Envelope;
+use crate::data::tree::Body;
 
 /// A transaction from a backup. Nothing of it is verified.
 #[derive(Debug, Clone)]

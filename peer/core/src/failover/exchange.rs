@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::replica::{Claim, CursorIdentity, CursorReplica};
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::sha256::sha256;
 use crate::types::{PeerId, Time};
 

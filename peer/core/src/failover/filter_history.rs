@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::selection::{RegisterLabel, Selection};
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::types::WallTime;
 
 /// Beyond so many filters or bytes, the filters that were used longest ago are forgotten. A history travels in one message.

@@ -25,4 +25,4 @@ pub use selection::{RegisterLabel, Selection};
 pub use serving_peers::{KEEPERS_MAX, ServingPeers};
 pub use stored::{CursorChange, ReplicatedCursor};
 
-pub use crate::shared_key::SharedKey;
+pub use crate::data::shared_key::SharedKey;

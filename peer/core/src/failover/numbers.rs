@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::data::envelope::Header;
+use crate::data::register::RegisterId;
 use crate::delivery::{Run, Series};
-use crate::envelope::Header;
-use crate::register::RegisterId;
 use crate::types::PeerId;
 
 /// Streams of one cursor, about 1 MB. Beyond it those of the earliest incarnations are forgotten.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::types::{TxId, WallTime};
 
 /// A cursor with so many parked transactions parks no more (guess: more than a person looks through).

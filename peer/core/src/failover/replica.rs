@@ -14,8 +14,8 @@ use bytes::Bytes;
 use super::filter_history::FilterHistory;
 use super::numbers::{AcknowledgedNumbers, Stream};
 use super::parked::ParkedSet;
+use crate::data::register::RegisterId;
 use crate::delivery::Run;
-use crate::register::RegisterId;
 use crate::types::PeerId;
 
 /// Upper bounds of the encoded size of a replica's parts, without their texts and lists.

@@ -5,7 +5,7 @@ use std::slice;
 
 use sorcha_registers::wildcard::matches_any;
 
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::types::PeerId;
 
 /// One register, or all that match a pattern.

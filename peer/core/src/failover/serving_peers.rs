@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use sorcha_text::excerpt;
 
-use crate::shared_key::{ORDINAL, SharedKey};
+use crate::data::shared_key::{ORDINAL, SharedKey};
 use crate::types::PeerId;
 
 /// The peers that keep cursors. Each tells every other of each change, so the traffic grows with the square of this.

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 
 use super::session::{AckTiming, Session, Sessions};
 use crate::context::Context;
+use crate::context::timers::Timer;
 use crate::event::{Output, SendPriority};
 use crate::message::Frame;
-use crate::timers::Timer;
 use crate::types::{LinkId, Time};
 
 /// Links with a pending acknowledgement, by due time; at most one entry per link. An entry is stale if the acknowledgement has since been

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use crate::data::register::RegisterId;
 use crate::message::BacklogPage;
-use crate::register::RegisterId;
 use crate::types::TxId;
 
 /// The page that is being sent and the next one. The remote peer requests a further page only when the last one begins.

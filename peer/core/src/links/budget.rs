@@ -14,9 +14,9 @@ use super::backlog_queue::{BacklogQueue, DeferredPush};
 use super::black_holes::LARGE_BYTES;
 use super::line::{LineEstimate, WINDOW_BYTES_MAX, WINDOW_BYTES_MIN};
 use super::window::{BulkWindow, QUEUE_DELAY_TARGET, WindowSample};
+use crate::data::register::RegisterId;
 use crate::event::Loaded;
 use crate::message::BacklogPage;
-use crate::register::RegisterId;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{Time, TxId};
 

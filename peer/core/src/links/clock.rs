@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use crate::context::Context;
+use crate::context::timers::Timer;
 use crate::event::Event;
-use crate::timers::Timer;
 use crate::types::bounds::CLOCK_OFFSET_MS_MAX;
 use crate::types::{Time, WallTime};
 use crate::view::ClockView;

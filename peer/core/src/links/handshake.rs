@@ -10,11 +10,11 @@ use rand::Rng;
 use super::heartbeats::Heartbeats;
 use super::session::{AckTiming, Capabilities, LinkPhase, Session};
 use super::table::Links;
+use crate::context::timers::Timer;
 use crate::context::{self, Context};
-use crate::envelope::SignedRecord;
+use crate::data::envelope::SignedRecord;
 use crate::event::{EvidenceKind, SendPriority};
 use crate::message::{Frame, GoodbyeReason, Hello, Message};
-use crate::timers::Timer;
 use crate::types::{Address, LinkId, PeerId};
 
 /// Protocol version spoken, and the lowest accepted.

@@ -46,13 +46,13 @@ use super::quiet::QuietLink;
 use super::rtt::Rtt;
 use super::window::RequestWindow;
 use crate::context::Context;
-use crate::envelope::Header;
+use crate::data::envelope::Header;
+use crate::data::register::RegisterId;
 use crate::event::{LinkOrigin, LinkUp, Output, TransportKind};
 use crate::failure_domain::FailureDomains;
 use crate::message::{Frame, LinkPeer, Message, Push};
-use crate::path::{LinkEnds, LinkPath};
-use crate::register::RegisterId;
-use crate::site::Location;
+use crate::network::path::{LinkEnds, LinkPath};
+use crate::network::site::Location;
 use crate::types::{Address, LinkId, Now, Time, TxId};
 use crate::view::{LinkView, Size};
 

@@ -17,11 +17,11 @@ use super::line::LIST_IDS_MIN;
 use super::rtt::MeanRtt;
 use super::session::{AckTiming, Acknowledged, LinkPhase, SentFrame, Session, Sessions};
 use super::window::QUEUE_DELAY_TARGET;
-use crate::clock_trust::LinkedClocks;
 use crate::context::Context;
+use crate::context::clock_trust::LinkedClocks;
+use crate::context::timers::Timer;
 use crate::event::{EvidenceKind, Output, SendPriority, TransportKind};
 use crate::message::{Frame, GoodbyeReason, Message};
-use crate::timers::Timer;
 use crate::types::{LinkId, PeerId, Time, TxId, WallTime};
 use crate::view::Size;
 
@@ -491,7 +491,7 @@ mod tests {
     use crate::context::StoreStatus;
     use crate::event::{LinkOrigin, LinkUp};
     use crate::message::LinkPeer;
-    use crate::path::LinkPath;
+    use crate::network::path::LinkPath;
     use crate::types::{Address, Now};
 
     fn open(links: &mut Links, link: u64, peer: &str, dialled: bool, incarnation: u64) {

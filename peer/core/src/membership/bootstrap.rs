@@ -16,7 +16,7 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
-use crate::backoff::{Retry, cut_off_wait_max};
+use super::backoff::{Retry, cut_off_wait_max};
 use crate::event::DialFailure;
 use crate::types::{Address, PeerId, Time};
 use crate::view::BootstrapView;

@@ -12,16 +12,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::backoff::Retry;
 use super::directory::Directory;
 use super::site_links::assigned_peers;
-use crate::backoff::Retry;
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations};
 use crate::event::{DialError, Output, TransportKind};
 use crate::failure_domain::{FailureDomain, FailureDomains};
-use crate::grid;
 use crate::links::{Links, Session};
-use crate::site::{SiteId, Sites};
-use crate::timers::Timer;
+use crate::network::grid;
+use crate::network::site::{SiteId, Sites};
 use crate::types::bounds::GRID_PEERS_MIN;
 use crate::types::{OpId, PeerId, Time};
 use crate::view::Size;

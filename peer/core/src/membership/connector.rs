@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rand::Rng;
 
+use super::backoff::{Retry, cut_off_wait_max};
 use super::co_members::CoMembers;
 use super::dial_scheduler::{DIAL_PAUSE, DialPurpose, DialScheduler, HIGHER_ID_WAIT};
 use super::directory::Directory;
@@ -15,17 +16,16 @@ use super::gossip::Gossip;
 use super::known_records::Member;
 use super::near_links::NearLinks;
 use super::window::DialWindow;
-use crate::backoff::{Retry, cut_off_wait_max};
+use crate::context::reputation::points;
+use crate::context::timers::Timer;
 use crate::context::{Context, Phase};
-use crate::envelope::SignedRecord;
+use crate::data::envelope::SignedRecord;
 use crate::event::{DialError, Event, EvidenceKind, Output, TransportKind};
 use crate::failure_domain::FailureDomain;
-use crate::grid::Tally;
 use crate::links::session::LinkPhase;
 use crate::links::{Links, Session};
 use crate::message::{GoodbyeReason, LinkPeer};
-use crate::reputation::points;
-use crate::timers::Timer;
+use crate::network::grid::Tally;
 use crate::types::{Address, LinkId, OpId, PeerId, Time};
 use crate::view::PeerView;
 

@@ -13,12 +13,12 @@ use super::failure::Contacts;
 use super::known_records::Member;
 use super::tombstones::TOMBSTONES_MAX;
 use super::window::{DIALS_MAX, DialWindow};
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Phase};
 use crate::event::{Event, Output};
-use crate::grid::{Picker, Tally};
 use crate::links::Links;
-use crate::site::Sites;
-use crate::timers::Timer;
+use crate::network::grid::{Picker, Tally};
+use crate::network::site::Sites;
 use crate::types::{Address, OpId, PeerId, Time};
 use crate::view::{Size, State};
 

@@ -14,13 +14,13 @@ use super::known_records::Member;
 use super::marks::{MarkedRecord, short_id};
 use super::member_table::MemberTable;
 use crate::context::Context;
-use crate::envelope::SignedRecord;
+use crate::context::timers::Timer;
+use crate::data::envelope::SignedRecord;
 use crate::event::Event;
-use crate::grid::{self, Grid, LinkRows};
 use crate::links::Links;
 use crate::message::Marks;
-use crate::site::{Location, Seniority, Site, SiteId, Sites};
-use crate::timers::Timer;
+use crate::network::grid::{self, Grid, LinkRows};
+use crate::network::site::{Location, Seniority, Site, SiteId, Sites};
 use crate::types::bounds::ROWS_MAX;
 use crate::types::{PeerId, Time};
 

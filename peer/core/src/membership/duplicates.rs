@@ -18,11 +18,11 @@ use std::time::Duration;
 use super::directory::Directory;
 use crate::config::INCARNATION_SPREAD_MS;
 use crate::context::Context;
-use crate::envelope::{Record, SignedRecord};
+use crate::context::timers::Timer;
+use crate::data::envelope::{Record, SignedRecord};
 use crate::event::{Event, SendPriority};
 use crate::links::{Links, Session};
 use crate::message::Message;
-use crate::timers::Timer;
 use crate::types::{Address, LinkId, PeerId, Time, WallTime};
 use crate::view::{DuplicateView, Size};
 

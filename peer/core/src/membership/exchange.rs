@@ -11,10 +11,10 @@ use super::failure::Contacts;
 use super::gossip::pack;
 use super::marks::{self, Difference};
 use crate::context::Context;
+use crate::context::timers::Timer;
 use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::{Marks, Message};
-use crate::timers::Timer;
 use crate::types::{LinkId, Time};
 
 /// Rate limit for records (1 KB each) sent in responses: this burst, then one per `RESPONSE_RECORD_INTERVAL`. When a network of 100 starts,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
-use crate::backoff::Retry;
+use super::backoff::Retry;
 use crate::types::{PeerId, Time, WallTime};
 
 /// Multiplier of `forget_after` for a member whose link was lost and that answers dials too slowly. Guess: longer than a machine

@@ -12,11 +12,11 @@ use rand::seq::SliceRandom;
 
 use super::directory::Directory;
 use crate::context::Context;
-use crate::envelope::SignedRecord;
+use crate::context::timers::Timer;
+use crate::data::envelope::SignedRecord;
 use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::{Message, Missing};
-use crate::timers::Timer;
 use crate::types::bounds::{GRID_PEERS_MIN, MISSED_PER_FRAME_MAX, RECORDS_PER_FRAME_MAX};
 use crate::types::{LinkId, PeerId, Time};
 use crate::view::Size;

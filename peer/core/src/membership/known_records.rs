@@ -9,10 +9,10 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::marks::short_id;
-use crate::envelope::{SignedRecord, mark};
-use crate::grid;
+use crate::data::envelope::{SignedRecord, mark};
 use crate::message::Fingerprint;
-use crate::site::{Location, Site, SiteId, Sites};
+use crate::network::grid;
+use crate::network::site::{Location, Site, SiteId, Sites};
 use crate::types::bounds::{KNOWN_MEMBERS_MAX, ROWS_MAX};
 use crate::types::{Address, PeerId, Time};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rand::Rng;
 
-use crate::envelope::{SignedRecord, mark};
+use crate::data::envelope::{SignedRecord, mark};
 use crate::message::Marks;
 use crate::types::bounds::{PART_BITS_MAX, RECORD_MARKS_MAX};
 

@@ -11,7 +11,7 @@ use super::eviction::{self, EvictionQuota};
 use super::known_records::{KnownRecords, Member};
 use super::marks::{MarkedRecord, short_id};
 use super::tombstones::Tombstones;
-use crate::envelope::{SignedRecord, mark};
+use crate::data::envelope::{SignedRecord, mark};
 use crate::message::{Marks, Missing};
 use crate::types::bounds::{KNOWN_MEMBERS_MAX, MISSED_PER_FRAME_MAX};
 use crate::types::{PeerId, Time};

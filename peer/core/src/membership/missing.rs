@@ -20,10 +20,10 @@ use super::gossip::Gossip;
 use super::known_records::Member;
 use super::own_record::sequence_max;
 use crate::context::Context;
+use crate::context::timers::Timer;
 use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::{Message, Missing};
-use crate::timers::Timer;
 use crate::types::{PeerId, Time};
 use crate::view::Size;
 

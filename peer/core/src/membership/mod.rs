@@ -18,6 +18,7 @@
 //! `Membership` holds the parts and handles what concerns several of them: above all, that a member joins, renews its record or is
 //! forgotten (`Timer::Forget`).
 
+mod backoff;
 mod bootstrap;
 mod co_members;
 mod connector;
@@ -58,13 +59,13 @@ use self::missing::MissingReports;
 use self::own_record::OwnRecord;
 use self::search::Search;
 use self::verification::RecordVerifications;
+use crate::context::timers::Timer;
 use crate::context::{Context, Phase};
-use crate::envelope::{Record, SignedRecord};
+use crate::data::envelope::{Record, SignedRecord};
 use crate::event::{Event, EvidenceKind, Output, SendPriority, Verdict};
 use crate::failure_domain::FailureDomains;
 use crate::links::{Links, Session, handshake};
 use crate::message::{Hello, Message, Missing};
-use crate::timers::Timer;
 use crate::types::bounds::RECORD_ADDRESSES_MAX;
 use crate::types::{Address, LinkId, OpId, PeerId, Time, WallTime};
 use crate::view::Size;

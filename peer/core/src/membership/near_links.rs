@@ -14,9 +14,9 @@ use rand::seq::IndexedRandom as _;
 
 use super::directory::Directory;
 use crate::context::Context;
+use crate::context::timers::Timer;
 use crate::event::TransportKind;
 use crate::links::{Links, Session};
-use crate::timers::Timer;
 use crate::types::{PeerId, Time};
 
 /// In a model of 1,000 peers in 16 regions, further rounds gain less than 1 %.

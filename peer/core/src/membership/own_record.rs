@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::directory::Directory;
 use super::duplicates::Duplicates;
 use crate::context::{Context, Operations, Phase};
-use crate::envelope::{Record, SignedRecord};
+use crate::data::envelope::{Record, SignedRecord};
 use crate::event::Output;
 use crate::message::Missing;
 use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;

@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 
 use super::directory::Directory;
 use crate::context::Context;
-use crate::envelope::SignedRecord;
+use crate::data::envelope::SignedRecord;
 use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::Message;

@@ -11,7 +11,7 @@ use rand::seq::IndexedRandom;
 use super::connector::Connector;
 use super::directory::Directory;
 use crate::context::Context;
-use crate::timers::Timer;
+use crate::context::timers::Timer;
 use crate::types::Time;
 
 /// Bounds of the mean pause between two dials in a small network, as for a bootstrap address.

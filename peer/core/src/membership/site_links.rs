@@ -6,7 +6,7 @@
 
 use super::directory::Directory;
 use crate::context::Context;
-use crate::grid::LINKS_PER_ROW;
+use crate::network::grid::LINKS_PER_ROW;
 use crate::types::PeerId;
 
 /// The most exposed peers that one peer of a closed site dials for its site.

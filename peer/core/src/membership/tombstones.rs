@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::envelope::SignedRecord;
+use crate::data::envelope::SignedRecord;
 use crate::message::Missing;
-use crate::site::Sites;
+use crate::network::site::Sites;
 use crate::types::{Address, PeerId, Time};
 use crate::view::Size;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::context::{Context, Operations};
-use crate::envelope::SignedRecord;
+use crate::data::envelope::SignedRecord;
 use crate::event::{Output, Verifiable};
 use crate::types::{OpId, PeerId};
 use crate::view::Size;

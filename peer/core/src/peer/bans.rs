@@ -2,11 +2,11 @@
 //! lifted, the peer may be dialled again. The list of bans itself is in `Trust`.
 
 use super::Peer;
-use crate::ban::{Ban, Subject};
 use crate::context::Context;
 use crate::event::Event;
 use crate::links::{Links, handshake};
 use crate::membership::Membership;
+use crate::network::ban::{Ban, Subject};
 use crate::trust::Trust;
 
 /// The subsystems that a ban concerns.

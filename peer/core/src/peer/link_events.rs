@@ -2,12 +2,12 @@
 //! connection opens, the handshake makes it the active link to the remote peer, and the connection ends.
 
 use super::Peer;
+use crate::context::timers::Timer;
 use crate::dissemination;
 use crate::event::{Event, LinkOrigin, LinkUp};
 use crate::links::{LinkChoice, Session, handshake};
 use crate::message::{GoodbyeReason, Hello};
 use crate::registers;
-use crate::timers::Timer;
 use crate::types::{LinkId, PeerId};
 
 /// The transport has opened a link.

@@ -1,12 +1,12 @@
 //! Dispatches each frame that arrives on a link to the subsystem that handles its message.
 
 use super::{Peer, link_events};
+use crate::data::register::Scope;
 use crate::dissemination::{self, VerifiedChunk};
 use crate::event::{EvidenceKind, SendPriority};
 use crate::links::handshake;
 use crate::membership::{ReceivedRecord, RecordSource, RecordsRequest};
 use crate::message::{Frame, Message, Sync};
-use crate::register::Scope;
 use crate::sync::note_served;
 use crate::traversal::Topology;
 use crate::types::{LinkId, PeerId, Time};

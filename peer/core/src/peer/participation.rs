@@ -3,9 +3,9 @@
 
 use super::Peer;
 use crate::context::Signal;
+use crate::data::participation::{Participation, ParticipationChange};
+use crate::data::register::RegisterId;
 use crate::event::{Event, Output};
-use crate::participation::{Participation, ParticipationChange};
-use crate::register::RegisterId;
 use crate::registers::withdrawal;
 
 /// Completes the changes that the end of the last run has interrupted.

@@ -12,12 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use sorcha_registers::trust_domain_of;
 
 use crate::context::Context;
-use crate::erasure::{ErasuresView, MemberErasures, MemberPresence};
-use crate::erasure_table::RegisterErasures;
+use crate::context::erasure_table::RegisterErasures;
+use crate::context::register_table::Register;
+use crate::data::erasure::{ErasuresView, MemberErasures, MemberPresence};
+use crate::data::register::{PendingRemovals, RegisterId, Role};
 use crate::links::{Links, Session};
 use crate::membership::Membership;
-use crate::register::{PendingRemovals, RegisterId, Role};
-use crate::register_table::Register;
 use crate::trust::Trust;
 use crate::types::PeerId;
 use crate::view::{RegisterCounts, RegisterView};

@@ -9,21 +9,21 @@ use bytes::Bytes;
 use super::Peer;
 use super::rounds::Rounds;
 use crate::config::{Identity, ProtocolConfig};
+use crate::data::envelope::{Envelope, Header, SignedRecord};
+use crate::data::payload::Codings;
+use crate::data::register::Scope;
 use crate::durability::DurabilityOperation;
-use crate::envelope::{Envelope, Header, SignedRecord};
 use crate::event::{
     DialError, Event, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, TransportKind,
     Verdict,
 };
-use crate::grid;
 use crate::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, LinkPeer, Message, Missing, Push, Sync, SyncBound, SyncContent,
     SyncRange,
 };
-use crate::path::LinkPath;
-use crate::payload::Codings;
+use crate::network::grid;
+use crate::network::path::LinkPath;
 use crate::peer::Start;
-use crate::register::Scope;
 use crate::testing;
 use crate::types::bounds::KNOWN_MEMBERS_MAX;
 use crate::types::{Address, LinkId, Now, OpId, PeerId, Time, TxId, WallTime};

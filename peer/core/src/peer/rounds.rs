@@ -3,14 +3,14 @@
 
 use super::Peer;
 use crate::context::Context;
+use crate::context::timers::Timer;
+use crate::data::register::RegisterId;
 use crate::dissemination::{self, Dissemination};
 use crate::durability::{Coverage, Durability};
 use crate::links::Links;
 use crate::membership::Membership;
-use crate::register::RegisterId;
 use crate::registers;
 use crate::sync::{self, Reconciliation, Round, Side};
-use crate::timers::Timer;
 use crate::types::TxId;
 
 /// The subsystems that take part in reconciliation.

@@ -3,11 +3,11 @@
 use super::Peer;
 use super::rounds::Rounds;
 use crate::context::Phase;
+use crate::context::timers::Timer;
 use crate::event::SendPriority;
 use crate::links::handshake;
 use crate::membership::SignReason;
 use crate::message::Message;
-use crate::timers::Timer;
 
 /// Hands over the next transactions, or announces that this peer leaves once all are handed over.
 pub(super) fn continue_drain(local: &mut Peer) {

@@ -2,9 +2,9 @@
 
 use super::Peer;
 use crate::context::Signal;
+use crate::context::timers::Timer;
 use crate::event::Event;
 use crate::membership;
-use crate::timers::Timer;
 
 /// Delivers all waiting signals, and those that they cause.
 pub(super) fn deliver(peer: &mut Peer) {

@@ -2,10 +2,10 @@
 
 use core::net::SocketAddr;
 
-use crate::ban::Ban;
-use crate::erasure::StoredErasures;
+use crate::data::erasure::StoredErasures;
+use crate::data::register::StoredRegister;
 use crate::membership::KnownRecords;
-use crate::register::StoredRegister;
+use crate::network::ban::Ban;
 use crate::types::{PeerId, WallTime};
 
 /// The inputs that differ from one start to the next.

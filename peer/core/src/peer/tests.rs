@@ -7,24 +7,24 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::Peer;
-use crate::chunk_set::ChunkSet;
 use crate::config::{Identity, ProtocolConfig};
-use crate::envelope::{Carried, Envelope, Header, SignedRecord};
+use crate::data::chunk_set::ChunkSet;
+use crate::data::envelope::{Carried, Envelope, Header, SignedRecord};
+use crate::data::headers::Headers;
+use crate::data::payload::Codings;
+use crate::data::register::{OpenRegisters, RegisterId, Scope, StoredAs};
+use crate::data::tree::Body;
 use crate::event::{
     DialError, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, StoreFault, Submit,
     TransportKind, Verdict,
 };
-use crate::headers::Headers;
 use crate::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, LinkPeer, Message, Missing, PingNotice, Push, Sync, SyncBound,
     SyncContent, SyncRange,
 };
-use crate::path::LinkPath;
-use crate::payload::Codings;
+use crate::network::path::LinkPath;
 use crate::peer::Start;
-use crate::register::{OpenRegisters, RegisterId, Scope, StoredAs};
 use crate::testing;
-use crate::tree::Body;
 use crate::types::{Address, Hash, LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 
 static NOTICES: [PingNotice; 3] = [PingNotice::Watch, PingNotice::Unwatch, PingNotice::Alarm];
@@ -89,7 +89,7 @@ fn push() -> impl Strategy<Value = Push> {
 
 /// The digest of the certificate that the records and envelopes of this test carry, or a random one.
 fn hash() -> impl Strategy<Value = Hash> {
-    let known = crate::envelope::certificate_digest(b"");
+    let known = crate::data::envelope::certificate_digest(b"");
     prop_oneof![Just(known), any::<[u8; 32]>().prop_map(Hash::from_bytes)]
 }
 

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use super::Peer;
 use super::register_views::RegisterViews;
-use crate::ban::Ban;
-use crate::clock_trust::TimeBounds;
+use crate::context::clock_trust::TimeBounds;
+use crate::data::erasure::ErasuresView;
+use crate::data::register::RegisterId;
 use crate::dissemination::PENDING_MAX;
 use crate::durability::view_backlog;
-use crate::erasure::ErasuresView;
 use crate::event::TransportKind;
 use crate::failover::{Numbered, SILENCE_MAX};
 use crate::failure_domain::FailureDomain;
 use crate::links::budget::LOADS_MAX;
-use crate::register::RegisterId;
+use crate::network::ban::Ban;
 use crate::types::{Now, PeerId, TxId, WallTime};
 use crate::view::{OutboxRoute, OutboxView, PeerView, QuarantineView, RegisterView, Size, State, StatusView};
 

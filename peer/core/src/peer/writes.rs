@@ -2,8 +2,8 @@
 //! the subsystem that requested it.
 
 use super::{Peer, participation};
+use crate::data::envelope::SyncKey;
 use crate::durability::SubmissionQueue;
-use crate::envelope::SyncKey;
 use crate::event::{Event, Privacy, StoreFault, Submit};
 use crate::registers::withdrawal;
 use crate::submission::refuse_as_busy;

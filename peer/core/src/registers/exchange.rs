@@ -13,13 +13,13 @@ use rand::seq::IndexedRandom;
 use sorcha_registers::{Declarations, KeptDeclaration, correction, notice_of_removal};
 
 use crate::context::Context;
-use crate::digests::{OVERHEAD_BYTES, count_parts, find_differing, split_into_frames, sum_parts};
+use crate::context::register_table::Register;
+use crate::data::register::{Basis, Declaration, RegisterId};
 use crate::event::SendPriority;
 use crate::links::session::RemovalNotice;
 use crate::links::{Links, Session};
 use crate::message::Message;
-use crate::register::{Basis, Declaration, RegisterId};
-use crate::register_table::Register;
+use crate::message::digests::{OVERHEAD_BYTES, count_parts, find_differing, split_into_frames, sum_parts};
 use crate::types::bounds::{REGISTER_SUMS_MAX, REGISTERS_PER_FRAME_MAX};
 use crate::types::{LinkId, PeerId};
 

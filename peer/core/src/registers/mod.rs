@@ -18,14 +18,14 @@ use bytes::Bytes;
 use sorcha_registers::{Provenance, REGISTERS_MAX, Sender, trust_domain_of};
 
 use self::exchange::Outgoing;
+use crate::context::register_table::{Register, RegisterTable};
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Signal};
-use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
-use crate::links::{Links, Session};
-use crate::register::{
+use crate::data::register::{
     Declaration, RegisterId, Role, SignedDeclaration, SignerCheck, StoredRegister, TransactionNumber,
 };
-use crate::register_table::{Register, RegisterTable};
-use crate::timers::Timer;
+use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
+use crate::links::{Links, Session};
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
 

@@ -9,11 +9,11 @@ use sorcha_registers::ReportsOutcome;
 
 use super::exchange::Outgoing;
 use crate::context::Context;
-use crate::digests::OVERHEAD_BYTES;
+use crate::data::register::RegisterId;
 use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::Message;
-use crate::register::RegisterId;
+use crate::message::digests::OVERHEAD_BYTES;
 use crate::types::LinkId;
 use crate::types::bounds::{FRAME_BYTES_MAX, REGISTERS_PER_FRAME_MAX};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sorcha_text::{format_duration, peer_name};
 
-use crate::register::{Declaration, Role};
+use crate::data::register::{Declaration, Role};
 
 /// Peers that are named for each change of a role. The register's history has all of them.
 const NAMED_MAX: usize = 20;

@@ -2,11 +2,11 @@
 
 use super::exchange::Outgoing;
 use crate::context::Context;
-use crate::erasure::{Confirmations, ErasureMessage};
+use crate::data::erasure::{Confirmations, ErasureMessage};
+use crate::data::register::RegisterId;
 use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::Message;
-use crate::register::RegisterId;
 use crate::types::LinkId;
 
 /// Tells all linked members.

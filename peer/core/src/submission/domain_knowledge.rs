@@ -12,7 +12,7 @@ use std::time::Duration;
 use sorcha_registers::trust_domain_of;
 
 use crate::context::Context;
-use crate::register::SignedDeclaration;
+use crate::data::register::SignedDeclaration;
 use crate::types::Time;
 
 /// From the first link until the linked peers have offered their declarations and records. Guess: several round trips of a slow WAN.

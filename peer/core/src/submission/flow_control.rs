@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::context::Context;
-use crate::timers::Timer;
+use crate::context::timers::Timer;
 use crate::types::{OpId, Time};
 
 /// The backlog from which submissions are delayed. With the largest pushes that is half of a link's send queue.

@@ -21,10 +21,10 @@ use self::domain_knowledge::DomainKnowledge;
 use self::flow_control::FlowControl;
 use self::numbers::{Numbering, Numbers};
 use self::permission::Permissions;
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Phase};
-use crate::envelope::{Envelope, Header, SyncKey};
+use crate::data::envelope::{Envelope, Header, SyncKey};
 use crate::event::{Accepted, Output, Privacy, StoreFault, Submit, SubmitRefused};
-use crate::timers::Timer;
 use crate::types::bounds::{BODY_BYTES_MAX, IDEMPOTENCY_KEY_BYTES_MAX, REGISTER_BYTES_MAX};
 use crate::types::{OpId, TxId};
 
@@ -375,9 +375,9 @@ mod tests {
     use super::*;
     use crate::config::{Identity, ProtocolConfig};
     use crate::context::StoreStatus;
+    use crate::data::headers::Headers;
+    use crate::data::tree::Body;
     use crate::event::Privacy::Optional;
-    use crate::headers::Headers;
-    use crate::tree::Body;
     use crate::types::{Now, WallTime};
 
     fn submit(token: u64, register: &str, bytes: usize, key: &str) -> Submit {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 
 /// Limit on open registers with a series of their own, about 1 MB of memory. Transactions of further registers get `register_sequence` 0.
 const OPEN_SERIES_MAX: usize = 16_384;

@@ -10,9 +10,9 @@ use sorcha_registers::trust_domain_of;
 
 use super::domain_knowledge::DomainKnowledge;
 use crate::context::Context;
+use crate::data::label::{self, Spelling};
+use crate::data::register::RegisterId;
 use crate::event::{Privacy, Submit, SubmitRefused};
-use crate::label::{self, Spelling};
-use crate::register::RegisterId;
 
 /// Labels in the cache of [`Permissions`]. When it is full it starts again empty. Guess: more than the applications of one peer use.
 const DISTINCT_MAX: usize = 1024;

@@ -7,13 +7,13 @@ use super::{
     Comparison, Reconciliation, Side, SyncOperation, catch_up, gap, gap_messages, ranges, requests, scope,
     sources,
 };
+use crate::context::timers::Timer;
 use crate::context::{Context, Signal};
+use crate::data::register::Scope;
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::RangeView;
 use crate::links::Links;
 use crate::message::{Sync, SyncBound};
-use crate::register::Scope;
-use crate::timers::Timer;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, OpId};
 

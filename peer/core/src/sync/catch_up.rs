@@ -14,10 +14,10 @@ use super::round::{Round, STRAGGLERS_MAX};
 use super::schedule::Schedule;
 use super::scope;
 use crate::context::Context;
+use crate::context::timers::Timer;
+use crate::data::register::{OpenRegisters, RegisterId};
 use crate::links::{Links, Session};
 use crate::message::{SyncBound, SyncContent, SyncRange};
-use crate::register::{OpenRegisters, RegisterId};
-use crate::timers::Timer;
 use crate::types::{PeerId, Time};
 use crate::view::Size;
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 use rand::Rng;
 
 use crate::context::Context;
+use crate::data::register::RegisterId;
 use crate::links::{Links, Session};
-use crate::register::RegisterId;
 use crate::types::{PeerId, Time};
 
 /// Transactions that any peer takes from another site in one round. Guess: what lost pushes leave.

@@ -10,15 +10,15 @@ use super::catch_up::NEW_LINK_AGE;
 use super::round::{Round, STRAGGLERS_MAX, Side};
 use super::schedule::Schedule;
 use super::{scope, sources};
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations};
+use crate::data::envelope::Carried;
+use crate::data::register::Scope;
 use crate::delivery::BACKLOG_PAUSE_MAX;
 use crate::dissemination::{Dissemination, TransactionStatus};
-use crate::envelope::Carried;
 use crate::event::{Output, RangeDetail, RangeQuery, RangeView, SendPriority};
 use crate::links::Links;
 use crate::message::{BacklogMessage, BacklogPage, BacklogRequest, Message, SyncBound};
-use crate::register::Scope;
-use crate::timers::Timer;
 use crate::types::bounds::{BACKLOG_HELD_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, OpId, PeerId, Time, TxId};
 

@@ -9,11 +9,11 @@ use super::round::Side;
 use super::schedule::Schedule;
 use super::scope;
 use crate::context::Context;
+use crate::context::timers::Timer;
 use crate::dissemination::Dissemination;
 use crate::event::{RangeDetail, RangeView};
 use crate::links::Links;
 use crate::message::{Sync, SyncBound, SyncContent, SyncRange};
-use crate::timers::Timer;
 use crate::types::bounds::SYNC_LISTS_MAX;
 use crate::types::{LinkId, TxId};
 

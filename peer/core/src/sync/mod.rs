@@ -37,13 +37,13 @@ use self::ranges::{ListedRange, Step};
 use self::requests::send_step;
 use self::schedule::Schedule;
 use self::sweeps::Sweeps;
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations};
+use crate::data::register::Scope;
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::{Event, Output, RangeQuery, SendPriority};
 use crate::links::Links;
 use crate::message::{BacklogMessage, Message, Sync, SyncBound, SyncRange};
-use crate::register::Scope;
-use crate::timers::Timer;
 use crate::types::bounds::{SYNC_IDS_MAX, SYNC_LISTS_MAX};
 use crate::types::{LinkId, PeerId, Time, TxId};
 

@@ -5,11 +5,11 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::scope;
 use crate::context::{Context, Operations};
+use crate::data::register::{RegisterId, Scope};
 use crate::event::{Output, RangeDetail, RangeQuery, RangeView};
 use crate::links::Links;
 use crate::links::backlog_queue::{PAGE_IDS_MAX, QueuedPage};
 use crate::message::{BacklogPage, BacklogRequest, SyncBound};
-use crate::register::{RegisterId, Scope};
 use crate::types::{LinkId, OpId, TxId};
 
 /// A page has at least this many transactions, and enough for some round trips. A short page follows more closely what the remote

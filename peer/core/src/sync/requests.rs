@@ -6,9 +6,9 @@ use super::scope;
 use crate::context::Context;
 use crate::dissemination::{Dissemination, TransactionStatus};
 
+use crate::data::register::Scope;
 use crate::links::Links;
 use crate::message::{Message, Sync};
-use crate::register::Scope;
 use crate::types::{LinkId, Time, TxId};
 
 /// Whether a listed transaction is neither stored, arriving nor refused. `is_absent`: the store has shown that its range lacks it.

@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::ranges::ListedRange;
+use crate::data::register::{RegisterId, Scope};
 use crate::links::session::Series;
 use crate::message::SyncBound;
-use crate::register::{RegisterId, Scope};
 use crate::types::{PeerId, Time, TxId, WallTime};
 
 /// A round ends if none of its transactions arrives for this long.

@@ -8,11 +8,11 @@ use rand::seq::IndexedRandom;
 use super::agreement::SKIPPED_MAX;
 use super::round::Round;
 use crate::context::Context;
+use crate::data::register::{RegisterId, Scope, Selection};
 use crate::event::{RangeDetail, RangeView};
-use crate::grid;
 use crate::links::{Links, Session};
 use crate::message::{SyncContent, SyncRange};
-use crate::register::{RegisterId, Scope, Selection};
+use crate::network::grid;
 use crate::types::{PeerId, TxId, WallTime};
 
 /// Most peers with which private registers are compared in one sync interval. If they do not cover all registers, later intervals do.

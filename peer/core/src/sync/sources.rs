@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::round::{ROUND_MAX, Round, STRAGGLERS_MAX, Side};
 use super::schedule::{GAP_RATE_CHECKED_AFTER, GAP_RATE_MIN, Schedule};
+use crate::data::register::Scope;
 use crate::links::{Links, Session};
-use crate::register::Scope;
 use crate::types::{LinkId, Time};
 
 /// A round that meets a backlog on its way is followed by a pause of so many times its duration, within these bounds. Guesses.

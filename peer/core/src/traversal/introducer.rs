@@ -3,7 +3,7 @@
 
 use super::topology::Topology;
 use crate::links::Session;
-use crate::path::{LinkPath, NEIGHBOURS_MAX, PunchRefusal, PunchStep, TraversalMessage};
+use crate::network::path::{LinkPath, NEIGHBOURS_MAX, PunchRefusal, PunchStep, TraversalMessage};
 use crate::types::{LinkId, PeerId};
 
 /// Answers an `Observe`. If the remote peer looks for neighbours, it and the other such peers at its IP address are named to each other.

@@ -29,12 +29,12 @@ pub(crate) use self::observation::request_observations;
 use self::punches::Punches;
 pub(crate) use self::topology::Topology;
 use crate::context::Context;
+use crate::context::timers::Timer;
 use crate::links::{Links, Session};
 use crate::membership::Membership;
-use crate::path::{Detour, LinkPath, LocalAddress, TraversalMessage};
-use crate::presence::name_of;
-use crate::timers::Timer;
+use crate::network::path::{Detour, LinkPath, LocalAddress, TraversalMessage};
 use crate::types::{LinkId, OpId, PeerId, TransportKind};
+use crate::view::presence::name_of;
 use crate::view::{PeerView, Size};
 
 /// Addresses of this machine that are kept; further ones are ignored. Guess: a host of containers has dozens.

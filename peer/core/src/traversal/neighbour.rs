@@ -11,7 +11,7 @@ use super::beacons::pause_after;
 use super::topology::Topology;
 use crate::context::Context;
 use crate::event::Output;
-use crate::path::LOCAL_ADDRESSES_MAX;
+use crate::network::path::LOCAL_ADDRESSES_MAX;
 use crate::types::{LinkId, OpId, PeerId, Time};
 
 /// An attempt without a local link after this time has failed. Longer than the transport's timeout for a connection.

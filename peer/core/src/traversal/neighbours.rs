@@ -11,10 +11,10 @@ use super::beacons::BeaconSchedule;
 use super::neighbour::{ATTEMPT_TIMEOUT, Neighbour, is_on_lan, is_usable_hint};
 use super::topology::Topology;
 use crate::context::Context;
+use crate::context::timers::Timer;
 use crate::event::Output;
 use crate::links::Session;
-use crate::path::{LOCAL_ADDRESSES_MAX, LinkPath, NEIGHBOURS_MAX, TraversalMessage};
-use crate::timers::Timer;
+use crate::network::path::{LOCAL_ADDRESSES_MAX, LinkPath, NEIGHBOURS_MAX, TraversalMessage};
 use crate::types::{LinkId, OpId, PeerId, TransportKind};
 use crate::view::Size;
 

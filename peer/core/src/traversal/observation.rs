@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::topology::Topology;
+use crate::context::timers::Timer;
 use crate::links::Links;
 use crate::links::session::LinkPhase;
-use crate::path::{LinkPath, NatMapping, TraversalMessage};
-use crate::timers::Timer;
+use crate::network::path::{LinkPath, NatMapping, TraversalMessage};
 
 /// The pause before a request is repeated. It grows with the link's age, because a peer behind a gateway never answers. Guess.
 const REPEAT_AFTER_MIN: Duration = Duration::from_secs(3);

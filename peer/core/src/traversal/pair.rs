@@ -3,7 +3,7 @@
 use core::net::SocketAddr;
 use std::time::Duration;
 
-use crate::path::{NatMapping, Obstacle};
+use crate::network::path::{NatMapping, Obstacle};
 use crate::types::{LinkId, OpId, Time};
 
 /// The wait for the next step through an introducer. Guess: a round trip over two slow lines, with a retransmission.

@@ -12,16 +12,16 @@ use super::observation::own_mapping;
 use super::pair::{Pair, Stage};
 use super::ring::Ring;
 use super::topology::Topology;
-use crate::address::AddressScope;
+use crate::context::timers::Timer;
 use crate::context::{Context, Phase};
 use crate::event::{Event, Output};
-use crate::grid;
 use crate::links::session::LinkPhase;
 use crate::links::{Links, Session};
-use crate::path::{
+use crate::network::address::AddressScope;
+use crate::network::grid;
+use crate::network::path::{
     LinkEnds, LinkPath, LocalAddress, NatMapping, Obstacle, Punch, PunchRefusal, PunchStep, TraversalMessage,
 };
-use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
 

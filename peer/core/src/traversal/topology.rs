@@ -3,13 +3,13 @@
 use core::net::SocketAddr;
 use std::time::Duration;
 
+use crate::context::timers::Timer;
 use crate::context::{Context, Phase};
 use crate::event::SendPriority;
 use crate::links::{Links, Session};
 use crate::membership::Membership;
 use crate::message::{GoodbyeReason, Message};
-use crate::path::{LinkPath, TraversalMessage};
-use crate::timers::Timer;
+use crate::network::path::{LinkPath, TraversalMessage};
 use crate::trust::Trust;
 use crate::types::{Address, LinkId, PeerId, TransportKind};
 

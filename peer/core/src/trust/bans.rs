@@ -4,7 +4,7 @@
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ban::{Ban, BannedBy, Subject};
+use crate::network::ban::{Ban, BannedBy, Subject};
 use crate::types::bounds::BANS_MAX;
 use crate::types::{Address, PeerId, WallTime};
 use crate::view::Size;

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use self::bans::Bans;
 use self::quarantine::Quarantine;
-use crate::ban::{Ban, BannedBy, Subject};
+use crate::context::timers::Timer;
 use crate::context::{Context, Evidence};
 use crate::event::{Event, EvidenceKind, Output};
 use crate::message::Push;
-use crate::timers::Timer;
+use crate::network::ban::{Ban, BannedBy, Subject};
 use crate::types::{Address, PeerId, WallTime};
 
 /// Ban expiry is checked at least this often, because the wall clock may have been changed.

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::envelope::Header;
+use crate::data::envelope::Header;
+use crate::data::payload::Payload;
+use crate::data::register::RegisterId;
 use crate::message::Push;
-use crate::payload::Payload;
-use crate::register::RegisterId;
 use crate::types::{PeerId, TxId, WallTime};
 use crate::view::QuarantineView;
 

@@ -15,7 +15,7 @@ fn header(origin: &str, incarnation: u64, sequence: u64) -> Header {
         private: None,
         register_sequence: 0,
         shared_key: None,
-        headers: crate::headers::Headers::default(),
+        headers: crate::data::headers::Headers::default(),
         published: WallTime::default(),
         body_bytes: 0,
         body_root: Hash::from_bytes([0; 32]),

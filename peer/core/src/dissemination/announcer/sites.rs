@@ -10,14 +10,14 @@ use std::time::Duration;
 use rand::seq::SliceRandom;
 
 use super::queue::{Announcements, BATCH_DELAY};
+use crate::data::envelope::Envelope;
 use crate::dissemination::neighbours::{Neighbour, foreign_neighbours, neighbours};
 use crate::dissemination::salts::ShortId;
 use crate::dissemination::tables::intake::Incoming;
 use crate::dissemination::tables::misses::LossEstimate;
-use crate::envelope::Envelope;
-use crate::grid;
 use crate::membership::Network;
-use crate::site::SiteId;
+use crate::network::grid;
+use crate::network::site::SiteId;
 use crate::types::TxId;
 
 /// The batching delay of announcements that are needed only if both the head of a site and its substitute fail. Guess.

@@ -7,13 +7,13 @@
 use std::cmp::Reverse;
 
 use super::queue::{Announcements, BATCH_DELAY, BATCH_DELAY_SUCCESSORS};
+use crate::data::envelope::Header;
 use crate::dissemination::neighbours::{is_neighbour, neighbours};
 use crate::dissemination::salts::ShortId;
 use crate::dissemination::tables::intake::Incoming;
 use crate::dissemination::tables::misses::LossEstimate;
-use crate::envelope::Header;
-use crate::grid;
 use crate::membership::Network;
+use crate::network::grid;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 
 /// Rows that a head announces to, so each row hears from this many heads. Guess: one of them may have failed too.

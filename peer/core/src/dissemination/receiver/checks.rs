@@ -4,12 +4,12 @@
 //! A *declaration* is the signed list of a private register's members and their roles.
 
 use crate::context::Signal;
-use crate::envelope::Carried;
+use crate::data::envelope::Carried;
+use crate::data::tree::Body;
 use crate::event::EvidenceKind;
 use crate::links::session::AckTiming;
 use crate::membership::Network;
 use crate::message::Push;
-use crate::tree::Body;
 use crate::types::bounds::{BODY_BYTES_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, PeerId, TxId};
 

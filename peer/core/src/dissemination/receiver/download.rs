@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use super::offers;
+use crate::context::timers::Timer;
 use crate::context::{Context, Signal};
+use crate::data::tree::Body;
 use crate::dissemination::sender::Sender;
 use crate::dissemination::tables::bodies::ChunkOutcome;
 use crate::dissemination::tables::intake::VerifiedPart;
@@ -18,8 +20,6 @@ use crate::links::Links;
 use crate::links::budget::Item;
 use crate::membership::Network;
 use crate::message::{ChunkDelivery, Message};
-use crate::timers::Timer;
-use crate::tree::Body;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{PeerId, TxId};
 

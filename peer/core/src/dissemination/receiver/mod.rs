@@ -25,14 +25,14 @@ use super::sender::Sender;
 use super::tables::intake::{Incoming, Refetch};
 use super::tables::seen::TransactionStatus;
 use super::tables::{DisseminationOperation, Tables};
+use crate::context::timers::Timer;
 use crate::context::{Context, Signal};
-use crate::envelope::{Carried, Envelope, SyncKey};
+use crate::data::envelope::{Carried, Envelope, SyncKey};
 use crate::event::{Event, EvidenceKind, LoadWhat, Output};
 use crate::links::Links;
 use crate::links::session::AckTiming;
 use crate::membership::Network;
 use crate::message::Push;
-use crate::timers::Timer;
 use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use crate::types::{LinkId, PeerId, TxId, WallTime};
 

@@ -5,17 +5,17 @@
 
 use rand::Rng;
 
-use crate::chunk_set::ChunkSet;
 use crate::context::Context;
+use crate::context::timers::Timer;
+use crate::data::chunk_set::ChunkSet;
+use crate::data::envelope::Envelope;
 use crate::dissemination::neighbours::{exchanges_chunks, offer_interval};
 use crate::dissemination::tables::Tables;
 use crate::dissemination::tables::swarm::{Distance, Swarm};
-use crate::envelope::Envelope;
 use crate::event::SendPriority;
 use crate::links::{Links, Session};
 use crate::membership::Network;
 use crate::message::Message;
-use crate::timers::Timer;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{PeerId, TxId};
 

@@ -7,8 +7,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use crate::envelope::Header;
-use crate::register::RegisterId;
+use crate::data::envelope::Header;
+use crate::data::register::RegisterId;
 use crate::types::{PeerId, TxId};
 
 /// Numbers remembered, about 3 MB at most; the oldest run is evicted. Guess: some minutes of a busy network, within which a reused number

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::fetches::{Bounds, DueFetches, Fetches};
 use crate::message::Push;
-use crate::site::SiteId;
+use crate::network::site::SiteId;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, Time, TxId};
 use crate::view::Size;

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::download;
+use crate::context::timers::Timer;
 use crate::context::{Context, Signal};
+use crate::data::register::StoredAs;
+use crate::data::tree::Body;
 use crate::dissemination::sender::Sender;
 use crate::dissemination::tables::intake::{Incoming, Refetch, VerifiedPart};
 use crate::dissemination::tables::{DisseminationOperation, Tables};
@@ -13,9 +16,6 @@ use crate::event::{Event, EvidenceKind, Output, Verdict, Verifiable};
 use crate::links::Links;
 use crate::links::session::AckTiming;
 use crate::membership::Network;
-use crate::register::StoredAs;
-use crate::timers::Timer;
-use crate::tree::Body;
 use crate::types::TxId;
 
 /// How long a refused transaction is not requested again; the trusted certificates may have changed by then. Guess.

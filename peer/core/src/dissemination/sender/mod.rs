@@ -31,15 +31,15 @@ use super::tables::Tables;
 use super::tables::intake::{Incoming, VerifiedPart};
 use super::tables::references::carried_on;
 use crate::context::Signal;
-use crate::envelope::{Envelope, Referring};
+use crate::context::timers::Timer;
+use crate::data::envelope::{Envelope, Referring};
+use crate::data::payload::Payload;
 use crate::event::{SendPriority, TransportKind};
 use crate::links::Session;
 use crate::links::backlog_queue::DeferredPush;
 use crate::links::session::{AckTiming, LinkPhase, SENDS_MAX, SentFrame};
 use crate::membership::Network;
 use crate::message::{ChunkDelivery, GoodbyeReason, Message, Push};
-use crate::payload::Payload;
-use crate::timers::Timer;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 

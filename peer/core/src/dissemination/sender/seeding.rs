@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::chunk_set::ChunkSet;
+use crate::data::chunk_set::ChunkSet;
 use crate::dissemination::tables::swarm::{CHUNK_WAIT_MIN, OVERDUE_MIN, WINDOW_CHUNKS};
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{PeerId, Time};

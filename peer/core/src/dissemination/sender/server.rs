@@ -6,19 +6,19 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use crate::context::timers::Timer;
+use crate::data::envelope::Envelope;
+use crate::data::payload::Payload;
 use crate::dissemination::salts;
 use crate::dissemination::tables::references::carried_on;
 use crate::dissemination::tables::transfer::VerifiedChunk;
 use crate::dissemination::tables::{DisseminationOperation, Tables};
-use crate::envelope::Envelope;
 use crate::event::{LoadWhat, Loaded, Output, SendPriority};
 use crate::links::backlog_queue::DeferredPush;
 use crate::links::budget::Item;
 use crate::links::session::SentFrame;
 use crate::membership::Network;
 use crate::message::{BacklogMessage, Message, Push};
-use crate::payload::Payload;
-use crate::timers::Timer;
 use crate::types::{LinkId, TxId};
 
 /// Approximate bytes of a bulk frame in addition to its payload.

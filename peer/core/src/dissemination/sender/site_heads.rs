@@ -5,8 +5,8 @@
 
 use super::targets::Target;
 use crate::dissemination::neighbours::Neighbour;
-use crate::grid;
-use crate::site::{SiteId, Sites};
+use crate::network::grid;
+use crate::network::site::{SiteId, Sites};
 use crate::types::{LinkId, TxId};
 
 /// `heads` peers in each site, on average. They change from transaction to transaction, and not by their round trip: a peer that only
@@ -50,7 +50,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use crate::site::{Location, Site};
+    use crate::network::site::{Location, Site};
     use crate::types::PeerId;
 
     fn neighbour(link: u64, site: u32, is_exposed: bool) -> Neighbour {

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::dissemination::neighbours::Neighbour;
-use crate::grid::{self, Grid};
-use crate::site::SiteId;
+use crate::network::grid::{self, Grid};
+use crate::network::site::SiteId;
 use crate::types::{LinkId, PeerId, TxId};
 
 /// Established peers that a newcomer (see `is_newcomer`) asks to spread its transactions, in addition to its own pushes. Guess: one may be

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use super::swarm::{CHUNK_WAIT_MIN, Swarm};
 use super::transfer::{HolderLink, Request, SUSPENDED_FOR, Transfer, VerifiedChunk};
+use crate::data::tree::Body;
 use crate::delivery::BACKLOG_PAUSE_MAX;
-use crate::tree::Body;
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 use crate::view::Size;
 
@@ -319,8 +319,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::data::tree;
     use crate::dissemination::tables::transfer::WAITING_FOR_CHUNKS_MAX;
-    use crate::tree;
     use crate::types::bounds::CHUNK_BYTES;
 
     fn body(bytes: usize) -> Body {

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::transfer::{SOURCES_MAX, VerifiedChunk};
 use foldhash::HashMap;
 
-use crate::envelope::{Header, SyncKey};
-use crate::generations::Generations;
+use crate::collections::generations::Generations;
+use crate::data::envelope::{Header, SyncKey};
+use crate::data::payload::Payload;
+use crate::data::register::RegisterId;
 use crate::message::Push;
-use crate::payload::Payload;
-use crate::register::RegisterId;
 use crate::types::bounds::{CHUNK_BYTES, CHUNKS_PUSHED_MAX, PUBLISHED_AHEAD_MS_MAX};
 use crate::types::{LinkId, PeerId, TxId, WallTime};
 use crate::view::Size;
@@ -305,7 +305,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::envelope::Envelope;
+    use crate::data::envelope::Envelope;
     use crate::testing::push;
 
     #[test]

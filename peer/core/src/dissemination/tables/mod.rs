@@ -14,11 +14,11 @@ use self::misses::LossEstimate;
 use self::references::CertificateDigests;
 use self::seen::RecentTransactions;
 use self::transfer::VerifiedChunk;
+use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Signal};
 use crate::event::Loaded;
 use crate::links::budget::Item;
-use crate::site::SiteId;
-use crate::timers::Timer;
+use crate::network::site::SiteId;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::context::Context;
-use crate::envelope::{Carried, Envelope, Referring, certificate_digest};
+use crate::data::envelope::{Carried, Envelope, Referring, certificate_digest};
 use crate::links::Links;
 use crate::membership::{Directory, Network};
 use crate::message::Push;

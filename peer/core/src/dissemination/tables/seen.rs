@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::generations::Generations;
+use crate::collections::generations::Generations;
 use crate::message::short_id;
 use crate::types::{Time, TxId, WallTime};
 use crate::view::Size;

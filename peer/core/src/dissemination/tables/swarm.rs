@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::chunk_set::ChunkSet;
+use crate::data::chunk_set::ChunkSet;
 use crate::types::{PeerId, Time};
 
 /// Most outstanding chunks per neighbour: 512 KiB fill 40 Mbit/s at 100 ms of round trip.

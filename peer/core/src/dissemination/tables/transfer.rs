@@ -11,8 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::swarm::{CHUNK_WAIT_MIN, Swarm, WINDOW_CHUNKS};
-use crate::payload::Payload;
-use crate::tree::{self, Body};
+use crate::data::payload::Payload;
+use crate::data::tree::{self, Body};
 use crate::types::bounds::{CHUNK_BYTES, CHUNKS_PER_REQUEST_MAX};
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 

@@ -1,9 +1,9 @@
 //! The optional protocol features that can be used on one link. Each peer announces its features in its first message, the hello.
 //! Some features need support only from the remote peer, others from both peers.
 
+use crate::data::payload::Codings;
+use crate::data::register::OpenRegisters;
 use crate::message::Hello;
-use crate::payload::Codings;
-use crate::register::OpenRegisters;
 use crate::view::Feature;
 
 /// Until the remote peer's hello arrives, a link has no optional feature.

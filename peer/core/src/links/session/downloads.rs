@@ -1,6 +1,6 @@
 //! What reconciliation remembers about the transactions that this peer has requested on one link.
 
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::types::{PeerId, Time};
 
 /// The origin of a transaction and its private register; `None` stands for all open registers.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::types::{Time, TxId};
 
 /// How long a comparison of private registers counts as current. Guess: enough to compare with all members of a register.

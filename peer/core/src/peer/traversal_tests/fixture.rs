@@ -9,7 +9,7 @@ use crate::context::{Context, StoreStatus};
 use crate::event::{Input, LinkOrigin, LinkUp, Output};
 use crate::links::handshake;
 use crate::message::{Frame, Hello, LinkPeer, Message};
-use crate::path::{LinkEnds, LinkPath, LocalAddress, TraversalConfig, TraversalMessage};
+use crate::network::path::{LinkEnds, LinkPath, LocalAddress, TraversalConfig, TraversalMessage};
 use crate::peer::{Peer, Start};
 use crate::testing;
 use crate::types::{Address, LinkId, Now, PeerId, TransportKind, WallTime};

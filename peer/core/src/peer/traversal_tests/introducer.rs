@@ -2,8 +2,8 @@
 
 use super::fixture::{PUBLIC, TestPeer, at, id, link};
 use crate::event::{Input, LinkOrigin, LinkUp, Output};
-use crate::path::TraversalMessage::{Introduce, Introduced, Observe, Observed};
-use crate::path::{LinkPath, NatMapping, PunchRefusal, PunchStep};
+use crate::network::path::TraversalMessage::{Introduce, Introduced, Observe, Observed};
+use crate::network::path::{LinkPath, NatMapping, PunchRefusal, PunchStep};
 use crate::types::{Address, LinkId};
 
 fn office() -> TestPeer {

@@ -4,8 +4,8 @@ use core::net::SocketAddr;
 
 use super::fixture::{ENABLED, LISTENER, PUBLIC, TestPeer, at, id, in_ring_order, link, relayed_link};
 use crate::event::{Event, Input, LinkOrigin, LinkUp, Output};
-use crate::path::TraversalMessage::{LocalAddresses, Observed};
-use crate::path::{LinkPath, TraversalConfig};
+use crate::network::path::TraversalMessage::{LocalAddresses, Observed};
+use crate::network::path::{LinkPath, TraversalConfig};
 use crate::types::PeerId;
 use crate::view::State;
 

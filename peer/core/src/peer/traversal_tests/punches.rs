@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::fixture::{ENABLED, PUBLIC, SOURCE, TestPeer, at, id, in_ring_order, link, relayed_link};
-use crate::ban::{Ban, BannedBy, Subject};
 use crate::event::{DialError, Input, Output};
-use crate::path::NatMapping::{Stable, Translated, Varying};
-use crate::path::PunchStep::{Accept, Refuse, Request, Start};
-use crate::path::TraversalMessage::{Introduce, Introduced, Observed};
-use crate::path::{Detour, LinkPath, Obstacle, Punch, PunchRefusal, PunchStep, TraversalConfig};
+use crate::network::ban::{Ban, BannedBy, Subject};
+use crate::network::path::NatMapping::{Stable, Translated, Varying};
+use crate::network::path::PunchStep::{Accept, Refuse, Request, Start};
+use crate::network::path::TraversalMessage::{Introduce, Introduced, Observed};
+use crate::network::path::{Detour, LinkPath, Obstacle, Punch, PunchRefusal, PunchStep, TraversalConfig};
 use crate::types::LinkId;
 
 const REMOTE: &str = "198.51.100.4:41000";

@@ -10,7 +10,7 @@ pub use sorcha_registers::{
     Basis, Declaration, PendingRemovals, RegisterId, Role, SignedDeclaration, SignerCheck, TransactionNumber,
 };
 
-use crate::participation::Participation;
+use crate::data::participation::Participation;
 use crate::types::{PeerId, WallTime};
 
 /// Which open registers a peer holds.

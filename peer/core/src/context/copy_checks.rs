@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::types::{Time, TxId};
 
 /// Checks that are remembered; a further one replaces the oldest. Guess: more than an administrator runs at a time.

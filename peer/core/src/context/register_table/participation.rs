@@ -8,8 +8,8 @@ use std::sync::Arc;
 use sorcha_registers::{REGISTERS_MAX, trust_domain_of};
 
 use super::RegisterTable;
-use crate::participation::Participation;
-use crate::register::{RegisterId, Role};
+use crate::data::participation::Participation;
+use crate::data::register::{RegisterId, Role};
 use crate::view::Size;
 
 /// Registers of each other trust domain. The roots that this peer trusts bound the number of trust domains.

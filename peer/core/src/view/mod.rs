@@ -1,13 +1,15 @@
 //! Snapshots of the core's state for status queries. They are copies, so no caller holds a reference into the core.
 
+pub mod presence;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::envelope::Envelope;
-use crate::participation::Participation;
-use crate::path::{Detour, LinkPath};
-use crate::register::{Declaration, PendingRemovals, RegisterId, SignedDeclaration};
+use crate::data::envelope::Envelope;
+use crate::data::participation::Participation;
+use crate::data::register::{Declaration, PendingRemovals, RegisterId, SignedDeclaration};
+use crate::network::path::{Detour, LinkPath};
 use crate::types::{Address, LinkId, PeerId, TransportKind, TxId, WallTime};
 
 /// How well the peer is linked.

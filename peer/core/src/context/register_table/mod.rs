@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use sorcha_registers::{Admission, Declarations, KeptDeclaration, Provenance, RETENTION_AGE_MS_MIN};
 
-use crate::envelope::Header;
-use crate::participation::Participation;
-use crate::register::{
+use crate::data::envelope::Header;
+use crate::data::participation::Participation;
+use crate::data::register::{
     Basis, Declaration, PendingRemovals, RegisterId, RegisterUpdate, Role, SignedDeclaration, StoredRegister,
     TransactionNumber, is_valid, last_valid_by, numbers_by_origin,
 };

@@ -7,12 +7,12 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
-use crate::headers::Headers;
-use crate::register::{RegisterId, TransactionNumber};
+use crate::data::headers::Headers;
+use crate::data::register::{RegisterId, TransactionNumber};
+use crate::data::shared_key::SharedKey;
+use crate::data::tree;
+use crate::network::site::Location;
 use crate::sha256::sha256;
-use crate::shared_key::SharedKey;
-use crate::site::Location;
-use crate::tree;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{AGAIN_DOMAIN, Address, Hash, PeerId, TX_DOMAIN, TxId, WallTime};
 

@@ -1,6 +1,6 @@
 //! The headers that an application attaches to a transaction: pairs of text, such as `content-type` and `traceparent`.
 //!
-//! They are a part of the transaction's signed [`Header`](crate::envelope::Header), so an erasure cannot remove them.
+//! They are a part of the transaction's signed [`Header`](crate::data::envelope::Header), so an erasure cannot remove them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::payload::Payload;
+use crate::data::payload::Payload;
 use crate::sha256::sha256;
 use crate::types::{Hash, bounds::CHUNK_BYTES};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 pub use sorcha_registers::{Erasure, SignedErasure};
 
-use crate::register::RegisterId;
+use crate::data::register::RegisterId;
 use crate::sha256::sha256;
 use crate::types::{PeerId, TxId};
 

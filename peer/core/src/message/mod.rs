@@ -3,20 +3,23 @@
 //! Peers are divided into *rows*. An origin pushes a transaction to one peer of each row, the *head*, which relays it to the rest of the
 //! row. A *record* is a peer's signed description of itself, and its *incarnation* a number that grows with each start.
 
+pub(crate) mod digests;
+mod fingerprint;
+
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::chunk_set::ChunkSet;
-use crate::envelope::{Carried, Envelope, SignedRecord};
-use crate::erasure::ErasureMessage;
-pub use crate::fingerprint::Fingerprint;
-use crate::path::TraversalMessage;
-use crate::payload::{Codings, Payload};
-use crate::register::{OpenRegisters, RegisterId, Scope, SignedDeclaration};
+pub use self::fingerprint::Fingerprint;
+use crate::data::chunk_set::ChunkSet;
+use crate::data::envelope::{Carried, Envelope, SignedRecord};
+use crate::data::erasure::ErasureMessage;
+use crate::data::payload::{Codings, Payload};
+use crate::data::register::{OpenRegisters, RegisterId, Scope, SignedDeclaration};
+use crate::network::path::TraversalMessage;
+use crate::network::site::SiteId;
 use crate::sha256::sha256;
-use crate::site::SiteId;
 use crate::types::{Hash, PeerId, TxId, WallTime};
 
 /// A numbered message of a session.
@@ -38,7 +41,7 @@ pub struct Marks {
     pub part_bits: u32,
     /// The prefix.
     pub part: u32,
-    /// The first bytes of each record's [`mark`](crate::envelope::mark); at most `RECORD_MARKS_MAX`.
+    /// The first bytes of each record's [`mark`](crate::data::envelope::mark); at most `RECORD_MARKS_MAX`.
     pub marks: Vec<[u8; 8]>,
 }
 

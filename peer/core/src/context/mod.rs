@@ -4,6 +4,14 @@
 //! An *effect* is an output, such as a store write, that the driver (the code that does the I/O) carries out and answers with a later
 //! input. `Operations` tracks a subsystem's unanswered effects by token.
 
+pub mod clock_trust;
+pub(crate) mod copy_checks;
+pub(crate) mod erasure_table;
+pub(crate) mod refused_registers;
+pub(crate) mod register_table;
+pub(crate) mod reputation;
+pub(crate) mod timers;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,21 +19,21 @@ use std::time::Duration;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::clock_trust::ClockTrust;
 use crate::config::{Identity, ProtocolConfig};
-use crate::copy_checks::CopyChecks;
-use crate::envelope::Header;
-use crate::erasure::SignedErasure;
-use crate::erasure_table::ErasureTable;
+use crate::context::clock_trust::ClockTrust;
+use crate::context::copy_checks::CopyChecks;
+use crate::context::erasure_table::ErasureTable;
+use crate::context::refused_registers::RefusedRegisters;
+use crate::context::register_table::RegisterTable;
+use crate::context::reputation::Reputation;
+use crate::context::timers::{Timer, Timers};
+use crate::data::envelope::Header;
+use crate::data::erasure::SignedErasure;
+use crate::data::register::RegisterId;
 use crate::event::{Event, EvidenceKind, Output, StoreFault};
 use crate::message::Push;
-use crate::path::LocalAddress;
-use crate::refused_registers::RefusedRegisters;
-use crate::register::RegisterId;
-use crate::register_table::RegisterTable;
-use crate::reputation::Reputation;
-use crate::site::Sites;
-use crate::timers::{Timer, Timers};
+use crate::network::path::LocalAddress;
+use crate::network::site::Sites;
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 
 /// Characters of an evidence detail that are kept for use in a ban's reason.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use sorcha_registers::trust_domain_of;
 
+use crate::context::register_table::RegisterTable;
 use crate::event::Event;
-use crate::register_table::RegisterTable;
 use crate::types::Time;
 use crate::view::RefusedRegister;
 

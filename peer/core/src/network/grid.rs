@@ -6,7 +6,7 @@
 //! Row = H(peer id) mod R, R a power of two near the square root of the number of peers, as in Kelips'
 //! affinity groups. Pure arithmetic over ids.
 
-use crate::site::{Location, Sites};
+use crate::network::site::{Location, Sites};
 use crate::types::bounds::{GRID_PEERS_MIN, ROWS_MAX};
 use crate::types::{PeerId, TxId};
 

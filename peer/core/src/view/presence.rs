@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::path::LinkPath;
+use crate::network::path::LinkPath;
 use crate::types::{TransportKind, WallTime};
 use crate::view::{PeerView, StatusView};
 

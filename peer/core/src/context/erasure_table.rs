@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use sorcha_registers::trust_domain_of;
 
-use crate::envelope::Envelope;
-use crate::erasure::{Confirmation, SignedErasure, StoredErasures, erased_ids};
-use crate::participation::Participation;
-use crate::register::RegisterId;
-use crate::register_table::RegisterTable;
+use crate::context::register_table::RegisterTable;
+use crate::data::envelope::Envelope;
+use crate::data::erasure::{Confirmation, SignedErasure, StoredErasures, erased_ids};
+use crate::data::participation::Participation;
+use crate::data::register::RegisterId;
 use crate::types::{PeerId, TxId};
 use crate::view::Size;
 

@@ -4,7 +4,7 @@
 
 use std::hash::Hash;
 
-use crate::sequential_map::SequentialMap;
+use crate::collections::sequential_map::SequentialMap;
 
 /// Keeps the last `N` new keys, and at most twice as many. A hash table grows when it is seven eighths full, so an `N` of seven eighths of
 /// a power of two wastes least memory.
