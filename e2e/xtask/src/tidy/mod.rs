@@ -1,4 +1,5 @@
-//! `cargo xtask tidy`: checks the rules of ARCHITECTURE.md and CONTRIBUTING.md. Each violation is a sentence with its place and its fix.
+//! `cargo xtask tidy`: checks the rules of ARCHITECTURE.md and CONTRIBUTING.md. Each violation is a sentence
+//! with its place and its fix.
 //!
 //! Reads the repository's files and cargo's description of it; compiles nothing.
 
@@ -6,6 +7,7 @@ mod architecture;
 mod crates;
 mod file;
 mod imports;
+mod layout;
 mod purity;
 mod source;
 mod texts;
@@ -28,7 +30,8 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let files = output(&mut git).context("tidy needs git and a clone, not an unpacked archive")?;
     let mut sources = Vec::new();
     for path in files.lines() {
-        // Skip what cannot be read as text: images, and deleted files that git lists until the deletion is committed.
+        // Skip what cannot be read as text: images, and deleted files that git lists until the deletion is
+        // committed.
         let Ok(text) = std::fs::read_to_string(root.join(path)) else { continue };
         violations.extend(texts::check(root, path, &text));
         if Path::new(path).extension() == Some("rs".as_ref()) {
@@ -40,6 +43,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
             }
             let source = Source::read(path, text)?;
             violations.extend(file::check(&source));
+            violations.extend(layout::check(&source));
             violations.extend(purity::check(&source));
             sources.push(source);
         }
