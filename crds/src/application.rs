@@ -1,5 +1,5 @@
-//! The types of `spec.applications` and `spec.exposeApplications`. An application is a program that runs apart from the peers, and calls
-//! those of one pool over TLS with a token.
+//! The types of `spec.applications` and `spec.exposeApplications`. An application is a program that runs
+//! apart from the peers, and calls those of one pool over TLS with a token.
 
 use std::collections::BTreeMap;
 

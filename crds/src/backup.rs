@@ -1,4 +1,5 @@
-//! The types of `spec.backup`. A writer pod copies what one peer holds to a bucket or a volume, and can restore a backup first.
+//! The types of `spec.backup`. A writer pod copies what one peer holds to a bucket or a volume, and can
+//! restore a backup first.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;

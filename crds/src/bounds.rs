@@ -196,7 +196,8 @@ pub(crate) fn not_one_of(text: &str, choices: &[Json]) -> String {
     format!("'{}' is not one of {}.", excerpt(text), choices.join(", "))
 }
 
-/// Checks a duration or a size against the range of its field, as the CEL rules of the schema do in an API server.
+/// Checks a duration or a size against the range of its field, as the CEL rules of the schema do in an API
+/// server.
 fn range_problem(path: &str, text: &str, schema: &Json) -> Option<String> {
     // Removes list indices, the only digits in a path: `pools[0]` becomes `pools[]`.
     let range = range_of(&path.replace(|letter: char| letter.is_ascii_digit(), ""))?;

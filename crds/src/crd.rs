@@ -1,5 +1,6 @@
-//! Generates the CustomResourceDefinition of `SorchaPeerNetwork` from the Rust types, then adds descriptions and ranges from the table of
-//! peer settings, and CEL rules for those ranges. The result is committed in `generated/`; a test checks that it is current.
+//! Generates the CustomResourceDefinition of `SorchaPeerNetwork` from the Rust types, then adds descriptions
+//! and ranges from the table of peer settings, and CEL rules for those ranges. The result is committed in
+//! `generated/`; a test checks that it is current.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
@@ -11,15 +12,16 @@ use sorcha_settings::{NONE, Range, SETTINGS, SettingDefinition, ValueKind};
 use crate::ranges::range_of;
 use crate::{REFERENCE_EXAMPLES, SorchaPeerNetwork, duration, rule};
 
-/// Marks the definition as part of the Helm release that docs/start/kubernetes.md installs: `helm install` refuses an existing object
-/// without these, so a definition that was applied by hand would block it.
+/// Marks the definition as part of the Helm release that docs/start/kubernetes.md installs: `helm install`
+/// refuses an existing object without these, so a definition that was applied by hand would block it.
 const RELEASE: [(&str, &str); 3] = [
     ("helm.sh/resource-policy", "keep"),
     ("meta.helm.sh/release-name", "sorcha-operator"),
     ("meta.helm.sh/release-namespace", "sorcha-system"),
 ];
 
-/// Holds the number of fields of `spec`. Fields are only ever added, so the chart uses it to tell which of two definitions is newer.
+/// Holds the number of fields of `spec`. Fields are only ever added, so the chart uses it to tell which of
+/// two definitions is newer.
 const ANNOTATION_SPEC_FIELDS: &str = "sorcha.org/spec-fields";
 
 /// The definition, as it is installed in clusters.
@@ -134,7 +136,8 @@ pub(crate) fn manifest_schema() -> Value {
         .expect("the derive writes a schema for the one version")
 }
 
-/// The manifest's schema and the specs of [`REFERENCE_EXAMPLES`], as JSON. `cargo xtask generate` makes the field reference from it.
+/// The manifest's schema and the specs of [`REFERENCE_EXAMPLES`], as JSON. `cargo xtask generate` makes the
+/// field reference from it.
 pub fn schema_with_examples() -> String {
     let examples = REFERENCE_EXAMPLES.map(|text| {
         let mut manifest: Value = serde_saphyr::from_str(text).expect("the examples are YAML");

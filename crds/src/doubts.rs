@@ -8,7 +8,8 @@ use crate::duration::DurationText;
 use crate::problem::Problem;
 use crate::spec::SorchaPeerNetworkSpec;
 
-/// A warning for each doubtful value. `spec` must be as it was read: one that was serialised meanwhile has a unit on every duration.
+/// A warning for each doubtful value. `spec` must be as it was read: one that was serialised meanwhile has a
+/// unit on every duration.
 pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     let mut warnings = Vec::new();
     let mut add = |path: &str, warning: Option<String>| {

@@ -4,7 +4,8 @@
 //!
 //! - [`SorchaPeerNetwork`], [`SorchaPeerNetworkSpec`], [`SorchaPeerNetworkStatus`]: the types;
 //! - [`crd_yaml`]: the CustomResourceDefinition, as committed in `generated/`;
-//! - [`load`], [`load_file`]: read a manifest from YAML text, with errors that name line and field and say what to do;
+//! - [`load`], [`load_file`]: read a manifest from YAML text, with errors that name line and field and say
+//!   what to do;
 //! - [`bounds::violations`]: the schema's ranges, lengths and patterns, applied without an API server;
 //! - [`doubtful_values`]: valid values that deserve a warning.
 
@@ -65,5 +66,6 @@ pub const KIND: &str = "SorchaPeerNetwork";
 pub const QUICKSTART: &str = include_str!("../examples/quickstart.yaml");
 /// Every field with another value than its default.
 pub const EVERYTHING: &str = include_str!("../examples/everything.yaml");
-/// The manifests from which the field reference takes its examples. For each field, it uses the first manifest that sets the field.
+/// The manifests from which the field reference takes its examples. For each field, it uses the first
+/// manifest that sets the field.
 pub const REFERENCE_EXAMPLES: [&str; 2] = [EVERYTHING, include_str!("alternatives.yaml")];

@@ -17,13 +17,14 @@ use crate::pool::labels;
 pub struct NetworkPolicyRules {
     /// If true, the operator creates a NetworkPolicy for the peers' pods. Default: true.
     pub enabled: bool,
-    /// The pods that may connect to port 7452, which serves metrics and health checks. Each entry needs `namespaceLabels`, `podLabels` or
-    /// both. Limits: at most 16 entries. Default: all pods in the cluster.
+    /// The pods that may connect to port 7452, which serves metrics and health checks. Each entry needs
+    /// `namespaceLabels`, `podLabels` or both. Limits: at most 16 entries. Default: all pods in the cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub metrics_from: Vec<PodChoice>,
-    /// Additional TCP ports that the NetworkPolicy opens to every address. For example, Istio's ambient mode needs port 15008. You do not
-    /// need to list the ports of the containers in `podTemplate`. Limits: at most 16 entries. Default: none.
+    /// Additional TCP ports that the NetworkPolicy opens to every address. For example, Istio's ambient mode
+    /// needs port 15008. You do not need to list the ports of the containers in `podTemplate`. Limits: at
+    /// most 16 entries. Default: none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(range(min = 1, max = 65535)))]
     #[x_kube(merge_strategy = ListMerge::Set)]

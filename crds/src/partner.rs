@@ -1,5 +1,5 @@
-//! The types of `spec.partners` and `status.partners`. A partner is another installation of the same network, in another region or
-//! organisation, with its own operator, certificate authority and trust domain.
+//! The types of `spec.partners` and `status.partners`. A partner is another installation of the same network,
+//! in another region or organisation, with its own operator, certificate authority and trust domain.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

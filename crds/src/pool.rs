@@ -1,4 +1,5 @@
-//! The manifest's fields for a pool: a group of peers with the same settings. `spec` itself has the same fields for the default pool.
+//! The manifest's fields for a pool: a group of peers with the same settings. `spec` itself has the same
+//! fields for the default pool.
 
 use std::collections::BTreeMap;
 

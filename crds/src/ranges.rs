@@ -1,4 +1,5 @@
-//! The accepted ranges of durations and sizes, shared by the CEL rules of the schema and by [`crate::bounds`].
+//! The accepted ranges of durations and sizes, shared by the CEL rules of the schema and by
+//! [`crate::bounds`].
 
 use sorcha_settings::{Range, SETTINGS, ValueKind};
 

@@ -1,5 +1,5 @@
-//! The types of `spec.registers` and `status.registers`. A private register is a named series of transactions that only its member peers
-//! get. A declaration is a signed, numbered statement of its members and writers.
+//! The types of `spec.registers` and `status.registers`. A private register is a named series of transactions
+//! that only its member peers get. A declaration is a signed, numbered statement of its members and writers.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,11 +1,13 @@
-//! The fields of a manifest. Their doc comments become the text of `kubectl explain` and docs/reference/manifest-fields.md.
-//! End each comment with `Limits: ….` if needed, and then `Default: ….` unless the field is required.
+//! The fields of a manifest. Their doc comments become the text of `kubectl explain` and
+//! docs/reference/manifest-fields.md. End each comment with `Limits: ….` if needed, and then `Default: ….`
+//! unless the field is required.
 //!
-//! "Setting `links.climbAfter`." marks a field that the operator passes to the peers unchanged. [`crate::crd()`] replaces this
-//! description by the one in `sorcha-settings`, and adds the range and the accepted words.
+//! "Setting `links.climbAfter`." marks a field that the operator passes to the peers unchanged.
+//! [`crate::crd()`] replaces this description by the one in `sorcha-settings`, and adds the range and the
+//! accepted words.
 //!
-//! CEL rules, which the API server evaluates, check several fields together or compare with the previous manifest.
-//! `sorcha-operator-plan` applies the same rules without an API server.
+//! CEL rules, which the API server evaluates, check several fields together or compare with the previous
+//! manifest. `sorcha-operator-plan` applies the same rules without an API server.
 
 #![allow(clippy::struct_field_names, reason = "in `Limits` each name ends in the bound's direction")]
 

@@ -11,19 +11,21 @@ use crate::register::RegisterStatus;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase", default = "SorchaPeerNetworkStatus::default")]
 pub struct SorchaPeerNetworkStatus {
-    /// The `metadata.generation` of the manifest that this status describes. It is -1 until the operator has seen the network.
+    /// The `metadata.generation` of the manifest that this status describes. It is -1 until the operator has
+    /// seen the network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// A digest of the spec that the operator last applied. The operator uses it to notice changes that still wait, for example while
-    /// the network is paused.
+    /// A digest of the spec that the operator last applied. The operator uses it to notice changes that still
+    /// wait, for example while the network is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub applied_digest: Option<String>,
-    /// The number of peers that exist in the default pool. `kubectl scale` and autoscalers compare this number with `spec.replicas`.
+    /// The number of peers that exist in the default pool. `kubectl scale` and autoscalers compare this
+    /// number with `spec.replicas`.
     #[schemars(range(min = 0))]
     pub replicas: i32,
-    /// The number of ready peers in the default pool. A peer is ready when it can write to its store, serves its local API and has a valid
-    /// certificate.
+    /// The number of ready peers in the default pool. A peer is ready when it can write to its store, serves
+    /// its local API and has a valid certificate.
     #[schemars(range(min = 0))]
     pub ready_replicas: i32,
     /// The number of peers that exist in all pools.
@@ -36,13 +38,15 @@ pub struct SorchaPeerNetworkStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub selector: Option<String>,
-    /// The state of each pool, starting with the default pool. A pool that you have removed stays in this list until its last peer is gone.
+    /// The state of each pool, starting with the default pool. A pool that you have removed stays in this
+    /// list until its last peer is gone.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub pools: Vec<PoolStatus>,
-    /// The addresses at which peers outside the cluster can join the network, as `host:port`. The list contains the address of the
-    /// network's load balancer, and the addresses of the first few peers in each exposed pool.
+    /// The addresses at which peers outside the cluster can join the network, as `host:port`. The list
+    /// contains the address of the network's load balancer, and the addresses of the first few peers in each
+    /// exposed pool.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(max = 261)))]
     pub addresses: Vec<String>,
@@ -54,23 +58,25 @@ pub struct SorchaPeerNetworkStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub partners: Vec<PartnerStatus>,
-    /// `working`, or `failing` if one of the `problems` is an error that is not muted. `unknown` means that no peer reports its problems,
-    /// or that some peers run a version that cannot report them.
+    /// `working`, or `failing` if one of the `problems` is an error that is not muted. `unknown` means that
+    /// no peer reports its problems, or that some peers run a version that cannot report them.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub health: Option<String>,
-    /// The problems that need an administrator, as found by the peers and the operator. The list contains the 32 most urgent problems,
-    /// and is updated about once per minute.
+    /// The problems that need an administrator, as found by the peers and the operator. The list contains the
+    /// 32 most urgent problems, and is updated about once per minute.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub problems: Vec<ProblemStatus>,
-    /// The Lease of the operator that wrote this status, as `namespace/name`. If the Lease is no longer renewed, the status is out of date.
+    /// The Lease of the operator that wrote this status, as `namespace/name`. If the Lease is no longer
+    /// renewed, the status is out of date.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 320))]
     pub operator_lease: Option<String>,
-    /// The conditions of the network. The main ones are `Ready`, `Progressing`, `Degraded`, `CertificatesReady` and `Linked`. The
-    /// conditions `RegistersDeclared`, `PartnersLinked`, `Exposed`, `BackedUp`, `Restored`, `Stalled` and `Warnings` appear only when they
-    /// apply. For the meaning of each condition, see docs/reference/operator.md.
+    /// The conditions of the network. The main ones are `Ready`, `Progressing`, `Degraded`,
+    /// `CertificatesReady` and `Linked`. The conditions `RegistersDeclared`, `PartnersLinked`, `Exposed`,
+    /// `BackedUp`, `Restored`, `Stalled` and `Warnings` appear only when they apply. For the meaning of each
+    /// condition, see docs/reference/operator.md.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

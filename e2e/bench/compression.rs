@@ -1,4 +1,5 @@
-//! Measures how long compression takes and what it saves: `cargo run --release --example bench_compression -p sorcha-bench`.
+//! Measures how long compression takes and what it saves: `cargo run --release --example bench_compression -p
+//! sorcha-bench`.
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -1,8 +1,8 @@
-//! The work whose instructions `cargo xtask bench instructions` counts: simulated peers submit, relay and deliver transactions. Prints
-//! the number of transactions.
+//! The work whose instructions `cargo xtask bench instructions` counts: simulated peers submit, relay and
+//! deliver transactions. Prints the number of transactions.
 //!
-//! callgrind counts only inside the core's entry points, and writes a sum whenever `link_peers`, `submit`, `relay` or `deliver` returns.
-//! It finds these functions by name (`e2e/xtask/src/bench/instructions.rs`).
+//! callgrind counts only inside the core's entry points, and writes a sum whenever `link_peers`, `submit`,
+//! `relay` or `deliver` returns. It finds these functions by name (`e2e/xtask/src/bench/instructions.rs`).
 
 use std::io::Write as _;
 use std::ops::Range;
@@ -72,7 +72,8 @@ fn link_peers() -> ScriptedNetwork {
     network
 }
 
-/// The origin accepts a group, has it signed and stored, pushes it, and begins to wait for holders. No frame arrives meanwhile.
+/// The origin accepts a group, has it signed and stored, pushes it, and begins to wait for holders. No frame
+/// arrives meanwhile.
 #[inline(never)]
 fn submit(network: &mut ScriptedNetwork, origin: usize, tokens: Range<u64>) {
     let submissions = tokens.clone().map(|token| Submit {

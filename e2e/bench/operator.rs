@@ -1,7 +1,9 @@
-//! `cargo xtask bench operator`: what the operator needs for many networks at a real API server, as one JSON object.
+//! `cargo xtask bench operator`: what the operator needs for many networks at a real API server, as one JSON
+//! object.
 //!
-//! Everything is seen from outside: memory from /proc, writes and times from the API server's log of requests. The
-//! same objects are applied by a bare loop, at a server as fresh as the operator's was. Bars are xtask's matter.
+//! Everything is seen from outside: memory from /proc, writes and times from the API server's log of
+//! requests. The same objects are applied by a bare loop, at a server as fresh as the operator's was. Bars
+//! are xtask's matter.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -376,8 +378,8 @@ fn kind_of(resource: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// Seconds for the same objects by a bare loop, with requests under way at once and one at a time, each at a fresh
-/// server with the same networks.
+/// Seconds for the same objects by a bare loop, with requests under way at once and one at a time, each at a
+/// fresh server with the same networks.
 fn bare_loop(assets: &Path, scale: &Scale, objects: &[(String, Value)]) -> anyhow::Result<(f64, f64)> {
     let run = |at_once: usize| -> anyhow::Result<f64> {
         let (_server, rest) = server(assets)?;

@@ -1,5 +1,5 @@
-//! Runs etcd and kube-apiserver as child processes of a test, on free ports of 127.0.0.1. A test can also enable the Kubernetes controllers
-//! and an audit log.
+//! Runs etcd and kube-apiserver as child processes of a test, on free ports of 127.0.0.1. A test can also
+//! enable the Kubernetes controllers and an audit log.
 //!
 //! These servers run no pods: there is no scheduler and no node (`node.rs` simulates both).
 
@@ -31,12 +31,14 @@ const PROGRAMS: [&str; 3] = ["etcd", "kube-apiserver", "kubectl"];
 /// The Kubernetes controller manager. A KUBEBUILDER_ASSETS directory need not contain it.
 const CONTROLLERS: &str = "kube-controller-manager";
 
-/// The controllers that a network's objects need: StatefulSets, garbage collection, namespaces, quotas and disruption budgets.
+/// The controllers that a network's objects need: StatefulSets, garbage collection, namespaces, quotas and
+/// disruption budgets.
 const CONTROLLERS_RUN: &str = "statefulset-controller,garbage-collector-controller,namespace-controller,\
      resourcequota-controller,disruption-controller";
 
-/// Shell script that kills the processes listed in `pids` and removes their directory. It acts when its standard input closes, which
-/// happens however the test program exits. Rust test programs have no exit hook that could do this.
+/// Shell script that kills the processes listed in `pids` and removes their directory. It acts when its
+/// standard input closes, which happens however the test program exits. Rust test programs have no exit hook
+/// that could do this.
 const GUARD: &str = r#"trap '' HUP INT TERM; read -r _; for pid in $(cat "$1/pids"); do kill -9 "$pid"; done; sleep 0.2; rm -rf "$1""#;
 
 /// Optional features of a server.
@@ -48,8 +50,8 @@ pub struct With {
     pub controllers: bool,
 }
 
-/// Directories that each contain etcd, kube-apiserver and kubectl: `KUBEBUILDER_ASSETS` if set, otherwise those built by `cargo xtask
-/// assets`, oldest release first. The error explains what is missing.
+/// Directories that each contain etcd, kube-apiserver and kubectl: `KUBEBUILDER_ASSETS` if set, otherwise
+/// those built by `cargo xtask assets`, oldest release first. The error explains what is missing.
 pub fn assets(with: With) -> Result<Vec<PathBuf>, String> {
     let found = match std::env::var_os("KUBEBUILDER_ASSETS") {
         Some(directory) => vec![PathBuf::from(directory)],
@@ -79,8 +81,8 @@ pub fn built(name: &str) -> Option<PathBuf> {
     Some(cache.join("sorcha/assets").join(name))
 }
 
-/// All servers to test against. They start at the first call, are shared by the tests of a program, and stop when it exits. The inner error
-/// explains why there are none, for [`crate::skip!`].
+/// All servers to test against. They start at the first call, are shared by the tests of a program, and stop
+/// when it exits. The inner error explains why there are none, for [`crate::skip!`].
 pub fn servers() -> anyhow::Result<Result<&'static [ApiServer], &'static str>> {
     static SERVERS: OnceLock<Result<Vec<ApiServer>, String>> = OnceLock::new();
     static ASSETS: OnceLock<Result<Vec<PathBuf>, String>> = OnceLock::new();

@@ -57,8 +57,8 @@ pub struct Request {
 }
 
 impl Request {
-    /// Whether this is a write, dry runs included. Excludes Leases, which are renewed constantly, and access reviews, which are created but
-    /// change nothing.
+    /// Whether this is a write, dry runs included. Excludes Leases, which are renewed constantly, and access
+    /// reviews, which are created but change nothing.
     pub fn is_write(&self) -> bool {
         WRITES.contains(&self.verb.as_str())
             && self.resource != "leases"
@@ -74,7 +74,8 @@ impl Request {
         let event: Value = serde_json::from_str(line).ok()?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let verb = text(&event["verb"]);
-        // Count a request when its response is complete, but a watch when it starts, because it may never complete.
+        // Count a request when its response is complete, but a watch when it starts, because it may never
+        // complete.
         let stage = event["stage"].as_str()?;
         let logged_stage = if verb == "watch" { "ResponseStarted" } else { "ResponseComplete" };
         let code = event["responseStatus"]["code"].as_u64().unwrap_or_default() as u16;

@@ -98,7 +98,8 @@ impl Browser {
         self.send("POST", &format!("{}/actions", self.session), &actions).map(drop)
     }
 
-    /// Gives the window this width in CSS pixels, and waits until the page has adapted. A narrow window behaves like a phone's.
+    /// Gives the window this width in CSS pixels, and waits until the page has adapted. A narrow window
+    /// behaves like a phone's.
     pub fn resize(&self, width: u32) -> anyhow::Result<()> {
         let window = json!({"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 600});
         self.devtools("Emulation.setDeviceMetricsOverride", &window)?;

@@ -22,7 +22,8 @@ pub fn helm() -> Result<PathBuf, String> {
     kept.or_else(installed).ok_or_else(|| "no Helm here: run `cargo xtask assets`, or install it".to_owned())
 }
 
-/// Renders the release's objects for a Kubernetes version and namespace. `values` use the syntax of `--set-json`.
+/// Renders the release's objects for a Kubernetes version and namespace. `values` use the syntax of
+/// `--set-json`.
 pub fn render(version: &str, namespace: &str, values: &[&str]) -> anyhow::Result<Vec<Value>> {
     let helm = helm().map_err(anyhow::Error::msg)?;
     let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/sorcha-operator");

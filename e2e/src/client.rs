@@ -52,8 +52,8 @@ pub fn await_count(peer: &Solo, count: usize) -> anyhow::Result<()> {
     counted.map(drop).with_context(|| format!("not {count} transactions"))
 }
 
-/// Waits until a peer has learned that others hold its transactions. A test must do so before it makes them old with a jump of the clock,
-/// because the peer would otherwise republish them with a new date.
+/// Waits until a peer has learned that others hold its transactions. A test must do so before it makes them
+/// old with a jump of the clock, because the peer would otherwise republish them with a new date.
 pub fn await_empty_outbox(peer: &Solo) -> anyhow::Result<()> {
     await_answer(peer, "/v1/status", |status| status["outbox"] == 0).map(drop)
 }

@@ -7,8 +7,8 @@ use std::process::Command;
 use crate::peer::Solo;
 use crate::programs;
 
-/// Preloaded library that overrides `clock_gettime`. It adds the seconds stored in the file `$CLOCK_FILE`, which may change while the
-/// program runs.
+/// Preloaded library that overrides `clock_gettime`. It adds the seconds stored in the file `$CLOCK_FILE`,
+/// which may change while the program runs.
 pub const LIBRARY: &str = r#"
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -69,7 +69,8 @@ impl Clock {
             program.display()
         );
         std::fs::write(path("script"), script)?;
-        // Another process writes the program. A child that another test forks would inherit the open file, and make it "busy".
+        // Another process writes the program. A child that another test forks would inherit the open file,
+        // and make it "busy".
         let mut install = Command::new("install");
         programs::run(install.arg(path("script")).arg(&clock.program))?.ok()?;
         Ok(clock)

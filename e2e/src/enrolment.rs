@@ -1,4 +1,5 @@
-//! Hand-built certificate requests, sent as gRPC through curl, so that tests can send invalid requests that no real client would.
+//! Hand-built certificate requests, sent as gRPC through curl, so that tests can send invalid requests that
+//! no real client would.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -70,7 +71,8 @@ pub fn good_request() -> anyhow::Result<Vec<u8>> {
     signing_request(&PKCS_ECDSA_P256_SHA256)
 }
 
-/// Sends the request to a port of 127.0.0.1. Each call uses a new loopback source address, to avoid the per-address rate limit.
+/// Sends the request to a port of 127.0.0.1. Each call uses a new loopback source address, to avoid the
+/// per-address rate limit.
 pub fn send(port: u16, ask: &Ask) -> anyhow::Result<Answer> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
@@ -78,13 +80,15 @@ pub fn send(port: u16, ask: &Ask) -> anyhow::Result<Answer> {
     parse_answer(&headers, &body)
 }
 
-/// Sends an invalid request `count` times over one connection from the address `source`, and returns the refusals in order.
+/// Sends an invalid request `count` times over one connection from the address `source`, and returns the
+/// refusals in order.
 pub fn send_burst(source: &str, port: u16, ask: &Ask, count: usize) -> anyhow::Result<Vec<Answer>> {
     let (headers, _) = run_curl(source, port, ask, count)?;
     headers.split("HTTP/2 ").skip(1).map(|headers| parse_answer(headers, &[])).collect()
 }
 
-/// Sends the request `count` times. Returns the headers and trailers of all responses, and the body of the first.
+/// Sends the request `count` times. Returns the headers and trailers of all responses, and the body of the
+/// first.
 fn run_curl(source: &str, port: u16, ask: &Ask, count: usize) -> anyhow::Result<(String, Vec<u8>)> {
     let directory = tempfile::tempdir()?;
     let file = |name: &str| directory.path().join(name);

@@ -27,8 +27,8 @@ pub fn chart() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../charts/sorcha-operator")
 }
 
-/// The Helm binaries built by `cargo xtask assets`, otherwise the one in PATH. The inner error explains why there is none, for
-/// [`crate::skip!`].
+/// The Helm binaries built by `cargo xtask assets`, otherwise the one in PATH. The inner error explains why
+/// there is none, for [`crate::skip!`].
 pub fn helms() -> anyhow::Result<Result<Vec<Helm>, &'static str>> {
     let kept = |name| built(name).map(|at| at.join("helm")).filter(|at| at.is_file());
     let mut found: Vec<PathBuf> = BUILT.into_iter().filter_map(kept).collect();
@@ -78,8 +78,8 @@ impl Helm {
         programs::run(self.command(args).env("KUBECONFIG", kubeconfig))
     }
 
-    /// The objects of our chart for a release `sorcha-operator` in `sorcha-system`, as `helm install` renders it for a cluster of
-    /// this version; `more` are further arguments.
+    /// The objects of our chart for a release `sorcha-operator` in `sorcha-system`, as `helm install` renders
+    /// it for a cluster of this version; `more` are further arguments.
     pub fn template(&self, kubernetes: &str, more: &[&str]) -> anyhow::Result<Vec<Value>> {
         let chart = chart();
         let args = ["template", "sorcha-operator", &chart.to_string_lossy(), "--namespace", "sorcha-system"];

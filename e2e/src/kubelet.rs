@@ -1,8 +1,8 @@
-//! Simulates a kubelet's port forwarding. The API server routes `pods/portforward` here, and this module connects to the pod's process
-//! (`node.rs`).
+//! Simulates a kubelet's port forwarding. The API server routes `pods/portforward` here, and this module
+//! connects to the pod's process (`node.rs`).
 //!
-//! Speaks the WebSocket protocol `v4.channel.k8s.io` for one port: data on channel 0, errors on channel 1. Each channel starts with the
-//! port number.
+//! Speaks the WebSocket protocol `v4.channel.k8s.io` for one port: data on channel 0, errors on channel 1.
+//! Each channel starts with the port number.
 
 use std::sync::Arc;
 

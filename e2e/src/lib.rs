@@ -1,6 +1,8 @@
-//! Shared helpers of the end-to-end tests: the real binaries, networks in temporary directories, and timeouts.
+//! Shared helpers of the end-to-end tests: the real binaries, networks in temporary directories, and
+//! timeouts.
 //!
-//! Tests use the programs as a user would, through command lines and files. Nothing here links the code under test.
+//! Tests use the programs as a user would, through command lines and files. Nothing here links the code under
+//! test.
 
 use std::io::Write as _;
 
@@ -51,8 +53,8 @@ pub mod worker;
 macro_rules! skip {
     ($test:expr, $reason:expr) => {{
         use std::io::Write as _;
-        // Write directly to stderr, so that the harness does not capture the line. A single write keeps other threads' output from
-        // splitting it.
+        // Write directly to stderr, so that the harness does not capture the line. A single write keeps other
+        // threads' output from splitting it.
         drop(std::io::stderr().write_all(format!("SKIPPED: {}: {}\n", $test, $reason).as_bytes()));
         return Ok(());
     }};

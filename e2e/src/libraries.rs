@@ -1,4 +1,5 @@
-//! Builds a worker program with a client library. A build is kept between runs until its sources, scripts or tools change.
+//! Builds a worker program with a client library. A build is kept between runs until its sources, scripts or
+//! tools change.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,7 +9,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{apiserver, programs};
 
-/// The variant that has today's worker and today's library. It is built first, and fetches the packages that all variants use.
+/// The variant that has today's worker and today's library. It is built first, and fetches the packages that
+/// all variants use.
 pub const CURRENT: &str = "current";
 
 /// What checkers and editors leave among the sources.
@@ -24,7 +26,8 @@ pub enum Language {
     DotNet,
 }
 
-/// The inner error says what this machine lacks, for `skip!`. A library that does not compile is an outer error.
+/// The inner error says what this machine lacks, for `skip!`. A library that does not compile is an outer
+/// error.
 pub type OrSkip<T> = anyhow::Result<Result<T, String>>;
 
 /// How the worker of a language is built. The scripts run in the directory of the variant.

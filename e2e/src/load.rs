@@ -1,4 +1,5 @@
-//! Load on peers, for tests that submit thousands of transactions: over HTTP, without starting the command-line program.
+//! Load on peers, for tests that submit thousands of transactions: over HTTP, without starting the
+//! command-line program.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +15,8 @@ pub fn submit(api: &str, idempotency_key: Option<&str>, body: &[u8]) -> anyhow::
     plain::request(api, "POST", "/v1/transactions?register=load", idempotency_key, body, ANSWER_TIMEOUT)
 }
 
-/// Submits `count` different bodies of `body_bytes` to a register, over several connections at once. Fails if one is refused.
+/// Submits `count` different bodies of `body_bytes` to a register, over several connections at once. Fails if
+/// one is refused.
 pub fn submit_many(api: &str, register: &str, count: usize, body_bytes: usize) -> anyhow::Result<()> {
     const CLIENTS: usize = 32;
     /// Generous, because nothing is repeated.
@@ -34,9 +36,10 @@ pub fn submit_many(api: &str, register: &str, count: usize, body_bytes: usize) -
     })
 }
 
-/// Submits one body after another to a peer until `stop` is set, and adds the ids of acknowledged transactions to `acknowledged`.
-/// Every second submission has an idempotency key and is repeated with it until it is acknowledged, as an application would do.
-/// A submission without a key is never repeated, because it could be stored twice.
+/// Submits one body after another to a peer until `stop` is set, and adds the ids of acknowledged
+/// transactions to `acknowledged`. Every second submission has an idempotency key and is repeated with it
+/// until it is acknowledged, as an application would do. A submission without a key is never repeated,
+/// because it could be stored twice.
 pub fn keep_submitting(api: &str, name: &str, stop: &AtomicBool, acknowledged: &Mutex<Vec<String>>) {
     for number in 0_u64.. {
         let idempotency_key = (number % 2 == 0).then(|| format!("{name}-{number}"));

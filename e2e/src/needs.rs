@@ -1,4 +1,5 @@
-//! Decides whether a test may use more than Rust, gcc and make. Each function returns the reason for [`crate::skip!`] if it may not.
+//! Decides whether a test may use more than Rust, gcc and make. Each function returns the reason for
+//! [`crate::skip!`] if it may not.
 
 /// Fails in the basic run, so that it has the same tests on every machine.
 pub fn full_run() -> Result<(), &'static str> {

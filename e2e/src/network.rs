@@ -47,7 +47,8 @@ pub fn manifest(name: &str, replicas: u32) -> String {
     )
 }
 
-/// Starts a supervisor for the `network.yaml` in `directory`. Returns the process and its growing list of events.
+/// Starts a supervisor for the `network.yaml` in `directory`. Returns the process and its growing list of
+/// events.
 fn supervise(directory: &Path) -> anyhow::Result<(Child, Arc<Mutex<Vec<Value>>>)> {
     let mut supervisor = programs::command("sorcha-operator")
         .args(["local", "--output", "json", "--file"])
@@ -282,7 +283,8 @@ impl Network {
         })
     }
 
-    /// Stops the network and checks that all stores are intact and hold the same transactions. Returns their count.
+    /// Stops the network and checks that all stores are intact and hold the same transactions. Returns their
+    /// count.
     pub fn stop_and_compare(mut self) -> anyhow::Result<u64> {
         let peers = self.endpoints()?;
         self.signal(Signal::TERM);

@@ -1,9 +1,11 @@
-//! Simulates the scheduler, volume binder and kubelet: pods become ready, and terminate when they are deleted.
+//! Simulates the scheduler, volume binder and kubelet: pods become ready, and terminate when they are
+//! deleted.
 //!
-//! In namespaces whose name starts with [`WITH_PEERS`], every pod runs a real `sorcha-peer` on its own address in 127.0.0.0/8. The files of
-//! the pod's ConfigMap and Secret are kept up to date, and a peer that exits is restarted with backoff. The pod itself selects faults: an
-//! image name containing `missing` cannot be pulled, one containing `broken` does not start, and a volume of class `never` is never bound.
-//! A pod annotated with [`ALWAYS_READY`] is ready whatever its peer reports.
+//! In namespaces whose name starts with [`WITH_PEERS`], every pod runs a real `sorcha-peer` on its own
+//! address in 127.0.0.0/8. The files of the pod's ConfigMap and Secret are kept up to date, and a peer that
+//! exits is restarted with backoff. The pod itself selects faults: an image name containing `missing` cannot
+//! be pulled, one containing `broken` does not start, and a volume of class `never` is never bound. A pod
+//! annotated with [`ALWAYS_READY`] is ready whatever its peer reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -26,7 +28,8 @@ use crate::rest::{Rest, path, runtime};
 
 /// Name prefix of the namespaces in which real peers run.
 pub const WITH_PEERS: &str = "peers-";
-/// Annotation that makes a pod Ready as soon as its peer runs. Only the peer's own endpoints then show its real state.
+/// Annotation that makes a pod Ready as soon as its peer runs. Only the peer's own endpoints then show its
+/// real state.
 pub const ALWAYS_READY: &str = "tests.example/always-ready";
 /// Initial and maximum restart backoff; a kubelet's are 10 s and 5 min.
 const RESTART: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
@@ -34,11 +37,11 @@ const RESTART: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)]
 const MISSING_SECRET_EVENT_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval of the main loop.
 const TICK: Duration = Duration::from_millis(100);
-/// Interval between checks of a peer's readiness, files and volumes. A kubelet probes every 5 s and takes a minute to update files; tests
-/// need not wait that long.
+/// Interval between checks of a peer's readiness, files and volumes. A kubelet probes every 5 s and takes a
+/// minute to update files; tests need not wait that long.
 const LOOK: Duration = Duration::from_millis(500);
-/// Unanswered probes in a row after which a ready pod is no longer ready. They take 10 s, about as long as a kubelet waits, so a peer that
-/// stalls on a busy machine stays ready.
+/// Unanswered probes in a row after which a ready pod is no longer ready. They take 10 s, about as long as a
+/// kubelet waits, so a peer that stalls on a busy machine stays ready.
 const UNANSWERED_PROBES_MAX: u32 = 10;
 /// Capacity of the queue of pod watch events.
 const EVENTS_MAX: usize = 4096;
@@ -51,8 +54,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts simulating the node for all namespaces of a server. The peers' files go below `directory`. On a `host`, peers use the
-    /// names of a cluster, which the host must resolve.
+    /// Starts simulating the node for all namespaces of a server. The peers' files go below `directory`. On a
+    /// `host`, peers use the names of a cluster, which the host must resolve.
     pub fn start(rest: Rest, directory: PathBuf, host: Option<Host>) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let (sender, receiver) = sync_channel(EVENTS_MAX);
@@ -188,8 +191,9 @@ impl Work {
         }
     }
 
-    /// Takes a step for each pod that starts or ends, then checks the others for a limited time, the most overdue first. On a busy
-    /// machine checking all takes many seconds, and the replacement of a pod would wait for that five times.
+    /// Takes a step for each pod that starts or ends, then checks the others for a limited time, the most
+    /// overdue first. On a busy machine checking all takes many seconds, and the replacement of a pod would
+    /// wait for that five times.
     fn step_pods(&mut self) {
         let mut pods: Vec<_> =
             self.pods.iter().map(|(key, pod)| (pod.is_settled(), pod.look, key.clone())).collect();

@@ -1,5 +1,5 @@
-//! The objects that pods mount, kept current by watches as a kubelet keeps them. Reading them at each check of each pod would take most of
-//! an API server's time.
+//! The objects that pods mount, kept current by watches as a kubelet keeps them. Reading them at each check
+//! of each pod would take most of an API server's time.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,5 @@
-//! A machine of a network without an operator, on a host of a [`lab`](crate::lab), and the commands that people type there.
+//! A machine of a network without an operator, on a host of a [`lab`](crate::lab), and the commands that
+//! people type there.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -68,7 +69,8 @@ impl Office {
         self.run(&["run", "--config", &self.path("peer.yaml")])
     }
 
-    /// Stops the peer, and replaces one folder of its directory with a copy of another: makes a backup, or restores one.
+    /// Stops the peer, and replaces one folder of its directory with a copy of another: makes a backup, or
+    /// restores one.
     pub fn copy(&mut self, from: &str, to: &str) -> anyhow::Result<()> {
         self.stop()?;
         programs::run(Command::new("rm").args(["-rf", &self.path(to)]))?.ok()?;
@@ -189,8 +191,9 @@ impl Drop for Office {
     }
 }
 
-/// Waits until each is linked to all others. Only then can the office that admitted them stop: a new member learns its address from
-/// that office, some seconds after it has joined, and `members` shows it as connected before.
+/// Waits until each is linked to all others. Only then can the office that admitted them stop: a new member
+/// learns its address from that office, some seconds after it has joined, and `members` shows it as connected
+/// before.
 pub fn await_mesh(offices: &[&Office]) -> anyhow::Result<()> {
     let is_linked = |office: &&Office| office.links() == offices.len() as u64 - 1;
     wait::until("all are linked", SOON, || offices.iter().all(is_linked).then_some(()))

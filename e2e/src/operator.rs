@@ -37,8 +37,8 @@ pub struct Setup {
     pub start: Start,
     /// The log level.
     pub log_level: String,
-    /// The enrolment port on 127.0.0.1 that peers connect to. If another operator, such as the leader, already listens there, this one
-    /// listens on a free port.
+    /// The enrolment port on 127.0.0.1 that peers connect to. If another operator, such as the leader,
+    /// already listens there, this one listens on a free port.
     pub enrolment: u16,
     /// Arguments appended to those of the chart.
     pub args: Vec<String>,

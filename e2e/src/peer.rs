@@ -64,15 +64,16 @@ impl Solo {
         Ok(solo)
     }
 
-    /// Adds the root of another organisation to this peer's `ca.crt`. `partner` is the peer that was prepared with that CA.
+    /// Adds the root of another organisation to this peer's `ca.crt`. `partner` is the peer that was prepared
+    /// with that CA.
     pub fn trust(&self, partner: &Self) -> anyhow::Result<()> {
         let file = self.path().join("tls/ca.crt");
         let roots = [std::fs::read(&file)?, std::fs::read(partner.path().join("ca/ca.crt"))?];
         std::fs::write(file, roots.concat()).context("ca.crt cannot be written")
     }
 
-    /// Moves the peer to a lab host, where it listens on all addresses. Its API uses a Unix socket, which the test can reach from outside
-    /// the namespace.
+    /// Moves the peer to a lab host, where it listens on all addresses. Its API uses a Unix socket, which the
+    /// test can reach from outside the namespace.
     pub fn on(mut self, machine: Host) -> anyhow::Result<Self> {
         self.machine = Some(machine);
         self.configure("")?;
@@ -177,13 +178,15 @@ impl Solo {
         std::fs::write(self.config_file(), text).context("the configuration file cannot be written")
     }
 
-    /// Adds `KEY: VALUE, ...` to the section `listen` of the configuration file, until the next [`Self::configure`].
+    /// Adds `KEY: VALUE, ...` to the section `listen` of the configuration file, until the next
+    /// [`Self::configure`].
     pub fn add_to_listen(&self, keys: &str) -> anyhow::Result<()> {
         let text = std::fs::read_to_string(self.config_file())?;
         Ok(std::fs::write(self.config_file(), text.replace("listen: {", &format!("listen: {{{keys}, ")))?)
     }
 
-    /// Makes the peer read the files `admin.token` and `applications.yaml` in its directory, until the next [`Self::configure`].
+    /// Makes the peer read the files `admin.token` and `applications.yaml` in its directory, until the next
+    /// [`Self::configure`].
     pub fn require_tokens(&self) -> anyhow::Result<()> {
         let path = self.path().display();
         self.add_to_listen(&format!(

@@ -34,7 +34,8 @@ pub fn configure(peers: &[&Solo], more: &str) -> anyhow::Result<()> {
     peers.iter().try_for_each(|peer| peer.configure(&settings))
 }
 
-/// Lets each peer serve the applications of `directory` at its port. Unless `are_linked`, the peers get no address of each other.
+/// Lets each peer serve the applications of `directory` at its port. Unless `are_linked`, the peers get no
+/// address of each other.
 pub fn configure_serving(
     peers: &[Solo],
     ports: &[u16],

@@ -28,7 +28,8 @@ impl Answer {
     }
 }
 
-/// Sends one request to `host:port`, with an optional idempotency key. `answer_max` is the timeout of each read and write.
+/// Sends one request to `host:port`, with an optional idempotency key. `answer_max` is the timeout of each
+/// read and write.
 pub fn request(
     address: &str,
     method: &str,
@@ -41,7 +42,8 @@ pub fn request(
     Connection::open(address, answer_max)?.send(method, path, &format!("connection: close\r\n{key}"), body)
 }
 
-/// A connection for several requests, one after another. Responses need a Content-Length, unless the server closes it.
+/// A connection for several requests, one after another. Responses need a Content-Length, unless the server
+/// closes it.
 #[derive(Debug)]
 pub struct Connection {
     address: SocketAddr,

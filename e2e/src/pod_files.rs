@@ -10,8 +10,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::rest::{Rest, path};
 
-/// Writes or updates the files of a pod's ConfigMaps, Secrets and service account token in `at`. `get` reads an object by its resource and
-/// name.
+/// Writes or updates the files of a pod's ConfigMaps, Secrets and service account token in `at`. `get` reads
+/// an object by its resource and name.
 pub(crate) fn write(
     rest: &Rest,
     get: impl Fn(&'static str, &str) -> anyhow::Result<Option<Value>>,
@@ -28,7 +28,8 @@ pub(crate) fn write(
         for part in parts {
             let wanted = &part["serviceAccountToken"];
             if wanted.is_object() {
-                // A recreated pod reuses this folder, unlike in a cluster, so the marker ties the token to the pod's UID.
+                // A recreated pod reuses this folder, unlike in a cluster, so the marker ties the token to
+                // the pod's UID.
                 let marker = folder.join(format!("token-of-{}", text(&pod["metadata"]["uid"])));
                 if !marker.exists() {
                     let token = token(rest, namespace, pod, wanted)?;

@@ -64,7 +64,8 @@ fn advertised(name: &str, pod: &Value) -> String {
     addresses.unwrap_or_default().replace("$(SORCHA_NAME)", name).replace("$(PEER_ORDINAL)", ordinal)
 }
 
-/// The seeds in a configuration file, with names such as `<peer>.<pool>.<namespace>.svc:7450` replaced by pod addresses.
+/// The seeds in a configuration file, with names such as `<peer>.<pool>.<namespace>.svc:7450` replaced by pod
+/// addresses.
 fn seeds(namespace: &str, config: &str) -> String {
     let hosts = config.split(|c: char| !(c.is_ascii_alphanumeric() || ".-:".contains(c)));
     // Only addresses of other simulated pods are kept, so that no test dials beyond this machine.

@@ -1,8 +1,8 @@
 //! Ports for the servers of a test.
 //!
-//! Ports come from below the ephemeral range (32768 and up on Linux): an ephemeral port that is bound and released could become a
-//! connection's source port before the server binds it. Test programs run side by side, so each reserves whole blocks of ports, and
-//! hands out each port once.
+//! Ports come from below the ephemeral range (32768 and up on Linux): an ephemeral port that is bound and
+//! released could become a connection's source port before the server binds it. Test programs run side by
+//! side, so each reserves whole blocks of ports, and hands out each port once.
 
 use std::net::TcpListener;
 use std::ops::Range;

@@ -5,7 +5,8 @@ use std::process::{Command, Output};
 
 use anyhow::Context as _;
 
-/// The directory of the built programs: `SORCHA_BIN_DIR` relative to the repository root, otherwise the test's own profile directory.
+/// The directory of the built programs: `SORCHA_BIN_DIR` relative to the repository root, otherwise the
+/// test's own profile directory.
 pub fn directory() -> PathBuf {
     if let Some(directory) = std::env::var_os("SORCHA_BIN_DIR") {
         return Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(directory);

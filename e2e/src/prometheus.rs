@@ -50,7 +50,8 @@ impl Drop for Prometheus {
 }
 
 impl Prometheus {
-    /// Starts scraping these (job, address) targets. The minutes and hours in the alerts' `for` durations become seconds.
+    /// Starts scraping these (job, address) targets. The minutes and hours in the alerts' `for` durations
+    /// become seconds.
     pub fn start(targets: &[(&str, String)]) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("sorcha-prometheus-").tempdir()?;
         let mut configuration = CONFIGURATION.to_owned();

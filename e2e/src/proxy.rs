@@ -1,7 +1,8 @@
-//! A proxy between a client and an API server that injects faults: errors, delays, lost responses, cut streams and outages.
+//! A proxy between a client and an API server that injects faults: errors, delays, lost responses, cut
+//! streams and outages.
 //!
-//! Serves plain HTTP on 127.0.0.1 and forwards the client's credentials. All it knows of Kubernetes is how to distinguish watches from
-//! other requests.
+//! Serves plain HTTP on 127.0.0.1 and forwards the client's credentials. All it knows of Kubernetes is how to
+//! distinguish watches from other requests.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -84,7 +85,8 @@ pub enum Outage {
 /// Request counts since the proxy started.
 #[derive(Debug, Clone, Default)]
 pub struct Counts {
-    /// Requests received in each second, forwarded or not. Includes connections closed on arrival during an outage.
+    /// Requests received in each second, forwarded or not. Includes connections closed on arrival during an
+    /// outage.
     pub all: Vec<u32>,
     /// Number of requests that had a fault injected.
     pub faulty: u32,
@@ -115,7 +117,8 @@ struct Shared {
 struct State {
     rules: Vec<Rule>,
     counts: Counts,
-    /// State of a linear congruential generator, advanced for every request and rule, so that runs are repeatable.
+    /// State of a linear congruential generator, advanced for every request and rule, so that runs are
+    /// repeatable.
     draws: u64,
 }
 

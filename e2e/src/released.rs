@@ -1,4 +1,5 @@
-//! The releases that today's programs must stay compatible with: their programs, their sources, and files that they wrote.
+//! The releases that today's programs must stay compatible with: their programs, their sources, and files
+//! that they wrote.
 
 use std::fmt;
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,7 +12,8 @@ use tempfile::TempDir;
 
 use crate::programs::{command_of, run};
 
-/// Names a folder with a folder of programs for each commit. A relative path counts from the top of the clone.
+/// Names a folder with a folder of programs for each commit. A relative path counts from the top of the
+/// clone.
 const FOLDER_VARIABLE: &str = "SORCHA_RELEASED";
 
 /// The path of a file in `e2e/released/`.
@@ -28,7 +30,8 @@ pub enum Release {
     Second,
     /// Commit 29e9f09: store format 7, roster format 2, backups, erasures and the port for applications.
     Third,
-    /// Commit 012bf8a: the same formats, with headers, pending removals, encrypted backups, mutes and the admin log.
+    /// Commit 012bf8a: the same formats, with headers, pending removals, encrypted backups, mutes and the
+    /// admin log.
     Fourth,
 }
 
@@ -130,7 +133,8 @@ impl Release {
         std::fs::create_dir_all(&parent)?;
         let partial = tempfile::tempdir_in(&parent)?;
         for (name, file) in files {
-            // Other processes write the programs: one that this process has open for writing during a fork cannot be started.
+            // Other processes write the programs: one that this process has open for writing during a fork
+            // cannot be started.
             run(Command::new("cp").arg(given.join(&file)).arg(partial.path()))?.ok()?;
             if file != *name {
                 run(Command::new("xz").arg("--decompress").arg(partial.path().join(&file)))
@@ -147,7 +151,8 @@ impl Release {
         }
     }
 
-    /// Extracts files or folders of its commit, such as `clients`, into a temporary directory, under the same relative paths.
+    /// Extracts files or folders of its commit, such as `clients`, into a temporary directory, under the same
+    /// relative paths.
     pub fn sources(self, paths: &[&str]) -> anyhow::Result<TempDir> {
         let directory = tempfile::Builder::new().prefix("sorcha-sources-").tempdir()?;
         let archive = directory.path().join("sources.tar");

@@ -43,8 +43,8 @@ pub fn define_foreign_kind(kind: &str, group: &str) -> Value {
     })
 }
 
-/// The runtime that everything asynchronous in the tests shares. Each network namespace has its own, because a thread opens sockets in the
-/// namespace of the thread that has started it.
+/// The runtime that everything asynchronous in the tests shares. Each network namespace has its own, because
+/// a thread opens sockets in the namespace of the thread that has started it.
 pub fn runtime() -> &'static Runtime {
     static RUNTIMES: Mutex<BTreeMap<Option<PathBuf>, &Runtime>> = Mutex::new(BTreeMap::new());
     let namespace = std::fs::read_link("/proc/thread-self/ns/net").ok();
@@ -79,8 +79,8 @@ impl Answer {
     }
 }
 
-/// Path of a collection, or of one object if `name` is not empty. `resource` is the plural; a subresource follows the name: `("pods", "a",
-/// "b/status")`.
+/// Path of a collection, or of one object if `name` is not empty. `resource` is the plural; a subresource
+/// follows the name: `("pods", "a", "b/status")`.
 ///
 /// # Panics
 /// For a resource that no test has used before: add it here.
@@ -229,7 +229,8 @@ impl Rest {
         self.send(&Method::DELETE, path, "application/json", Some(options))
     }
 
-    /// Watches a collection from resource version `from`, until the server ends the watch or `each` returns false.
+    /// Watches a collection from resource version `from`, until the server ends the watch or `each` returns
+    /// false.
     pub(crate) async fn watch(
         &self,
         path: &str,

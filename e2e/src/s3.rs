@@ -1,4 +1,5 @@
-//! A real S3 server (SeaweedFS) for the tests of backups, and the requests with which a test looks into its buckets.
+//! A real S3 server (SeaweedFS) for the tests of backups, and the requests with which a test looks into its
+//! buckets.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -37,7 +38,8 @@ const LOCK_CONFIGURATION: &str = "<ObjectLockConfiguration xmlns=\"http://s3.ama
     <ObjectLockEnabled>Enabled</ObjectLockEnabled>\
     <Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
 
-/// The SeaweedFS that `cargo xtask test --install` has installed, or that on the PATH. The error is the reason for `skip!`.
+/// The SeaweedFS that `cargo xtask test --install` has installed, or that on the PATH. The error is the
+/// reason for `skip!`.
 pub fn find_seaweedfs() -> Result<PathBuf, &'static str> {
     static PROGRAM: OnceLock<Option<PathBuf>> = OnceLock::new();
     crate::needs::full_run()?;
@@ -81,7 +83,8 @@ impl S3Server {
         Self::launch(Ipv4Addr::LOCALHOST.into(), Vec::new(), users)
     }
 
-    /// Starts a server at this address. The server and this type's requests run behind `prefix`, such as `nsenter --net=FILE`.
+    /// Starts a server at this address. The server and this type's requests run behind `prefix`, such as
+    /// `nsenter --net=FILE`.
     pub fn start_at(address: IpAddr, prefix: &[impl AsRef<std::ffi::OsStr>]) -> anyhow::Result<Self> {
         Self::launch(address, prefix.iter().map(|word| word.as_ref().to_owned()).collect(), &[])
     }
@@ -159,7 +162,8 @@ impl S3Server {
         format!("http://{}", SocketAddr::new(self.address, self.ports[PARTS.len() - 1][0]))
     }
 
-    /// The variables with which a client reaches the server. They are also the keys of a Secret with its credentials.
+    /// The variables with which a client reaches the server. They are also the keys of a Secret with its
+    /// credentials.
     pub fn variables(&self) -> [(&'static str, String); 4] {
         [
             ("AWS_ACCESS_KEY_ID", ACCESS_KEY.to_owned()),
@@ -236,7 +240,8 @@ impl S3Server {
         Ok(listing)
     }
 
-    /// curl 7 signs the target as it is written, so it must have one parameter at most, with `=`, and nothing that needs escaping.
+    /// curl 7 signs the target as it is written, so it must have one parameter at most, with `=`, and nothing
+    /// that needs escaping.
     fn request(&self, method: &str, target: &str, arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
         let mut curl = self.command("curl");
         curl.args([

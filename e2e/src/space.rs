@@ -97,7 +97,8 @@ fn worlds() -> anyhow::Result<Result<&'static [World], String>> {
     }
 }
 
-/// Runs `check` on all servers concurrently, in a namespace for the test. Skips the test if there is no server.
+/// Runs `check` on all servers concurrently, in a namespace for the test. Skips the test if there is no
+/// server.
 pub fn on_every_server(
     test: &str,
     check: impl Fn(&Space<'_>) -> anyhow::Result<()> + Sync,
@@ -210,8 +211,8 @@ impl<'a> Space<'a> {
         self.lacks_rights.store(true, Ordering::Relaxed);
     }
 
-    /// The setup of a second operator, with its own token of the same account. Also returns the token's `jti`, which identifies its
-    /// requests.
+    /// The setup of a second operator, with its own token of the same account. Also returns the token's
+    /// `jti`, which identifies its requests.
     pub fn another(&self, pod: &str) -> anyhow::Result<(String, Setup)> {
         let token = token(self.world, &self.name)?;
         let claims = token.split('.').nth(1).context("a token has three parts")?;
@@ -327,15 +328,17 @@ impl<'a> Space<'a> {
         self.await_condition(network, "Ready", "True", None).map(drop)
     }
 
-    /// For a network whose pods run no peers: waits until the operator reports all of them as unresponsive and lists that as a problem,
-    /// which is its last status change. This takes half a minute, and pods created in different seconds are reported one after the other.
+    /// For a network whose pods run no peers: waits until the operator reports all of them as unresponsive
+    /// and lists that as a problem, which is its last status change. This takes half a minute, and pods
+    /// created in different seconds are reported one after the other.
     pub fn await_silence(&self, network: &str) -> anyhow::Result<()> {
         let held = self.await_held("sorchapeernetworks", network, |held| {
             let all = format!("{} peer", held["spec"]["replicas"]);
             condition_message(held, "Degraded", "True", Some("PeersSilent"))
                 .is_some_and(|message| message.starts_with(&all))
         })?;
-        // The operator lists the problem once the condition has lasted a minute. An earlier date saves that wait.
+        // The operator lists the problem once the condition has lasted a minute. An earlier date saves that
+        // wait.
         let mut conditions = held["status"]["conditions"].as_array().into_iter().flatten();
         let index = conditions.position(|it| it["type"] == "Degraded").context("no condition Degraded")?;
         let earlier = json!([{
@@ -364,7 +367,8 @@ impl<'a> Space<'a> {
                 std::thread::sleep(Duration::from_millis(100));
                 self.began < since && self.writes(since).is_empty()
             };
-            // A stalled API server logs no writes either, so the log is read again after the server has answered a request.
+            // A stalled API server logs no writes either, so the log is read again after the server has
+            // answered a request.
             let server_answers = || self.world.rest.get("/api/v1/namespaces/default").is_ok();
             (is_quiet() && server_answers() && is_quiet()).then_some(())
         })
@@ -447,7 +451,8 @@ pub fn condition<'a>(held: &'a Value, kind: &str) -> Option<&'a Value> {
     held["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind)
 }
 
-/// The message of a condition, if it has this status and (if given) this reason, and the status is of the current generation.
+/// The message of a condition, if it has this status and (if given) this reason, and the status is of the
+/// current generation.
 pub fn condition_message<'a>(
     held: &'a Value,
     kind: &str,

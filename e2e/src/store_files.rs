@@ -46,7 +46,8 @@ pub fn cut_at(state: &Path, text: &str) -> anyhow::Result<()> {
     Ok(File::options().write(true).open(segment)?.set_len(offset)?)
 }
 
-/// The content of every file below a folder, except the lock file, into which each program writes its process id.
+/// The content of every file below a folder, except the lock file, into which each program writes its process
+/// id.
 pub fn read_files(folder: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut files = BTreeMap::new();
     for entry in std::fs::read_dir(folder)? {

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-/// Bounds of the pause between two probes. It grows with the wait, because long waits of many tests would keep the API servers busy.
+/// Bounds of the pause between two probes. It grows with the wait, because long waits of many tests would
+/// keep the API servers busy.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// A slow probe, such as one that starts a program, is followed by twice its duration up to this, and up to a tenth of the wait so far.
-/// Otherwise it takes the processor from what it waits for.
+/// A slow probe, such as one that starts a program, is followed by twice its duration up to this, and up to a
+/// tenth of the wait so far. Otherwise it takes the processor from what it waits for.
 const SLOW_PROBE_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Polls `probe` until it returns a value or `limit` passes. The timeout error starts with `description`.
@@ -21,7 +22,8 @@ pub fn until<T>(
         if let Some(found) = probe() {
             return Ok(found);
         }
-        // Only a probe that began after the deadline counts: this thread may have stalled since an earlier one read its answer.
+        // Only a probe that began after the deadline counts: this thread may have stalled since an earlier
+        // one read its answer.
         let waited = probed_at.duration_since(start);
         anyhow::ensure!(waited < limit, "{description}: not within {} s", limit.as_secs_f32());
         let after_slow_probe = (2 * probed_at.elapsed()).min(start.elapsed() / 10).min(SLOW_PROBE_PAUSE_MAX);

@@ -11,8 +11,8 @@ use tempfile::NamedTempFile;
 use crate::programs::ProgramOutput;
 use crate::wait;
 
-/// Shell script that becomes the program, and leaves a guard in its process group. The guard kills the group when standard input
-/// closes, which happens however the test program exits.
+/// Shell script that becomes the program, and leaves a guard in its process group. The guard kills the group
+/// when standard input closes, which happens however the test program exits.
 const GUARDED: &str = r#"exec 3<&0; { read -r _ <&3; kill -9 "-$$"; } & exec "$@" 3<&- </dev/null"#;
 
 /// A running program in a process group of its own; dropping it kills the group.

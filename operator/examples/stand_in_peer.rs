@@ -1,10 +1,11 @@
 //! A stand-in for `sorcha-peer` in tests of local mode: `stand_in_peer run --config peer.yaml`.
 //!
-//! Binds the peer's ports, answers `GET /v1/status`, `POST /v1/resume`, `POST /v1/leave` and the `Drain` call, and exits when its standard
-//! input closes. It counts as linked to every sibling folder whose peer port accepts connections. Marker files in its folder change its
-//! behaviour: `crash` makes it exit at once, `alone` leaves it without links, `clingy` lets it outlive its supervisor, `stubborn` makes it
-//! ignore SIGTERM, `mute` stops its HTTP answers, and `keeps` gives it transactions to hand over. It writes the last drain request to
-//! `drained`.
+//! Binds the peer's ports, answers `GET /v1/status`, `POST /v1/resume`, `POST /v1/leave` and the `Drain`
+//! call, and exits when its standard input closes. It counts as linked to every sibling folder whose peer
+//! port accepts connections. Marker files in its folder change its behaviour: `crash` makes it exit at once,
+//! `alone` leaves it without links, `clingy` lets it outlive its supervisor, `stubborn` makes it ignore
+//! SIGTERM, `mute` stops its HTTP answers, and `keeps` gives it transactions to hand over. It writes the last
+//! drain request to `drained`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

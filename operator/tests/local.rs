@@ -340,7 +340,8 @@ fn ports_held_by_others_are_passed_over() {
     let (supervisor, ready) = place.start();
     supervisor.stop();
     let api = ready["peers"][0]["api"].as_str().expect("an address");
-    // Another network may take the ports of a stopped peer, so the peer's file gets a port that this test already holds.
+    // Another network may take the ports of a stopped peer, so the peer's file gets a port that this test
+    // already holds.
     let held = TcpListener::bind("127.0.0.1:0").expect("bound");
     let taken = held.local_addr().expect("an address").to_string();
     let file = place.folder(0).join("peer.yaml");

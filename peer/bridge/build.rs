@@ -1,4 +1,5 @@
-//! Generates the code for the gRPC services that Sorcha calls. Compiles the `.proto` files with `protox`, so that `protoc` is not needed.
+//! Generates the code for the gRPC services that Sorcha calls. Compiles the `.proto` files with `protox`, so
+//! that `protoc` is not needed.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");

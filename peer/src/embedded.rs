@@ -17,8 +17,8 @@ pub struct Embedded {
     _stop: oneshot::Sender<Stop>,
 }
 
-/// Starts a peer on the current runtime with the text of a configuration file (docs/reference/configuration.md). Returns once all ports listen. Later
-/// errors are logged.
+/// Starts a peer on the current runtime with the text of a configuration file
+/// (docs/reference/configuration.md). Returns once all ports listen. Later errors are logged.
 pub async fn embed(config: &str) -> Result<Embedded, RunError> {
     let loaded = sorcha_config::load(config, &Surroundings::default(), Mode::Run)
         .map_err(|problems| RunError::Configuration(problems.to_string()))?;

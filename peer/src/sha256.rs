@@ -1,8 +1,10 @@
-//! SHA-256 by ring, whose assembly is faster than the core's own function on processors without SHA instructions.
+//! SHA-256 by ring, whose assembly is faster than the core's own function on processors without SHA
+//! instructions.
 
 use ring::digest::{Context, SHA256};
 
-/// Makes the core hash with ring, unless its own function can use SHA instructions: then that one is faster for short inputs.
+/// Makes the core hash with ring, unless its own function can use SHA instructions: then that one is faster
+/// for short inputs.
 pub(crate) fn use_fastest() {
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("sha") {

@@ -1,4 +1,5 @@
-//! Tells systemd the state of the peer, for a service with `Type=notify` (sd_notify(3)). Without systemd nothing happens.
+//! Tells systemd the state of the peer, for a service with `Type=notify` (sd_notify(3)). Without systemd
+//! nothing happens.
 //!
 //! Own code, because the crate sd-notify cannot reach a socket in the abstract namespace.
 
@@ -25,7 +26,8 @@ pub(crate) fn notify_stopping(deadline: Duration) {
     notify(&format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={}\n", (deadline + EXTEND_INTERVAL).as_micros()));
 }
 
-/// Does a part of the start that may take any time. systemd would kill the peer after 90 s, and the work would begin again for ever.
+/// Does a part of the start that may take any time. systemd would kill the peer after 90 s, and the work
+/// would begin again for ever.
 pub(crate) async fn extend_start<T>(status: &str, work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     loop {

@@ -4,8 +4,9 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
-/// What a stream keeps for each direction while it is silent, and the step in which a longer message makes it grow. Most frames
-/// have a few hundred bytes; tonic's 8 KiB would be a fifth of what a link takes, and a peer has hundreds.
+/// What a stream keeps for each direction while it is silent, and the step in which a longer message makes it
+/// grow. Most frames have a few hundred bytes; tonic's 8 KiB would be a fifth of what a link takes, and a
+/// peer has hundreds.
 const BUFFER_BYTES: usize = 2 * 1024;
 /// Encoded bytes after which a stream hands over what it has, as tonic's default.
 const YIELD_BYTES: usize = 32 * 1024;

@@ -1,4 +1,5 @@
-//! Converts the signed declarations of private registers to protobuf, and checks those from elsewhere. Peers and the operator use it.
+//! Converts the signed declarations of private registers to protobuf, and checks those from elsewhere. Peers
+//! and the operator use it.
 
 use std::sync::Arc;
 
@@ -37,7 +38,8 @@ pub fn from_proto(signed: &v1::SignedDeclaration) -> Result<SignedDeclaration, S
     Ok(SignedDeclaration { declaration: Arc::new(declaration), signed, signature, certificate })
 }
 
-/// Checks the lengths of a signature and a certificate, and copies them: they share the buffer of their whole frame, and are kept for long.
+/// Checks the lengths of a signature and a certificate, and copies them: they share the buffer of their whole
+/// frame, and are kept for long.
 pub(crate) fn copy_proof(
     owner: &str,
     signature: &[u8],

@@ -1,11 +1,11 @@
 //! The `.proto` files of the Sorcha Peer Network and the types generated from them.
 //!
-//! The REST API and the command-line programs write the messages of the local API as JSON. The OpenAPI document takes its schemas and
-//! descriptions from them. Unlike in protobuf's own JSON mapping, ids are hexadecimal, 64-bit counters are numbers, and enum values such
-//! as a peer's state are words.
+//! The REST API and the command-line programs write the messages of the local API as JSON. The OpenAPI
+//! document takes its schemas and descriptions from them. Unlike in protobuf's own JSON mapping, ids are
+//! hexadecimal, 64-bit counters are numbers, and enum values such as a peer's state are words.
 //!
-//! The gRPC clients and servers need the feature `grpc`. Without it, the simulator can measure real message sizes and has no
-//! asynchronous runtime among its dependencies.
+//! The gRPC clients and servers need the feature `grpc`. Without it, the simulator can measure real message
+//! sizes and has no asynchronous runtime among its dependencies.
 
 #[cfg(feature = "grpc")]
 pub mod codec;
@@ -14,7 +14,8 @@ pub mod erasure;
 mod json;
 mod problem;
 
-/// `sorcha.peer.v1`: envelopes, frames between peers, the local `Node` service, the operator's `Operate`, `Enrolment`.
+/// `sorcha.peer.v1`: envelopes, frames between peers, the local `Node` service, the operator's `Operate`,
+/// `Enrolment`.
 #[allow(unreachable_pub, unused_qualifications, clippy::all, clippy::pedantic, reason = "generated code")]
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/sorcha.peer.v1.rs"));
@@ -26,5 +27,6 @@ pub const BACKUP_MESSAGE_BYTES_MAX: usize = 272 * 1024 * 1024;
 /// The encoded `FileDescriptorSet` of all files, for gRPC server reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// The HTTP header or gRPC metadata in which a caller may state its user, for the log of administrative actions.
+/// The HTTP header or gRPC metadata in which a caller may state its user, for the log of administrative
+/// actions.
 pub const USER_HEADER: &str = "sorcha-user";

@@ -1,6 +1,7 @@
 //! Reads, checks and writes the test vectors in this folder, for the tests of the crates that generate them.
 //!
-//! `SORCHA_WRITE_VECTORS=1` regenerates them (`cargo xtask generate` sets it). A change to them is a change of the protocol.
+//! `SORCHA_WRITE_VECTORS=1` regenerates them (`cargo xtask generate` sets it). A change to them is a change
+//! of the protocol.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! Writes untrusted bytes, such as the body of a transaction, to standard output: exactly to a pipe or a file, and escaped to a terminal.
+//! Writes untrusted bytes, such as the body of a transaction, to standard output: exactly to a pipe or a
+//! file, and escaped to a terminal.
 
 use std::io::{self, Write};
 

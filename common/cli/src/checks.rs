@@ -1,5 +1,5 @@
-//! Collects and prints the results of a `preflight` command, which checks the surroundings before a program runs: one line per check, with
-//! advice if it fails.
+//! Collects and prints the results of a `preflight` command, which checks the surroundings before a program
+//! runs: one line per check, with advice if it fails.
 
 use serde::Serialize;
 

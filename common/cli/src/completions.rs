@@ -12,8 +12,8 @@ pub fn script(shell: Shell, mut command: Command, program: &str) -> String {
     if shell != Shell::Bash {
         return script;
     }
-    // clap_complete 4.6 encodes the hyphens of a program's name in two ways, and then finds none of its subcommands
-    // (https://github.com/clap-rs/clap/issues/6421).
+    // clap_complete 4.6 encodes the hyphens of a program's name in two ways, and then finds none of its
+    // subcommands (https://github.com/clap-rs/clap/issues/6421).
     let [written, sought] = ["__subcmd__", "__"].map(|hyphen| program.replace('-', hyphen) + "__subcmd__");
     script.replace(&written, &sought)
 }

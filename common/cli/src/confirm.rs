@@ -1,6 +1,8 @@
-//! The step before a command deletes or hides data, or gives access to it: show the effect, then stop, ask or go on.
+//! The step before a command deletes or hides data, or gives access to it: show the effect, then stop, ask or
+//! go on.
 //!
-//! A script inherits its terminal, so a question in every run would stop scripts. Commands ask only about doubtful input.
+//! A script inherits its terminal, so a question in every run would stop scripts. Commands ask only about
+//! doubtful input.
 
 use std::io::{self, BufRead, IsTerminal as _};
 
@@ -19,7 +21,8 @@ impl Effect {
         Self { action: action.into(), doubts: Vec::new() }
     }
 
-    /// Adds reasons to think that the input is a mistake which loses or leaks data. Each is worded as a warning.
+    /// Adds reasons to think that the input is a mistake which loses or leaks data. Each is worded as a
+    /// warning.
     #[must_use]
     pub fn with_doubts(mut self, doubts: impl IntoIterator<Item = String>) -> Self {
         self.doubts.extend(doubts);
@@ -35,7 +38,8 @@ pub enum Decision {
     DryRun,
     /// The input is not doubtful, or the user has confirmed it.
     Proceed,
-    /// The input is doubtful, and there is no terminal to ask on. The command goes on, and delays the effect if it can.
+    /// The input is doubtful, and there is no terminal to ask on. The command goes on, and delays the effect
+    /// if it can.
     Unconfirmed,
 }
 
@@ -61,7 +65,8 @@ pub struct ConfirmArgs {
 impl ConfirmArgs {
     /// Shows the effect and its doubts, and asks if there is a doubt and a terminal.
     ///
-    /// Only a dry run writes to standard output. Without a terminal and without a doubt, a real run prints nothing.
+    /// Only a dry run writes to standard output. Without a terminal and without a doubt, a real run prints
+    /// nothing.
     pub fn confirm(self, console: &mut Console<'_>, effect: &Effect) -> Result<Decision, Failure> {
         if can_ask(console) {
             self.decide(console, effect, Some(&mut io::stdin().lock()))
@@ -70,8 +75,9 @@ impl ConfirmArgs {
         }
     }
 
-    /// As [`Self::confirm`], for an effect that took requests to work out. If they failed, a dry run fails too. A real run goes on,
-    /// because the server checks the change itself, and an older server may lack those requests.
+    /// As [`Self::confirm`], for an effect that took requests to work out. If they failed, a dry run fails
+    /// too. A real run goes on, because the server checks the change itself, and an older server may lack
+    /// those requests.
     pub fn confirm_if_known(
         self,
         console: &mut Console<'_>,

@@ -1,5 +1,5 @@
-//! Finds mistakes in the definition of a command line, for the tests of each program. clap's own `debug_assert` checks nothing here,
-//! because the workspace builds without debug assertions.
+//! Finds mistakes in the definition of a command line, for the tests of each program. clap's own
+//! `debug_assert` checks nothing here, because the workspace builds without debug assertions.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

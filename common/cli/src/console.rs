@@ -179,7 +179,8 @@ impl<'a> Console<'a> {
         failure.code()
     }
 
-    /// Formats a command of this program, in backticks, for a message that suggests it. `options` select the peer and begin with a space.
+    /// Formats a command of this program, in backticks, for a message that suggests it. `options` select the
+    /// peer and begin with a space.
     pub fn verb(&self, options: &str, verb: &str) -> String {
         format!("`{}{} {verb}`", self.program, crate::escape::text(options))
     }
@@ -233,13 +234,15 @@ impl<'a> Console<'a> {
         Ok(())
     }
 
-    /// Prints one record of a stream in a line. If a terminal is too narrow for that, the detail goes below the summary.
+    /// Prints one record of a stream in a line. If a terminal is too narrow for that, the detail goes below
+    /// the summary.
     pub fn record(&mut self, summary: &str, detail: &str) -> Result<(), Failure> {
         let text = self.fit_record(summary, detail);
         self.print(&(text + "\n"))
     }
 
-    /// As [`Self::record`], for data instead of a message. A word that is wider than the terminal is broken, because it is no command.
+    /// As [`Self::record`], for data instead of a message. A word that is wider than the terminal is broken,
+    /// because it is no command.
     pub fn data_record(&mut self, summary: &str, data: &str) -> Result<(), Failure> {
         let text = self.fit_record(summary, data);
         let text = wrap::break_anywhere(&text, self.out_width.unwrap_or(usize::MAX));

@@ -3,8 +3,8 @@
 use clap::Command;
 use sorcha_text::environment::read_variable;
 
-/// Makes a command ignore blank variables, and spaces, line ends and quotes around a value: `docker run --env-file` keeps the quotes of
-/// the file.
+/// Makes a command ignore blank variables, and spaces, line ends and quotes around a value:
+/// `docker run --env-file` keeps the quotes of the file.
 pub fn clean(command: Command) -> Command {
     command.mut_subcommands(clean).mut_args(|arg| {
         let Some(name) = arg.get_env().map(|name| name.to_string_lossy().into_owned()) else { return arg };

@@ -1,4 +1,5 @@
-//! Escapes untrusted text for terminals: control characters, invisible characters, and those that change the writing direction.
+//! Escapes untrusted text for terminals: control characters, invisible characters, and those that change the
+//! writing direction.
 
 use std::fmt::Write as _;
 
@@ -54,8 +55,8 @@ fn push(into: &mut String, c: char) {
     }
 }
 
-/// Characters that are invisible and change how others are shown: joiners, direction marks and overrides, line and
-/// paragraph separators, variation selectors, tags (Unicode 16, general category Cf and its like).
+/// Characters that are invisible and change how others are shown: joiners, direction marks and overrides,
+/// line and paragraph separators, variation selectors, tags (Unicode 16, general category Cf and its like).
 const fn is_invisible(c: char) -> bool {
     matches!(c,
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'

@@ -1,4 +1,5 @@
-//! Groups the commands in `--help` by task, and adds examples. clap itself lists all commands under one heading.
+//! Groups the commands in `--help` by task, and adds examples. clap itself lists all commands under one
+//! heading.
 
 use clap::Command;
 
@@ -46,7 +47,8 @@ impl GroupedHelp for Command {
 }
 
 impl Help {
-    /// For tests: the commands that are not in exactly one group, the names that are no command, and the examples that do not parse.
+    /// For tests: the commands that are not in exactly one group, the names that are no command, and the
+    /// examples that do not parse.
     pub fn find_mistakes(&self, program: &Command) -> Vec<String> {
         let grouped: Vec<&str> = self.groups.iter().flat_map(|(_, names)| names.iter().copied()).collect();
         let mut mistakes = Vec::new();

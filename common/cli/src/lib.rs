@@ -1,5 +1,5 @@
-//! What the command lines of all programs share: tables, JSON and YAML, errors with exit codes, progress, shell completions, and
-//! reference pages.
+//! What the command lines of all programs share: tables, JSON and YAML, errors with exit codes, progress,
+//! shell completions, and reference pages.
 
 pub mod body;
 pub mod browser;

@@ -32,8 +32,8 @@ pub fn print_unknown(console: &mut Console<'_>, name: &str, why: &str) -> Result
     Ok(writeln!(console.out, "{}: {unknown}, {}", escape::text(name), escape::text(why))?)
 }
 
-/// Each problem, with its next step below it. On a terminal of `width` columns, the sentences go below the code, and the command gets a
-/// line of its own, so that it can be copied whole.
+/// Each problem, with its next step below it. On a terminal of `width` columns, the sentences go below the
+/// code, and the command gets a line of its own, so that it can be copied whole.
 pub fn lines(problems: &[Problem], colour: bool, width: Option<usize>) -> Vec<String> {
     let code_width =
         problems.iter().map(|problem| escape::text(&problem.code).chars().count()).max().unwrap_or(0);

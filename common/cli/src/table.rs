@@ -1,7 +1,7 @@
 //! Lays out a table for a terminal, without cutting a value.
 //!
-//! A table that is too wide first loses its empty columns. Then its last columns move below each row, as `HEADING: value`. A moved value
-//! that all rows share is printed once, below the table.
+//! A table that is too wide first loses its empty columns. Then its last columns move below each row, as
+//! `HEADING: value`. A moved value that all rows share is printed once, below the table.
 
 use console::measure_text_width as measure;
 

@@ -7,8 +7,8 @@ use console::Term;
 
 use crate::wrap;
 
-/// On a terminal, `write!` and `writeln!` wrap their text, so they are for people. Data goes through `write_all`, which changes nothing.
-/// A pipe or a file gets everything unchanged.
+/// On a terminal, `write!` and `writeln!` wrap their text, so they are for people. Data goes through
+/// `write_all`, which changes nothing. A pipe or a file gets everything unchanged.
 #[derive(Debug)]
 pub struct Stream<W> {
     inner: W,

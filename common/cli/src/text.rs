@@ -61,7 +61,8 @@ pub fn round_trip(us: u64) -> String {
     format!("{:.1} ms", us as f64 / 1e3)
 }
 
-/// Writes a warning about an argument to standard error. For the parsers of clap, which run before there is a console.
+/// Writes a warning about an argument to standard error. For the parsers of clap, which run before there is a
+/// console.
 pub fn warn(warning: &str) {
     let _closed = writeln!(crate::terminal::stderr(), "warning: {warning}");
 }
@@ -82,7 +83,8 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     if read.is_zero() { Err("write a time above zero, such as 10s".to_owned()) } else { Ok(read) }
 }
 
-/// As [`duration`], for an option where people mean hours or days: warns that a number without a unit counts seconds.
+/// As [`duration`], for an option where people mean hours or days: warns that a number without a unit counts
+/// seconds.
 pub fn long_duration(text: &str) -> Result<Duration, String> {
     let read = duration(text)?;
     if let Some(warning) = sorcha_text::bare_number_warning(text) {

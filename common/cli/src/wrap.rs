@@ -1,5 +1,6 @@
-//! Breaks lines between words, but never within a command. A command that is wider than the terminal gets a line of its own, so that it
-//! can be copied whole. clap's `wrap_help` is not used, because it breaks commands and also changes the output to a pipe.
+//! Breaks lines between words, but never within a command. A command that is wider than the terminal gets a
+//! line of its own, so that it can be copied whole. clap's `wrap_help` is not used, because it breaks
+//! commands and also changes the output to a pipe.
 
 use console::measure_text_width as measure;
 
@@ -35,7 +36,8 @@ pub(crate) fn hang(prefix: &str, text: &str, width: usize) -> String {
     std::iter::once(first).chain(further).collect::<Vec<_>>().join("\n")
 }
 
-/// Breaks the lines that are still too wide at any character, and continues them with an indentation. Lines with colours stay whole.
+/// Breaks the lines that are still too wide at any character, and continues them with an indentation. Lines
+/// with colours stay whole.
 pub(crate) fn break_anywhere(text: &str, width: usize) -> String {
     let mut lines = Vec::new();
     for line in text.split('\n') {
@@ -109,7 +111,8 @@ fn fill(prefix: &str, words: &[Word<'_>], width: usize) -> String {
     lines.into_iter().map(unquote_lone_command).collect::<Vec<_>>().join("\n")
 }
 
-/// People copy a line that has only a command as a whole. With its backticks, a shell would also run the command's output.
+/// People copy a line that has only a command as a whole. With its backticks, a shell would also run the
+/// command's output.
 fn unquote_lone_command(line: String) -> String {
     let quoted = line.trim_start().strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
     let is_command = |text: &str| !text.contains('`') && PROGRAMS.contains(&first_word(text));

@@ -1,4 +1,5 @@
-//! GET requests to the admin port of a peer (HTTP: metrics, health checks, dashboard), each on its own connection.
+//! GET requests to the admin port of a peer (HTTP: metrics, health checks, dashboard), each on its own
+//! connection.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -20,7 +21,8 @@ impl<T: AsyncRead + AsyncWrite + Send> Connection for T {}
 /// An owned [`Connection`].
 pub type Connected = Pin<Box<dyn Connection>>;
 
-/// Requests a path. A status other than 2xx is an error with the peer's message, except for `/readyz`, whose body is always returned.
+/// Requests a path. A status other than 2xx is an error with the peer's message, except for `/readyz`, whose
+/// body is always returned.
 pub async fn get(
     connected: Connected,
     path: &str,

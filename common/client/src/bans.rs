@@ -1,5 +1,5 @@
-//! The commands `bans`, `ban` and `unban`: list, add and lift the bans of one running peer. A ban makes that peer refuse connections of
-//! another peer, an IP address or an IP network.
+//! The commands `bans`, `ban` and `unban`: list, add and lift the bans of one running peer. A ban makes that
+//! peer refuse connections of another peer, an IP address or an IP network.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,8 +21,9 @@ const LISTED_MAX: usize = 10;
 /// `ban`.
 #[derive(Debug, Clone, Args)]
 pub struct BanArgs {
-    /// Peer, IP address or IP range (10.0.0.0/8) to ban. Identify a peer by its name, the end of its name (peers-3 or 3), its id or its
-    /// SPIFFE URI. To ban a peer that is not known yet, give its full SPIFFE URI
+    /// Peer, IP address or IP range (10.0.0.0/8) to ban. Identify a peer by its name, the end of its name
+    /// (peers-3 or 3), its id or its SPIFFE URI. To ban a peer that is not known yet, give its full SPIFFE
+    /// URI
     pub who: String,
     /// Reason, shown in `bans` and sent to the banned peer
     #[arg(long, value_name = "TEXT", default_value = "", allow_hyphen_values = true)]
@@ -147,8 +148,8 @@ async fn resolve_unban(client: &Client, who: &str) -> Result<String, Failure> {
     Ok(who)
 }
 
-/// Whether `who` is the SPIFFE URI or id of the peer that `ask` connects to. `false` if that peer does not answer; the next request then
-/// reports the error.
+/// Whether `who` is the SPIFFE URI or id of the peer that `ask` connects to. `false` if that peer does not
+/// answer; the next request then reports the error.
 pub async fn is_meant(ask: &impl Ask, who: &str) -> bool {
     if !is_identity(who) {
         return false;

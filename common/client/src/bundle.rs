@@ -1,5 +1,5 @@
-//! `bundle`: an archive for troubleshooting, with responses of the admin port. These contain no bodies of transactions, keys, tokens
-//! or passwords.
+//! `bundle`: an archive for troubleshooting, with responses of the admin port. These contain no bodies of
+//! transactions, keys, tokens or passwords.
 
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -31,8 +31,8 @@ const PARTS: [(&str, &str); 10] = [
 /// `bundle`.
 #[derive(Debug, Clone, Args)]
 pub struct BundleArgs {
-    /// File to create, or - for standard output. An existing file is not overwritten [default: sorcha-bundle-TIME.tar.gz in the current
-    /// directory]
+    /// File to create, or - for standard output. An existing file is not overwritten [default:
+    /// sorcha-bundle-TIME.tar.gz in the current directory]
     #[arg(value_name = "FILE")]
     pub file: Option<PathBuf>,
 }
@@ -137,7 +137,8 @@ fn failed(name: &str, error: &std::io::Error) -> Failure {
     Failure::Failed(format!("{name} cannot be written: {error}"))
 }
 
-/// Adds a folder with the responses of one peer. Failed requests are listed in `missing.txt`. Returns whether any succeeded.
+/// Adds a folder with the responses of one peer. Failed requests are listed in `missing.txt`. Returns whether
+/// any succeeded.
 pub async fn collect<F: Future<Output = Result<admin::Connected, Failure>>>(
     archive: &mut Archive,
     peer: &str,

@@ -1,4 +1,5 @@
-//! The gRPC connection of a command to the local API of a running peer. Turns errors of calls into messages with exit codes.
+//! The gRPC connection of a command to the local API of a running peer. Turns errors of calls into messages
+//! with exit codes.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -23,7 +24,8 @@ use sorcha_cli::{Failure, Format};
 use crate::admin::Connected;
 use crate::traffic::Traffic;
 
-/// How a command reaches its peer, and the global options that it needs. `sorcha-peer` and `kubectl sorcha` each implement this.
+/// How a command reaches its peer, and the global options that it needs. `sorcha-peer` and `kubectl sorcha`
+/// each implement this.
 pub trait Ask {
     /// `--output`.
     fn output(&self) -> Format;
@@ -53,7 +55,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the local API at this address. A peer on another machine requires the token in `token_file`.
+    /// Connects to the local API at this address. A peer on another machine requires the token in
+    /// `token_file`.
     pub async fn connect(
         address: &ApiAddress,
         token_file: Option<&Path>,
@@ -155,7 +158,8 @@ impl Client {
         answer.map(Response::into_inner).map_err(|status| self.failure(&status))
     }
 
-    /// Waits until the connection has made no progress for `silence`. The traffic of other calls counts as progress too.
+    /// Waits until the connection has made no progress for `silence`. The traffic of other calls counts as
+    /// progress too.
     pub(crate) async fn while_progressing<T>(
         &self,
         silence: Duration,

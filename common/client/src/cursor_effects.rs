@@ -1,4 +1,5 @@
-//! Works out what a command does to a cursor and to the programs that use it, before the command changes anything.
+//! Works out what a command does to a cursor and to the programs that use it, before the command changes
+//! anything.
 
 use std::time::Duration;
 
@@ -33,7 +34,8 @@ pub(crate) async fn get_cursor(client: &Client, name: &str) -> Result<Cursor, Fa
     find_cursor(client, name).await?.ok_or_else(missing)
 }
 
-/// The registers to read in place of the cursor; none means all. A request cannot name patterns, so they widen the selection to all.
+/// The registers to read in place of the cursor; none means all. A request cannot name patterns, so they
+/// widen the selection to all.
 pub(crate) fn select_registers(cursor: &Cursor) -> Vec<String> {
     if cursor.all_registers || !cursor.register_patterns.is_empty() {
         Vec::new()
@@ -50,7 +52,8 @@ async fn is_in_use(client: &Client, cursor: &Cursor) -> Result<bool, Failure> {
     Ok(find_cursor(client, &cursor.name).await?.is_some_and(|cursor| cursor.subscribed))
 }
 
-/// The name of the peer that serves the cursor, unless that is this peer. Only the serving peer knows the cursor's consumers.
+/// The name of the peer that serves the cursor, unless that is this peer. Only the serving peer knows the
+/// cursor's consumers.
 async fn find_other_server<'a>(client: &Client, cursor: &'a Cursor) -> Result<Option<&'a str>, Failure> {
     let server = cursor.served_by.as_str();
     if server.is_empty() || cursor.subscribed {
@@ -77,7 +80,8 @@ pub(crate) async fn describe_reading(client: &Client, name: &str) -> Result<Effe
         .with_doubts(doubt))
 }
 
-/// The warning for a reader that names a register which the cursor has passed over so far, as after a mistyped name.
+/// The warning for a reader that names a register which the cursor has passed over so far, as after a
+/// mistyped name.
 pub(crate) fn describe_added_register(cursor: &Cursor, registers: &[String]) -> Option<String> {
     let earlier = select_registers(cursor);
     if earlier.is_empty() || cursor.position == 0 {
@@ -114,7 +118,8 @@ pub(crate) async fn describe_deletion(client: &Client, name: &str) -> Result<Eff
         .with_doubts(doubts))
 }
 
-/// `cursors move`. A time is doubtful if it skips transactions, because most moves to a time are meant to repeat some.
+/// `cursors move`. A time is doubtful if it skips transactions, because most moves to a time are meant to
+/// repeat some.
 pub(crate) async fn describe_move(client: &Client, request: &MoveCursorRequest) -> Result<Effect, Failure> {
     let name = &request.cursor;
     let cursor = get_cursor(client, name).await?;
@@ -147,7 +152,8 @@ pub(crate) async fn describe_move(client: &Client, request: &MoveCursorRequest) 
     Ok(Effect::new(format!("make cursor {name} deliver {} again", describe_count(repeated, &cursor))))
 }
 
-/// A count is not exact if it has reached its limit, or if the cursor has patterns or has acknowledged transactions out of order.
+/// A count is not exact if it has reached its limit, or if the cursor has patterns or has acknowledged
+/// transactions out of order.
 fn describe_count(count: u64, cursor: &Cursor) -> String {
     let bound = if count == COUNTED_MAX {
         "at least "
@@ -201,7 +207,8 @@ pub(crate) async fn describe_dropping_parked(
     Ok(Effect::new(format!("make cursor {name} give up {dropped}")).with_doubts(doubt))
 }
 
-/// `cursors drop --failing`. The peer does not list the failing transactions, so named ones cannot be checked.
+/// `cursors drop --failing`. The peer does not list the failing transactions, so named ones cannot be
+/// checked.
 pub(crate) async fn describe_dropping_failing(
     client: &Client,
     name: &str,

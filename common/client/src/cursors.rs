@@ -1,5 +1,6 @@
-//! The command `cursors`: lists, shows, moves and deletes the cursors of a peer, and handles their leases and their failing and parked
-//! transactions. A cursor is a subscriber's place in the peer's transactions, which the peer stores under a name.
+//! The command `cursors`: lists, shows, moves and deletes the cursors of a peer, and handles their leases and
+//! their failing and parked transactions. A cursor is a subscriber's place in the peer's transactions, which
+//! the peer stores under a name.
 
 use clap::Subcommand;
 use futures::TryFutureExt as _;
@@ -24,7 +25,8 @@ use crate::{cursor_effects, print_list, tail};
 pub enum CursorsVerb {
     /// List all cursors
     List,
-    /// Show a cursor's progress, the registers that it reads, and the batches of transactions that programs are processing
+    /// Show a cursor's progress, the registers that it reads, and the batches of transactions that programs
+    /// are processing
     Show {
         /// Name of the cursor
         name: String,
@@ -36,22 +38,26 @@ pub enum CursorsVerb {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Move a cursor back to receive transactions again, or forward to skip them. Batches that consumers are processing are taken back
+    /// Move a cursor back to receive transactions again, or forward to skip them. Batches that consumers are
+    /// processing are taken back
     Move {
         /// Name of the cursor
         name: String,
-        /// Where the cursor continues: earliest, latest, a time of arrival (2026-01-31T12:00:00Z), or how long ago (15m)
+        /// Where the cursor continues: earliest, latest, a time of arrival (2026-01-31T12:00:00Z), or how
+        /// long ago (15m)
         #[arg(long, value_name = "WHERE", value_parser = parse_destination)]
         to: MoveCursorRequest,
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Take back all batches that the consumers of a cursor are processing, so that the transactions are delivered again
+    /// Take back all batches that the consumers of a cursor are processing, so that the transactions are
+    /// delivered again
     Release {
         /// Name of the cursor
         name: String,
     },
-    /// List the transactions that a cursor has parked (set aside) because consumers repeatedly failed to process them
+    /// List the transactions that a cursor has parked (set aside) because consumers repeatedly failed to
+    /// process them
     Parked {
         /// Name of the cursor
         name: String,
@@ -71,10 +77,12 @@ pub enum CursorsVerb {
     Retry {
         /// Name of the cursor
         name: String,
-        /// Ids of the transactions to retry, or at least the first 8 digits of each [default: all parked transactions]
+        /// Ids of the transactions to retry, or at least the first 8 digits of each [default: all parked
+        /// transactions]
         ids: Vec<String>,
     },
-    /// Drop parked transactions, so that this cursor never delivers them. The transactions stay in the peer's store
+    /// Drop parked transactions, so that this cursor never delivers them. The transactions stay in the peer's
+    /// store
     Drop {
         /// Name of the cursor
         name: String,
@@ -292,8 +300,8 @@ async fn parked_ids(client: &Client, cursor: &str, ids: &[String]) -> Result<Par
     Ok(ParkedIds { cursor: cursor.to_owned(), ids })
 }
 
-/// Makes the column RETRYING agree with `cursors parked`. Other formats keep the peer's own count, as does a cursor whose parked
-/// transactions cannot be listed.
+/// Makes the column RETRYING agree with `cursors parked`. Other formats keep the peer's own count, as does a
+/// cursor whose parked transactions cannot be listed.
 async fn include_parked_retries(client: &Client, format: Format, cursor: &mut Cursor) {
     if format != Format::Table || cursor.parked == 0 {
         return;
@@ -304,7 +312,8 @@ async fn include_parked_retries(client: &Client, format: Format, cursor: &mut Cu
     }
 }
 
-/// The peer counts the retry of a parked transaction only while it is queued for a consumer. A sum would count those twice.
+/// The peer counts the retry of a parked transaction only while it is queued for a consumer. A sum would
+/// count those twice.
 fn count_retrying(cursor: &Cursor, parked: &[ParkedTransaction]) -> u32 {
     let requested: u32 = parked.iter().map(|entry| u32::from(entry.retrying && entry.held)).sum();
     requested.max(cursor.retrying)
@@ -316,7 +325,8 @@ fn print(
     value: &impl Serialize,
     cursors: &[Cursor],
 ) -> Result<(), Failure> {
-    // Further columns come only where they say something, and last, so that scripts find the others at their places.
+    // Further columns come only where they say something, and last, so that scripts find the others at their
+    // places.
     let has_failures = cursors.iter().any(|cursor| cursor.retrying + cursor.parked > 0);
     let fails_over = cursors.iter().any(|cursor| !cursor.served_by.is_empty());
     let row = |cursor: &Cursor| {

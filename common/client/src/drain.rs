@@ -1,5 +1,5 @@
-//! The commands `drain` and `resume`. A drain prepares a peer for removal: the peer accepts no more submissions, and hands its transactions
-//! over to other peers. `resume` cancels the drain.
+//! The commands `drain` and `resume`. A drain prepares a peer for removal: the peer accepts no more
+//! submissions, and hands its transactions over to other peers. `resume` cancels the drain.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,8 @@ pub struct DrainArgs {
     /// After the drain, tell the other peers to forget this peer. The process keeps running
     #[arg(long)]
     pub leave: bool,
-    /// Leave even if this peer is the only owner of a private register. A register without an owner cannot be changed
+    /// Leave even if this peer is the only owner of a private register. A register without an owner cannot be
+    /// changed
     #[arg(long, requires = "leave")]
     pub force: bool,
     #[command(flatten)]

@@ -28,16 +28,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// `register erase`.
 #[derive(Debug, Clone, Args)]
 pub struct EraseArgs {
-    /// Name of the register, such as example.org/orders. You can omit the trust domain if it is the same as the peer's
+    /// Name of the register, such as example.org/orders. You can omit the trust domain if it is the same as
+    /// the peer's
     #[arg(value_name = "NAME")]
     pub register: String,
     /// Ids of up to 1,000 transactions to erase, or at least the first 8 digits of each
     #[arg(required = true, value_name = "ID")]
     pub ids: Vec<String>,
-    /// Reason for the erasure, such as a ticket number. Every member keeps the reason permanently, so do not include personal data
+    /// Reason for the erasure, such as a ticket number. Every member keeps the reason permanently, so do not
+    /// include personal data
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
-    /// Also erase transactions that this peer does not have, for example those that exist only in a backup. Requires their full ids
+    /// Also erase transactions that this peer does not have, for example those that exist only in a backup.
+    /// Requires their full ids
     #[arg(long)]
     pub force: bool,
     /// How long to wait for all members to confirm the erasure, such as 2m
@@ -48,7 +51,8 @@ pub struct EraseArgs {
     pub confirm: ConfirmArgs,
 }
 
-/// `register erase`. `operator` loads the network's authority, and is called only for a register of the operator.
+/// `register erase`. `operator` loads the network's authority, and is called only for a register of the
+/// operator.
 pub async fn erase(
     ask: &impl Ask,
     args: &EraseArgs,

@@ -1,5 +1,5 @@
-//! The command `events`: prints what happens at a peer (links going up or down, bans, faults), one event per line. With `--admin` it
-//! prints the log of administrative actions.
+//! The command `events`: prints what happens at a peer (links going up or down, bans, faults), one event per
+//! line. With `--admin` it prints the log of administrative actions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use crate::{links, print_list, wait_until};
 
 /// Unknown peer ids are looked up at most this often.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
-/// The answer with a whole log of administrative actions, which has at most 4 MiB on disk and 1 MiB in memory.
+/// The answer with a whole log of administrative actions, which has at most 4 MiB on disk and 1 MiB in
+/// memory.
 const ADMIN_LOG_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// `events`.
@@ -25,8 +26,8 @@ pub struct EventsArgs {
     /// Number of past events to print first. Past events about individual transactions are not available
     #[arg(long, value_name = "N", default_value_t = 10, default_value_if("admin", "true", "100"))]
     pub recent: u32,
-    /// Print only events whose kind starts with this prefix, such as `link`, `peer.joined`, `transaction`, `ban`, `sync` or `evidence`
-    /// (protocol violations) [default: all kinds except `sync`]
+    /// Print only events whose kind starts with this prefix, such as `link`, `peer.joined`, `transaction`,
+    /// `ban`, `sync` or `evidence` (protocol violations) [default: all kinds except `sync`]
     #[arg(long = "kind", value_name = "KIND")]
     pub kinds: Vec<String>,
     /// Exit after this many events
@@ -35,8 +36,8 @@ pub struct EventsArgs {
     /// Print the past events and exit, without waiting for new ones
     #[arg(long, conflicts_with = "count")]
     pub no_follow: bool,
-    /// Print who has admitted, removed, banned, erased or restored what, and exit. This log survives restarts. `--recent` then defaults to
-    /// 100
+    /// Print who has admitted, removed, banned, erased or restored what, and exit. This log survives
+    /// restarts. `--recent` then defaults to 100
     #[arg(long, conflicts_with = "count")]
     pub admin: bool,
 }

@@ -1,7 +1,8 @@
-//! The commands `outbox export` and `outbox import`, which carry transactions from a peer that cannot reach others to another peer.
+//! The commands `outbox export` and `outbox import`, which carry transactions from a peer that cannot reach
+//! others to another peer.
 //!
-//! Each file has one transaction as JSON in its first line, and then the body. The field `envelope` is a `TransactionBatch` without the
-//! body, in hexadecimal digits.
+//! Each file has one transaction as JSON in its first line, and then the body. The field `envelope` is a
+//! `TransactionBatch` without the body, in hexadecimal digits.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -51,7 +52,8 @@ pub(crate) async fn export(
     path: &Path,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    // Fails at a peer of version 0.1.0, with an application's token, and for a transaction of a removed writer.
+    // Fails at a peer of version 0.1.0, with an application's token, and for a transaction of a removed
+    // writer.
     let batch = client
         .transfer(client.backup().export_transaction(ExportTransactionRequest { id: id.clone() }))
         .await;
@@ -86,7 +88,8 @@ pub(crate) async fn list_outbox_ids(client: &Client) -> Result<v1::Outbox, Failu
     client.transfer(node.list_outbox(ListOutboxRequest { limit: RELEASED_LIMIT, all_ids: true })).await
 }
 
-/// Writes a file for each transaction in the outbox. The disk may be failing, so one unreadable transaction does not stop the export.
+/// Writes a file for each transaction in the outbox. The disk may be failing, so one unreadable transaction
+/// does not stop the export.
 pub(crate) async fn export_all(
     client: &Client,
     directory: &Path,

@@ -1,5 +1,5 @@
-//! The command `get`: writes the body of one transaction, given by its id, to a file or to standard output. Its headers go to
-//! standard error.
+//! The command `get`: writes the body of one transaction, given by its id, to a file or to standard output.
+//! Its headers go to standard error.
 
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::PathBuf;
@@ -23,9 +23,11 @@ use crate::{headers, tail, trace};
 pub struct GetArgs {
     /// Id of the transaction, or at least its first 8 digits, as shown by `tail`
     pub id: String,
-    /// File to create, or - for standard output. An existing file is not overwritten [default: standard output]
+    /// File to create, or - for standard output. An existing file is not overwritten [default: standard
+    /// output]
     pub file: Option<PathBuf>,
-    /// Print only the transaction's headers, even if its body is erased. Without this option, headers are printed on standard error
+    /// Print only the transaction's headers, even if its body is erased. Without this option, headers are
+    /// printed on standard error
     #[arg(long, conflicts_with = "file")]
     pub headers: bool,
 }
@@ -89,8 +91,8 @@ async fn print_headers(
 enum BodySource {
     /// The peer's store, at this position in the order of arrival.
     Position(u64),
-    /// The outbox (transactions that no other peer is known to hold). The transaction has returned there because this peer has lost its
-    /// right to publish in the transaction's private register.
+    /// The outbox (transactions that no other peer is known to hold). The transaction has returned there
+    /// because this peer has lost its right to publish in the transaction's private register.
     Returned(Box<Streaming<BodyPart>>),
 }
 

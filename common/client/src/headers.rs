@@ -1,4 +1,5 @@
-//! The headers of a transaction on the command line: parses `--header`, checks that the peer supports headers, and prints them.
+//! The headers of a transaction on the command line: parses `--header`, checks that the peer supports
+//! headers, and prints them.
 
 use std::collections::BTreeMap;
 

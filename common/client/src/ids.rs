@@ -32,8 +32,8 @@ impl TypedId {
         )))
     }
 
-    /// The id or prefix as bytes. The API takes whole bytes only, so for an odd number of digits this asks the peer for each of the 16
-    /// possible next digits, and returns the one id that matches.
+    /// The id or prefix as bytes. The API takes whole bytes only, so for an odd number of digits this asks
+    /// the peer for each of the 16 possible next digits, and returns the one id that matches.
     pub(crate) async fn bytes(&self, client: &Client) -> Result<Bytes, Failure> {
         if let Ok(bytes) = hex::decode(&self.0) {
             return Ok(bytes.into());

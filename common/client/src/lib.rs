@@ -1,6 +1,7 @@
 //! The commands of `sorcha-peer` and `kubectl sorcha` that use the API of a running peer.
 //!
-//! `sorcha-peer` connects to the peer, `kubectl sorcha` goes through the API server of the cluster. Both implement [`Ask`].
+//! `sorcha-peer` connects to the peer, `kubectl sorcha` goes through the API server of the cluster. Both
+//! implement [`Ask`].
 
 pub mod admin;
 pub mod backlog;

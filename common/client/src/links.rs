@@ -1,5 +1,5 @@
-//! The commands `peers` and `links`: list the other peers that a peer knows, and those to which it has a link (a connection). Also resolves
-//! names of peers for other commands.
+//! The commands `peers` and `links`: list the other peers that a peer knows, and those to which it has a link
+//! (a connection). Also resolves names of peers for other commands.
 //!
 //! The column ROW is a peer's group in the grid, the arrangement by which transactions spread in two hops.
 
@@ -17,7 +17,8 @@ pub async fn peers(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fail
     let client = ask.connect().await?;
     let own = client.own_uri().await?;
     let known = ListPeersResponse { peers: known(&client).await? };
-    // Scripts read the other columns by position, so PATH is the last, and a network without NATs does not get it.
+    // Scripts read the other columns by position, so PATH is the last, and a network without NATs does not
+    // get it.
     let shows_paths = known.peers.iter().any(|peer| !matches!(peer.path.as_str(), "" | "direct"));
     let row = |peer: &PeerInfo| {
         let mut cells = vec![
@@ -81,7 +82,8 @@ pub(crate) async fn list_partners(client: &Client, own_uri: &str) -> Result<Vec<
     Ok(peers)
 }
 
-/// Resolves a peer's name, or the end of it, to its URI. Returns an unknown name unchanged, and whether the peer is known.
+/// Resolves a peer's name, or the end of it, to its URI. Returns an unknown name unchanged, and whether the
+/// peer is known.
 pub async fn resolve_peer(client: &Client, who: &str) -> Result<(String, bool), Failure> {
     find_peer(&known(client).await?, who)
 }

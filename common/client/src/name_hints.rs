@@ -1,4 +1,5 @@
-//! Explains names that do not mean what the caller expects: an open register in place of a private one, or only the end of a peer's name.
+//! Explains names that do not mean what the caller expects: an open register in place of a private one, or
+//! only the end of a peer's name.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +26,8 @@ pub(crate) async fn is_private(client: &Client, name: &str) -> bool {
     client.answer_within(client.timeout(), client.node().get_register(request)).await.is_ok()
 }
 
-/// If a command for private registers was refused, and `name` is only an open register, describes that register before the refusal.
+/// If a command for private registers was refused, and `name` is only an open register, describes that
+/// register before the refusal.
 pub async fn explain_refusal(
     ask: &impl Ask,
     name: Option<&str>,
@@ -68,7 +70,8 @@ pub(crate) fn complete_name<'a>(given: &str, names: &'a [String]) -> Option<&'a 
     found.next().filter(|_| found.next().is_none()).map(String::as_str)
 }
 
-/// Replaces each end of a peer's name by the whole name. Returns a sentence about each, which the user must confirm.
+/// Replaces each end of a peer's name by the whole name. Returns a sentence about each, which the user must
+/// confirm.
 pub(crate) async fn complete_member_names(client: &Client, peers: Vec<&mut String>) -> Vec<String> {
     if peers.is_empty() {
         return Vec::new();
@@ -88,8 +91,9 @@ pub(crate) async fn complete_member_names(client: &Client, peers: Vec<&mut Strin
     doubts.into_iter().collect()
 }
 
-/// Warns of new members that were given by the end of a peer's name, with the commands that correct them. A script's name is not completed,
-/// because it may belong to a peer that joins later, and a wrong member would get the register's history at once.
+/// Warns of new members that were given by the end of a peer's name, with the commands that correct them. A
+/// script's name is not completed, because it may belong to a peer that joins later, and a wrong member would
+/// get the register's history at once.
 pub(crate) async fn warn_of_partial_names(
     ask: &impl Ask,
     client: &Client,

@@ -1,7 +1,8 @@
 //! Three commands that show how far a peer's transactions have spread, and which are stuck.
 //!
-//! `outbox` manages the transactions that the peer has accepted and no other peer is known to hold. `holders` counts the other peers that
-//! have one transaction on disk. `quarantine` lists the transactions that the peer has set aside because it does not trust their signer.
+//! `outbox` manages the transactions that the peer has accepted and no other peer is known to hold. `holders`
+//! counts the other peers that have one transaction on disk. `quarantine` lists the transactions that the
+//! peer has set aside because it does not trust their signer.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,7 +25,8 @@ use crate::print_list;
 /// The subcommands of `outbox`.
 #[derive(Debug, Subcommand)]
 pub enum OutboxVerb {
-    /// List the outbox, oldest first. A submitted transaction stays in the outbox until another peer confirms that it has stored a copy
+    /// List the outbox, oldest first. A submitted transaction stays in the outbox until another peer confirms
+    /// that it has stored a copy
     List {
         /// Maximum number of transactions to list
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000), default_value_t = 100)]
@@ -32,12 +34,12 @@ pub enum OutboxVerb {
     },
     /// Send transactions from the outbox to the connected peers now
     Retry {
-        /// Ids of the transactions, or at least the first 8 digits of each [default: the oldest 512 transactions whose delivery has failed
-        /// repeatedly]
+        /// Ids of the transactions, or at least the first 8 digits of each [default: the oldest 512
+        /// transactions whose delivery has failed repeatedly]
         ids: Vec<String>,
     },
-    /// Write a transaction to a file, or the whole outbox to a directory. The first line of a file contains the header as JSON, and the
-    /// body follows
+    /// Write a transaction to a file, or the whole outbox to a directory. The first line of a file contains
+    /// the header as JSON, and the body follows
     Export {
         /// Id of the transaction, or at least its first 8 digits
         #[arg(required_unless_present = "all")]
@@ -45,7 +47,8 @@ pub enum OutboxVerb {
         /// File to create, or - for standard output. An existing file is not overwritten
         #[arg(required_unless_present = "all")]
         file: Option<PathBuf>,
-        /// Export every transaction of the outbox to this directory. If you repeat the command, it adds the missing files
+        /// Export every transaction of the outbox to this directory. If you repeat the command, it adds the
+        /// missing files
         #[arg(long, value_name = "DIR", conflicts_with_all = ["id", "file"])]
         all: Option<PathBuf>,
     },
@@ -55,8 +58,9 @@ pub enum OutboxVerb {
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
-    /// Remove transactions from the outbox, so that the peer stops retrying them. The peer keeps its own copy of each valid transaction. If
-    /// a transaction became invalid because this peer lost the writer role, the peer deletes it
+    /// Remove transactions from the outbox, so that the peer stops retrying them. The peer keeps its own copy
+    /// of each valid transaction. If a transaction became invalid because this peer lost the writer role, the
+    /// peer deletes it
     Discard {
         /// Ids of the transactions, or at least the first 8 digits of each
         #[arg(required = true)]
@@ -74,8 +78,8 @@ pub struct HoldersArgs {
     /// Wait until this many other peers have stored the transaction
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=64))]
     pub wanted: Option<u32>,
-    /// How long to keep asking other peers, such as 10s. With --wanted, the default is the value of --timeout. If you give neither --wait
-    /// nor --wanted, the peer reports only what it already knows
+    /// How long to keep asking other peers, such as 10s. With --wanted, the default is the value of
+    /// --timeout. If you give neither --wait nor --wanted, the peer reports only what it already knows
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub wait: Option<Duration>,
 }

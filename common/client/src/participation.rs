@@ -14,20 +14,22 @@ use crate::register_effects::shows_effect;
 pub enum ParticipationVerb {
     /// Delete this peer's copy of a private register, and stop receiving the register
     Leave {
-        /// Name of the register, such as example.org/orders. You can omit the trust domain if it is the same as the peer's
+        /// Name of the register, such as example.org/orders. You can omit the trust domain if it is the same
+        /// as the peer's
         name: String,
-        /// Skip the safety checks. Normally, a peer cannot leave if it is the only owner or may have the only copy of a transaction. It
-        /// also cannot leave while the manifest lists it as a member
+        /// Skip the safety checks. Normally, a peer cannot leave if it is the only owner or may have the only
+        /// copy of a transaction. It also cannot leave while the manifest lists it as a member
         #[arg(long)]
         force: bool,
         /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Resume receiving a private register that this peer has left. Also resumes a register that the peer suspended because of too many
-    /// erasures
+    /// Resume receiving a private register that this peer has left. Also resumes a register that the peer
+    /// suspended because of too many erasures
     Rejoin {
-        /// Name of the register, such as example.org/orders. You can omit the trust domain if it is the same as the peer's
+        /// Name of the register, such as example.org/orders. You can omit the trust domain if it is the same
+        /// as the peer's
         name: String,
     },
 }

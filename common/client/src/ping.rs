@@ -1,4 +1,5 @@
-//! The command `ping`: makes a peer measure the round-trip time over its link to another peer, and prints the time or why no answer came.
+//! The command `ping`: makes a peer measure the round-trip time over its link to another peer, and prints the
+//! time or why no answer came.
 
 use std::time::Duration;
 

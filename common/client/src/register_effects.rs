@@ -1,4 +1,5 @@
-//! Shows the effect of a change of a private register before it is made, and asks if the change looks like a mistake.
+//! Shows the effect of a change of a private register before it is made, and asks if the change looks like a
+//! mistake.
 
 use std::time::Duration;
 
@@ -17,15 +18,17 @@ use crate::register_removals::announce_removal;
 /// Peers that an effect names. Guess: a line or two.
 const NAMES_MAX: usize = 5;
 
-/// Whether [`ConfirmArgs::confirm`] shows an effect that has no doubts. If not, a command need not work the effect out.
+/// Whether [`ConfirmArgs::confirm`] shows an effect that has no doubts. If not, a command need not work the
+/// effect out.
 pub(crate) fn shows_effect(flags: ConfirmArgs, console: &Console<'_>) -> bool {
     flags.dry_run || console.err_width.is_some()
 }
 
-/// Shows the effect and asks, and writes into `change` what the user has agreed to. `is_age_doubtful`: the retention was typed in a way
-/// that got a warning.
+/// Shows the effect and asks, and writes into `change` what the user has agreed to. `is_age_doubtful`: the
+/// retention was typed in a way that got a warning.
 ///
-/// A script sends its change unchecked, and gets the peer's warnings in the answer. The peer delays a doubtful retention by itself.
+/// A script sends its change unchecked, and gets the peer's warnings in the answer. The peer delays a
+/// doubtful retention by itself.
 pub(crate) async fn confirm_change(
     client: &Client,
     change: &mut Change,
@@ -40,7 +43,8 @@ pub(crate) async fn confirm_change(
     if !shows_effect(flags, console) {
         return Ok(Decision::Proceed);
     }
-    // A guessed member would get the history at once, so a name is completed only if the user is asked about it.
+    // A guessed member would get the history at once, so a name is completed only if the user is asked about
+    // it.
     let mut doubts = if can_ask(console) && !flags.yes {
         complete_member_names(client, list_added_peers(change)).await
     } else {
@@ -86,7 +90,8 @@ async fn request_preview(client: &Client, change: &Change) -> Result<Option<Regi
     client.answer(call).await
 }
 
-/// The preview at a peer up to 0.3.0. It has the peers as they were typed, and an upper bound of the lost transactions.
+/// The preview at a peer up to 0.3.0. It has the peers as they were typed, and an upper bound of the lost
+/// transactions.
 async fn estimate(client: &Client, change: &mut Change) -> Result<RegisterChangePreview, Failure> {
     let added_members = list_added_peers(change).into_iter().map(|peer| peer.clone()).collect();
     let name = match change {

@@ -1,4 +1,5 @@
-//! The command `register list`: the private registers that the peer is or was a member of, and the open ones that it holds.
+//! The command `register list`: the private registers that the peer is or was a member of, and the open ones
+//! that it holds.
 
 use std::time::Duration;
 
@@ -45,8 +46,8 @@ pub struct ListArgs {
     /// List only the private registers
     #[arg(long, conflicts_with_all = ["open", "search", "sort", "limit"])]
     pub private: bool,
-    /// List only the open registers. Without this option, their table is shortened, and goes to standard error unless the output is a
-    /// terminal
+    /// List only the open registers. Without this option, their table is shortened, and goes to standard
+    /// error unless the output is a terminal
     #[arg(long)]
     pub open: bool,
     /// List only the open registers whose name contains this text, in any case
@@ -106,7 +107,8 @@ pub(crate) async fn list(
     if is_overview { print_overview(console, &all) } else { console.value(format, &all) }
 }
 
-/// Scripts take each row on standard output for a private register, so only a terminal gets the open ones there.
+/// Scripts take each row on standard output for a private register, so only a terminal gets the open ones
+/// there.
 fn print_overview(console: &mut Console<'_>, all: &AllRegisters) -> Result<(), Failure> {
     print_private(console, &all.registers)?;
     let Some(open) = all.open.as_ref().filter(|open| open.total > 0) else { return Ok(()) };
@@ -184,7 +186,8 @@ fn print_omissions(console: &mut Console<'_>, open: &OpenRegisters) -> Result<()
     Ok(())
 }
 
-/// Puts the name of a register in quotes unless a reader can see where it begins and ends, and that it is no pattern.
+/// Puts the name of a register in quotes unless a reader can see where it begins and ends, and that it is no
+/// pattern.
 pub(crate) fn quote_name(name: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "/._-+:@".contains(letter);
     if !name.is_empty() && name.chars().all(is_plain) { name.to_owned() } else { format!("{name:?}") }

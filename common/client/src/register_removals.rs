@@ -11,7 +11,8 @@ use crate::client::Client;
 /// Transactions of each list that a table shows. JSON has them all.
 const ROWS_MAX: usize = 50;
 
-/// Prints which transactions a request puts at risk. Returns the peers that it removes, each with the roles that end.
+/// Prints which transactions a request puts at risk. Returns the peers that it removes, each with the roles
+/// that end.
 pub(crate) async fn announce_removal(
     client: &Client,
     request: &RemoveFromRegisterRequest,
@@ -79,8 +80,8 @@ fn describe_removal(
     (removals, sentences)
 }
 
-/// The present and former members that these names or patterns stand for. A short name means a peer of the own trust domain if there is
-/// one, and otherwise a partner's.
+/// The present and former members that these names or patterns stand for. A short name means a peer of the
+/// own trust domain if there is one, and otherwise a partner's.
 fn find_named<'a>(register: &'a RegisterInfo, given: &[String], own: &str) -> Vec<&'a String> {
     let prefix = own.rsplit_once('/').map_or("", |(prefix, _)| prefix);
     let matching = |pattern: String| -> Vec<&String> {

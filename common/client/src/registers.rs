@@ -1,4 +1,5 @@
-//! The command `register`: creates, changes, lists and shows private registers (named series of transactions that only members get).
+//! The command `register`: creates, changes, lists and shows private registers (named series of transactions
+//! that only members get).
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -31,10 +32,11 @@ use crate::register_removals::print_removals;
 pub enum RegisterVerb {
     /// Create a private register, with this peer as a member and an owner
     Create {
-        /// Name of the register, such as orders. This peer's trust domain is added to form the full name, such as example.org/orders
+        /// Name of the register, such as orders. This peer's trust domain is added to form the full name,
+        /// such as example.org/orders
         name: String,
-        /// Peers that store and read the register, given as names, SPIFFE URIs or patterns such as 'berlin-*'. A pattern does not apply
-        /// to peers that join later
+        /// Peers that store and read the register, given as names, SPIFFE URIs or patterns such as
+        /// 'berlin-*'. A pattern does not apply to peers that join later
         #[arg(long, value_name = "PEERS", value_delimiter = ',')]
         members: Vec<String>,
         /// Peers that may publish [default: all members]
@@ -60,14 +62,16 @@ pub enum RegisterVerb {
         /// Also give these peers the writer role, which lets them publish
         #[arg(long)]
         writer: bool,
-        /// Also give these peers the owner role, which lets them change the register's members, roles and retention
+        /// Also give these peers the owner role, which lets them change the register's members, roles and
+        /// retention
         #[arg(long)]
         owner: bool,
         /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Remove members from a private register. They keep the transactions that they already have, but receive no new ones
+    /// Remove members from a private register. They keep the transactions that they already have, but receive
+    /// no new ones
     Remove {
         /// Name of the register
         name: String,
@@ -80,8 +84,8 @@ pub enum RegisterVerb {
         /// Remove only the owner role. The peers remain members
         #[arg(long)]
         owner: bool,
-        /// Remove a writer without waiting for offline members to report which of its transactions they have. If only offline members have
-        /// a transaction from that writer, the transaction becomes invalid
+        /// Remove a writer without waiting for offline members to report which of its transactions they have.
+        /// If only offline members have a transaction from that writer, the transaction becomes invalid
         #[arg(long)]
         force: bool,
         /// `--dry-run` and `--yes`.
@@ -92,21 +96,22 @@ pub enum RegisterVerb {
     Set {
         /// Name of the register
         name: String,
-        /// How long members keep transactions, such as 30d, 6mo or 1y. Use `none` to keep them indefinitely. A time that looks like a
-        /// mistake and deletes transactions needs a confirmation or --yes, and otherwise waits for an hour
+        /// How long members keep transactions, such as 30d, 6mo or 1y. Use `none` to keep them indefinitely.
+        /// A time that looks like a mistake and deletes transactions needs a confirmation or --yes, and
+        /// otherwise waits for an hour
         #[arg(long, value_name = "TIME", value_parser = parse_age)]
         retention_age: RetentionAge,
         /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Give a private register a new owner. First run this command on the new owner to claim the register. Then run it with --owner on
-    /// every other member
+    /// Give a private register a new owner. First run this command on the new owner to claim the register.
+    /// Then run it with --owner on every other member
     Recover {
         /// Name of the register
         name: String,
-        /// Accept PEER as the new owner. If PEER has a different register with the same name, this peer discards its own register and uses
-        /// PEER's
+        /// Accept PEER as the new owner. If PEER has a different register with the same name, this peer
+        /// discards its own register and uses PEER's
         #[arg(long, value_name = "PEER", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         owner: Option<String>,
         /// Claim the register even if it still has an owner. The current owner loses its role
@@ -116,12 +121,14 @@ pub enum RegisterVerb {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Permanently erase the bodies of transactions on all members of a private register. The headers are kept
+    /// Permanently erase the bodies of transactions on all members of a private register. The headers are
+    /// kept
     Erase {
         /// What to erase.
         #[command(flatten)]
         args: EraseArgs,
-        /// The `ca` directory in the network's state directory. Needed only for registers managed by `sorcha-operator local`
+        /// The `ca` directory in the network's state directory. Needed only for registers managed by
+        /// `sorcha-operator local`
         #[arg(long, value_name = "DIR")]
         ca: Option<PathBuf>,
     },
@@ -171,14 +178,15 @@ impl RegisterReadVerb {
 /// `register show`.
 #[derive(Debug, Clone, Args)]
 pub struct ShowArgs {
-    /// Name of the register, such as example.org/orders. You can omit the trust domain if it is the same as the peer's
+    /// Name of the register, such as example.org/orders. You can omit the trust domain if it is the same as
+    /// the peer's
     #[arg(value_name = "NAME")]
     pub register: String,
     /// Show who was a member at this time, such as 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "transaction")]
     pub at: Option<u64>,
-    /// Show which peers could have read this transaction. The list includes every peer that was a member at any time after the transaction
-    /// was published
+    /// Show which peers could have read this transaction. The list includes every peer that was a member at
+    /// any time after the transaction was published
     #[arg(long, value_name = "ID")]
     pub transaction: Option<String>,
     /// Show the erasures, and which members have confirmed them
@@ -211,7 +219,8 @@ fn parse_age(given: &str) -> Result<RetentionAge, String> {
     if given.trim().eq_ignore_ascii_case("none") {
         return Ok(RetentionAge { ms: 0, is_doubtful: false });
     }
-    // `1,095d` must not become a day: this option refuses a comma that other options take for a decimal point.
+    // `1,095d` must not become a day: this option refuses a comma that other options take for a decimal
+    // point.
     sorcha_text::parse_duration(given).map_err(|error| error.advice().to_owned())?;
     let ms = u64::try_from(text::retention(given)?.as_millis()).unwrap_or(u64::MAX).max(1);
     Ok(RetentionAge { ms, is_doubtful: sorcha_text::retention_warning(given).is_some() })

@@ -1,5 +1,5 @@
-//! The lines that `status` prints below the problems. Scripts read them. A line with an empty value is left out, so most helpers here
-//! return an empty text when there is nothing to report.
+//! The lines that `status` prints below the problems. Scripts read them. A line with an empty value is left
+//! out, so most helpers here return an empty text when there is nothing to report.
 
 use std::net::SocketAddr;
 
@@ -18,7 +18,8 @@ use crate::client::{Ask, Client};
 const NAME_WIDTH: usize = 14;
 /// Failing bootstrap addresses that are shown.
 const BOOTSTRAP_LINES_MAX: usize = 5;
-/// A certificate that expires within this time is shown as a warning. Renewal starts 10 days before expiry, or earlier.
+/// A certificate that expires within this time is shown as a warning. Renewal starts 10 days before expiry,
+/// or earlier.
 const CERTIFICATE_WARNS_MS: u64 = 7 * 24 * 3600 * 1000;
 /// The room on the disk is shown once it is less than this.
 const ROOM_SHOWN_BYTES: u64 = 1 << 30;
@@ -103,8 +104,9 @@ pub async fn print_details(
     console.fields(NAME_WIDTH, &lines)
 }
 
-/// Drops the failures of bootstrap IP addresses if the peer is a linked member of a network without an operator. Its invitation has listed
-/// every address of the inviting machine, of which most never work from here.
+/// Drops the failures of bootstrap IP addresses if the peer is a linked member of a network without an
+/// operator. Its invitation has listed every address of the inviting machine, of which most never work from
+/// here.
 async fn hide_spare_addresses(client: &Client, status: &mut Status) {
     let is_spare = |at: &BootstrapAddress| at.failures > 0 && at.address.parse::<SocketAddr>().is_ok();
     if status.peers_linked == 0 || !status.bootstrap.iter().any(is_spare) {

@@ -1,6 +1,8 @@
-//! The command `submit`: streams a file, standard input or a text to a peer as the body of a new transaction, and prints the id.
+//! The command `submit`: streams a file, standard input or a text to a peer as the body of a new transaction,
+//! and prints the id.
 //!
-//! With `--ack`, the peer answers only once that many other peers have the transaction on disk (its holders), or when `--wait` has passed.
+//! With `--ack`, the peer answers only once that many other peers have the transaction on disk (its holders),
+//! or when `--wait` has passed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -40,23 +42,25 @@ pub struct SubmitArgs {
     /// Register to submit to. For a private register, give the full name, such as example.org/orders
     #[arg(long, value_name = "R", default_value = "", allow_hyphen_values = true)]
     pub register: String,
-    /// Fail unless the register is private. This prevents a mistyped name from publishing the transaction to all peers
+    /// Fail unless the register is private. This prevents a mistyped name from publishing the transaction to
+    /// all peers
     #[arg(long)]
     pub private: bool,
-    /// Key that makes retries safe. Submitting again with the same key returns the original transaction. By default, keys are remembered
-    /// for 24 hours
+    /// Key that makes retries safe. Submitting again with the same key returns the original transaction. By
+    /// default, keys are remembered for 24 hours
     #[arg(long, value_name = "KEY", default_value = "", allow_hyphen_values = true)]
     pub idempotency_key: String,
-    /// Header that consumers get with the transaction, such as content-type:application/json. Can be repeated, up to 1 KiB in all. An
-    /// erasure cannot remove headers, so keep personal data out of them
+    /// Header that consumers get with the transaction, such as content-type:application/json. Can be
+    /// repeated, up to 1 KiB in all. An erasure cannot remove headers, so keep personal data out of them
     #[arg(long = "header", value_name = "NAME:VALUE")]
     pub headers: Vec<String>,
-    /// Where the transaction must be stored before the command succeeds. `local` waits only for this peer's disk. A number also waits for
-    /// that many other peers. `site` and `zone` also wait for a peer in another site or zone [default: local]
+    /// Where the transaction must be stored before the command succeeds. `local` waits only for this peer's
+    /// disk. A number also waits for that many other peers. `site` and `zone` also wait for a peer in another
+    /// site or zone [default: local]
     #[arg(long, value_name = "LEVEL", value_parser = parse_ack)]
     pub ack: Option<AckLevel>,
-    /// How long to wait for the copies that --ack requires. After this time the command exits with code 5, but the transaction remains
-    /// accepted
+    /// How long to wait for the copies that --ack requires. After this time the command exits with code 5,
+    /// but the transaction remains accepted
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "30s")]
     pub wait: Duration,
     /// File that contains the transaction's body, or - for standard input
@@ -199,7 +203,8 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
     )))
 }
 
-/// Shows who will be able to read the transaction, in a dry run or if the register is the short name of a private one.
+/// Shows who will be able to read the transaction, in a dry run or if the register is the short name of a
+/// private one.
 async fn confirm_readers(
     client: &Client,
     args: &SubmitArgs,
@@ -231,7 +236,8 @@ async fn confirm_readers(
     args.confirm.confirm(console, &Effect::new(action).with_doubts(doubt))
 }
 
-/// The warning if `label` is the name of a private register without its trust domain, and is not listed in `registers.open`.
+/// The warning if `label` is the name of a private register without its trust domain, and is not listed in
+/// `registers.open`.
 async fn doubt_bare_label(client: &Client, label: &str) -> Result<Option<String>, Failure> {
     let short_name = label.trim_matches(|letter: char| !letter.is_alphanumeric());
     if label.contains('/') {
@@ -240,7 +246,8 @@ async fn doubt_bare_label(client: &Client, label: &str) -> Result<Option<String>
     let Some(register) = list_private_registers(client, short_name).await?.into_iter().next() else {
         return Ok(None);
     };
-    // The peer has no warning about a listed label. It has none either if the caller may not read the label, but then warns in its answer.
+    // The peer has no warning about a listed label. It has none either if the caller may not read the label,
+    // but then warns in its answer.
     let request = CheckLabelsRequest { registers: vec![label.to_owned()] };
     let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;
     if checked.is_ok_and(|answer| answer.into_inner().warnings.is_empty()) {
@@ -252,8 +259,8 @@ async fn doubt_bare_label(client: &Client, label: &str) -> Result<Option<String>
     )))
 }
 
-/// The private registers with this name in any trust domain. Only a timeout is an error, because peers of earlier versions do not know the
-/// request.
+/// The private registers with this name in any trust domain. Only a timeout is an error, because peers of
+/// earlier versions do not know the request.
 async fn list_private_registers(client: &Client, short_name: &str) -> Result<Vec<RegisterInfo>, Failure> {
     if short_name.is_empty() {
         return Ok(Vec::new());
@@ -325,7 +332,8 @@ async fn feed(
 async fn send(client: &Client, parts: &mpsc::Sender<SubmitPart>, part: Part) -> Result<(), Failure> {
     match client.while_progressing(client.timeout(), parts.send(SubmitPart { part: Some(part) })).await? {
         Ok(()) => Ok(()),
-        // The peer has already responded. Wait here, so that the `select!` in `submit` returns that response from `answer`.
+        // The peer has already responded. Wait here, so that the `select!` in `submit` returns that response
+        // from `answer`.
         Err(_) => std::future::pending().await,
     }
 }

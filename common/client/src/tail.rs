@@ -1,8 +1,9 @@
-//! The command `tail`: subscribes to the transactions of a peer, and prints a line for each, or the raw bodies.
+//! The command `tail`: subscribes to the transactions of a peer, and prints a line for each, or the raw
+//! bodies.
 //!
-//! A position is the place of a transaction in the order of arrival at that peer. With `--cursor`, the command acknowledges each printed
-//! position, and the peer stores it under the cursor's name. After a broken connection the command then subscribes again, and skips what it
-//! has printed already.
+//! A position is the place of a transaction in the order of arrival at that peer. With `--cursor`, the
+//! command acknowledges each printed position, and the peer stores it under the cursor's name. After a broken
+//! connection the command then subscribes again, and skips what it has printed already.
 
 use std::collections::VecDeque;
 use std::error::Error as _;
@@ -44,15 +45,18 @@ const AGAIN_MAX: Duration = Duration::from_secs(5);
 /// `tail`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TailArgs {
-    /// Name of a cursor in which the peer saves your progress. The next `tail` with this cursor continues where this one stopped, even
-    /// after the peer restarts. Other programs that use the cursor do not get the printed transactions
+    /// Name of a cursor in which the peer saves your progress. The next `tail` with this cursor continues
+    /// where this one stopped, even after the peer restarts. Other programs that use the cursor do not get
+    /// the printed transactions
     #[arg(long, value_name = "NAME", default_value = "")]
     pub cursor: String,
-    /// Print what is waiting for the cursor, without acknowledging it or disturbing the programs that use the cursor
+    /// Print what is waiting for the cursor, without acknowledging it or disturbing the programs that use the
+    /// cursor
     #[arg(long, requires = "cursor", conflicts_with_all = ["from", "lines"])]
     pub peek: bool,
-    /// Where to start: `earliest`, `latest`, a time (2026-01-31T12:00:00Z), or a duration (15m means 15 minutes ago). A plain number starts
-    /// after that position in this peer's order of arrival. Ignored if the cursor already exists
+    /// Where to start: `earliest`, `latest`, a time (2026-01-31T12:00:00Z), or a duration (15m means 15
+    /// minutes ago). A plain number starts after that position in this peer's order of arrival. Ignored if
+    /// the cursor already exists
     #[arg(long, value_name = "WHERE", default_value = "earliest", value_parser = parse_start)]
     pub from: SubscribeOpen,
     /// Print the last N stored transactions, at most 10,000, and exit. With `--follow`, wait for new ones too
@@ -65,8 +69,8 @@ pub struct TailArgs {
     /// Print only transactions in these registers
     #[arg(long = "register", value_name = "R")]
     pub registers: Vec<String>,
-    /// Print only transactions published by these peers, given as names, ids or SPIFFE URIs (spiffe://TRUST-DOMAIN/NETWORK/PEER). A
-    /// partner's peer needs its URI or id
+    /// Print only transactions published by these peers, given as names, ids or SPIFFE URIs
+    /// (spiffe://TRUST-DOMAIN/NETWORK/PEER). A partner's peer needs its URI or id
     #[arg(long = "origin", value_name = "PEER")]
     pub origins: Vec<String>,
     /// Exit after this many transactions

@@ -10,11 +10,12 @@ use crate::links;
 use crate::name_hints::{complete_name, is_private, list_open, list_peer_names};
 use crate::register_list::quote_name;
 
-/// How long new transactions may wait for the list of open registers. A peer's first list reads the index of its whole store (guess).
+/// How long new transactions may wait for the list of open registers. A peer's first list reads the index of
+/// its whole store (guess).
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Prints the peer's warnings of names that may be mistyped. A failed call is left to the subscription, because peers before 0.2.0 lack it.
-/// Returns whether there was a warning.
+/// Prints the peer's warnings of names that may be mistyped. A failed call is left to the subscription,
+/// because peers before 0.2.0 lack it. Returns whether there was a warning.
 pub(crate) async fn warn_of_unknown_registers(
     client: &Client,
     registers: &[String],
@@ -32,8 +33,8 @@ pub(crate) async fn warn_of_unknown_registers(
     Ok(!warnings.is_empty())
 }
 
-/// Warns of open registers of which the peer holds nothing. Scripts often subscribe before the first submission, so they are warned only
-/// if they wait and a similar name exists.
+/// Warns of open registers of which the peer holds nothing. Scripts often subscribe before the first
+/// submission, so they are warned only if they wait and a similar name exists.
 pub(crate) async fn warn_of_empty_registers(
     client: &Client,
     registers: &[String],
@@ -60,7 +61,8 @@ pub(crate) async fn warn_of_empty_registers(
     }
 }
 
-/// Warns of origins that no peer can have, and of names that a partner's peer has: a name selects only within the own trust domain.
+/// Warns of origins that no peer can have, and of names that a partner's peer has: a name selects only within
+/// the own trust domain.
 pub(crate) async fn warn_of_origins(
     client: &Client,
     origins: &[String],

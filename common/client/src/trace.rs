@@ -1,5 +1,5 @@
-//! The command `trace`: shows how a transaction reached a peer from its origin (the peer at which it was submitted), and which other peers
-//! have it on disk. Asks one peer, or with `--all` every peer.
+//! The command `trace`: shows how a transaction reached a peer from its origin (the peer at which it was
+//! submitted), and which other peers have it on disk. Asks one peer, or with `--all` every peer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,8 @@ use crate::links;
 
 /// The longest wait that a peer accepts.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
-/// Own peers through which `--all` asks the partners' peers, each for `--wait`. Guess: together they have a link to each of those.
+/// Own peers through which `--all` asks the partners' peers, each for `--wait`. Guess: together they have a
+/// link to each of those.
 const ASKING_PEERS_MAX: usize = 3;
 
 /// `trace`.
@@ -30,7 +31,8 @@ pub struct TraceArgs {
     /// How long to wait for other peers to report whether they have the transaction
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1s")]
     pub wait: Duration,
-    /// Query every reachable peer, and show the full path that the transaction took. Partners' peers are asked only whether they have it
+    /// Query every reachable peer, and show the full path that the transaction took. Partners' peers are
+    /// asked only whether they have it
     #[arg(long)]
     pub all: bool,
 }
@@ -58,7 +60,8 @@ struct Partners {
 }
 
 impl Partners {
-    /// Has a peer that holds the transaction ask the partners' peers that have not confirmed it yet. Adds their answers to its trace.
+    /// Has a peer that holds the transaction ask the partners' peers that have not confirmed it yet. Adds
+    /// their answers to its trace.
     async fn ask_through(
         &mut self,
         client: &Client,

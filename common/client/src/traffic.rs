@@ -54,7 +54,8 @@ impl Traffic {
         }
     }
 
-    /// The bytes that are written and have not reached the other machine. Asking the socket itself would need unsafe code.
+    /// The bytes that are written and have not reached the other machine. Asking the socket itself would need
+    /// unsafe code.
     async fn count_unconfirmed_bytes(&self) -> Option<u64> {
         let inode = std::num::NonZeroU64::new(self.inode.load(Ordering::Relaxed))?.to_string();
         for path in ["/proc/self/net/tcp", "/proc/self/net/tcp6"] {

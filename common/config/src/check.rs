@@ -1,4 +1,5 @@
-//! Checks one YAML value against the kind of its setting (`ValueKind`), and converts it to the Rust type that the configuration uses.
+//! Checks one YAML value against the kind of its setting (`ValueKind`), and converts it to the Rust type that
+//! the configuration uses.
 
 use std::any::Any;
 use std::net::SocketAddr;
@@ -20,7 +21,8 @@ const PATH_BYTES_MAX: usize = 4096;
 /// Longest path of a Unix socket in bytes: `sun_path` of unix(7) holds 108 with the zero at its end.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-/// Registers that one bridge shares at most, and that it copies: each uses one of the peer's 256 subscriptions.
+/// Registers that one bridge shares at most, and that it copies: each uses one of the peer's 256
+/// subscriptions.
 pub const BRIDGE_REGISTERS_MAX: usize = 64;
 /// Labels of open registers in a list at most: as many as one frame between peers names.
 const LABELS_MAX: usize = 1024;
@@ -47,7 +49,8 @@ impl std::fmt::Display for ApiAddress {
     }
 }
 
-/// An entry `ID=PEER` of the bridge's settings: a register (ledger) of Sorcha, and the peer of its home or of a member.
+/// An entry `ID=PEER` of the bridge's settings: a register (ledger) of Sorcha, and the peer of its home or of
+/// a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterHome {
     /// 32 lower-case hexadecimal digits.
@@ -56,7 +59,8 @@ pub struct RegisterHome {
     pub peer: String,
 }
 
-/// A value that its setting accepts, as the type that [`crate::Config`] reads; none if the setting is turned off.
+/// A value that its setting accepts, as the type that [`crate::Config`] reads; none if the setting is turned
+/// off.
 pub(crate) struct CheckedValue(pub(crate) Option<Box<dyn Any>>);
 
 impl CheckedValue {

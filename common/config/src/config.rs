@@ -1,5 +1,6 @@
-//! `Config`, the validated configuration of a peer, and how it is built from the unchecked values of file and environment: each setting is
-//! checked alone or gets its default, then the rules between settings are checked.
+//! `Config`, the validated configuration of a peer, and how it is built from the unchecked values of file and
+//! environment: each setting is checked alone or gets its default, then the rules between settings are
+//! checked.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -148,7 +149,8 @@ pub struct Backup {
     pub erasure_delay: Duration,
 }
 
-/// Which registers (named series of transactions) a peer stores, and whether only the operator may create and change private ones.
+/// Which registers (named series of transactions) a peer stores, and whether only the operator may create and
+/// change private ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Registers {
     /// `registers.hold`: labels of open registers, or only `*` for all.
@@ -305,7 +307,8 @@ pub(crate) fn build(
     Some(config)
 }
 
-/// Other settings of the backup suggest that the administrator expects one. `backup.to: none` turns it off on purpose.
+/// Other settings of the backup suggest that the administrator expects one. `backup.to: none` turns it off on
+/// purpose.
 fn find_backup_without_location(raw_values: &RawValues) -> Option<Problem> {
     if raw_values.contains_key("backup.to") {
         return None;
@@ -339,7 +342,8 @@ impl Values {
     /// Takes the value of a setting.
     ///
     /// # Panics
-    /// If the setting does not exist or has another type, or if it was taken before: keys and types are constants in the code.
+    /// If the setting does not exist or has another type, or if it was taken before: keys and types are
+    /// constants in the code.
     pub fn take<T: 'static>(&mut self, key: &str) -> T {
         self.take_optional(key).expect("the table has each key, and each is read once")
     }
@@ -422,7 +426,8 @@ fn find_proxy(
     Some(Proxy { address, credentials, except, origin })
 }
 
-/// The valid entries of `NO_PROXY`. Other entries are only warnings, because other programs support other forms.
+/// The valid entries of `NO_PROXY`. Other entries are only warnings, because other programs support other
+/// forms.
 fn exceptions_of_environment(variable: &str, list: &str, warnings: &mut Vec<Problem>) -> Vec<Except> {
     // Java separates entries by bars.
     let items = list.split('|').flat_map(split_list);

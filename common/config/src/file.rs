@@ -1,5 +1,5 @@
-//! `ConfigFile`: the configuration file of a peer as a map from keys to unchecked values. The operator builds one for its peers and writes
-//! it as YAML.
+//! `ConfigFile`: the configuration file of a peer as a map from keys to unchecked values. The operator builds
+//! one for its peers and writes it as YAML.
 
 use std::collections::BTreeMap;
 

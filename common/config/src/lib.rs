@@ -1,7 +1,8 @@
-//! The configuration file of a peer, which the operator or a person writes and `sorcha-peer` reads, and that of a bridge.
+//! The configuration file of a peer, which the operator or a person writes and `sorcha-peer` reads, and that
+//! of a bridge.
 //!
-//! [`ConfigFile`] is the peer's file as a program writes it, and [`Config`] the validated configuration. Checks, environment variables
-//! and the reference page are derived from the table in `sorcha-settings`.
+//! [`ConfigFile`] is the peer's file as a program writes it, and [`Config`] the validated configuration.
+//! Checks, environment variables and the reference page are derived from the table in `sorcha-settings`.
 //!
 //! This crate does not access files or the environment itself.
 
@@ -23,18 +24,22 @@ pub use problem::{Origin, Problem, Problems};
 pub use reference::{bridge_reference_markdown, reference_markdown};
 use sorcha_settings::{PEER, Program};
 
-/// Name of the file beside the configuration file that lists bans and revocations (docs/operating/remove-access.md).
+/// Name of the file beside the configuration file that lists bans and revocations
+/// (docs/operating/remove-access.md).
 pub const DENIED_FILE: &str = "denied";
-/// Name of the file beside the configuration file that lists the addresses of partners (docs/operating/partners.md).
+/// Name of the file beside the configuration file that lists the addresses of partners
+/// (docs/operating/partners.md).
 pub const PARTNERS_FILE: &str = "partners";
 
 /// The address of the local API that commands call by default.
 pub const API_DEFAULT: &str = "127.0.0.1:7451";
 
-/// Name of the file beside the configuration file that lists the bootstrap addresses at which no peer is meant to run, one on each line.
+/// Name of the file beside the configuration file that lists the bootstrap addresses at which no peer is
+/// meant to run, one on each line.
 pub const VACANT_FILE: &str = "vacant";
 
-/// Name of the file beside the configuration file that lists further addresses for a peer to advertise, one `host:port` a line.
+/// Name of the file beside the configuration file that lists further addresses for a peer to advertise, one
+/// `host:port` a line.
 pub fn addresses_file(peer: &str) -> String {
     format!("{peer}.addresses")
 }
@@ -44,7 +49,8 @@ pub const CONFIG_VERSION: i64 = 1;
 /// Longest file that is read, in bytes.
 pub const FILE_BYTES_MAX: usize = 1024 * 1024;
 
-/// The proxy variables, which are read in addition to `SORCHA_*`. Of each pair, the first that is not empty applies.
+/// The proxy variables, which are read in addition to `SORCHA_*`. Of each pair, the first that is not empty
+/// applies.
 pub const VARIABLES: [[&str; 2]; 2] = [proxy::HTTPS_VARIABLES, proxy::EXCEPT_VARIABLES];
 /// The kubelet sets this variable in every pod. It changes the default of `discovery.lan`.
 pub const POD_VARIABLE: &str = "KUBERNETES_SERVICE_HOST";
@@ -106,7 +112,8 @@ pub fn load(yaml: &str, surroundings: &Surroundings, mode: Mode) -> Result<Loade
     }
 }
 
-/// Reads the settings of a program that has no [`Config`] here, with warnings for the log. The error lists all problems.
+/// Reads the settings of a program that has no [`Config`] here, with warnings for the log. The error lists
+/// all problems.
 pub fn load_values(
     program: &Program,
     yaml: &str,

@@ -1,7 +1,7 @@
 //! The HTTP proxy through which a peer dials others, and the hosts that it dials directly.
 //!
-//! `HTTPS_PROXY` and `NO_PROXY` have the same meaning as for Go's `net/http` and curl, except that the connection to the proxy has no
-//! TLS, and that user name and password are percent-encoded.
+//! `HTTPS_PROXY` and `NO_PROXY` have the same meaning as for Go's `net/http` and curl, except that the
+//! connection to the proxy has no TLS, and that user name and password are percent-encoded.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -115,9 +115,9 @@ enum Hosts {
 }
 
 impl Except {
-    /// Reads `*`, an address, an IP network (`10.0.0.0/8`, `192.168.*`), a domain with its subdomains (`example.org`), only the subdomains
-    /// (`.example.org`, `*.example.org`), or all names without a dot (`<local>`); each with or without a port. The error is a sentence
-    /// about the text.
+    /// Reads `*`, an address, an IP network (`10.0.0.0/8`, `192.168.*`), a domain with its subdomains
+    /// (`example.org`), only the subdomains (`.example.org`, `*.example.org`), or all names without a dot
+    /// (`<local>`); each with or without a port. The error is a sentence about the text.
     pub fn parse(text: &str) -> Result<Self, String> {
         let refused = |why: &str| Err(format!("'{}' {why}", excerpt(text)));
         let written = without_http(text.trim());
@@ -196,8 +196,8 @@ fn in_block(ip: IpAddr, block: IpAddr, bits: u8) -> bool {
     differing >= u32::from(bits)
 }
 
-/// Reads `http://host:port`, or `host:port` alone; with `name:password@` before the host or without.
-/// The port is 80 where none is written. The error is a sentence about the text, without what may be a password.
+/// Reads `http://host:port`, or `host:port` alone; with `name:password@` before the host or without. The port
+/// is 80 where none is written. The error is a sentence about the text, without what may be a password.
 pub(crate) fn parse_url(text: &str) -> Result<(String, Credentials), String> {
     let (scheme, user, host) = parts(text);
     let shown = excerpt(host);
@@ -225,7 +225,8 @@ pub(crate) fn parse_url(text: &str) -> Result<(String, Credentials), String> {
     }
 }
 
-/// Reads `http://host:port` of a collector of traces; the port is that of OTLP over HTTP where none is written.
+/// Reads `http://host:port` of a collector of traces; the port is that of OTLP over HTTP where none is
+/// written.
 pub(crate) fn parse_collector(text: &str) -> Result<String, String> {
     let tls_advice = "; for a collector that needs TLS, run an agent beside the peer";
     parse_http_address(text, "collector", 4318, tls_advice)

@@ -1,5 +1,6 @@
-//! The first step of loading a configuration: reads the values of the YAML file by key, and lets environment variables override them.
-//! Reports unknown keys and mistyped variables. The values themselves are checked later, in `check.rs`.
+//! The first step of loading a configuration: reads the values of the YAML file by key, and lets environment
+//! variables override them. Reports unknown keys and mistyped variables. The values themselves are checked
+//! later, in `check.rs`.
 
 use std::collections::BTreeMap;
 
@@ -102,8 +103,8 @@ fn unknown_key(program: &Program, section: &str, name: &str) -> String {
     }
 }
 
-/// Removes white space, quotes and typographic characters, which often come from an env file or a web page. Splits a text if the
-/// setting is a list.
+/// Removes white space, quotes and typographic characters, which often come from an env file or a web page.
+/// Splits a text if the setting is a list.
 pub(crate) fn clean(kind: ValueKind, value: &YamlValue) -> YamlValue {
     let item = |text: &str| YamlValue::Text(clean_value(&plain_letters(text)).to_owned());
     let takes_any_letters = matches!(
@@ -128,8 +129,8 @@ pub(crate) fn clean(kind: ValueKind, value: &YamlValue) -> YamlValue {
     }
 }
 
-/// Lets the environment override the file. An empty variable counts as not set, except where an empty value has a meaning. Variables that
-/// look mistyped become warnings; others are ignored.
+/// Lets the environment override the file. An empty variable counts as not set, except where an empty value
+/// has a meaning. Variables that look mistyped become warnings; others are ignored.
 pub(crate) fn override_from(
     program: &Program,
     environment: &BTreeMap<String, String>,
@@ -141,7 +142,8 @@ pub(crate) fn override_from(
         if let Some(setting) = program.settings.iter().find(|it| program.variable(it) == *variable) {
             // A text may hold a number sign: rack #7.
             let text = if setting.kind == ValueKind::Text { raw } else { without_comment(raw) };
-            // The default `*` is that of `registers.hold`: an empty variable must not make a peer store no register.
+            // The default `*` is that of `registers.hold`: an empty variable must not make a peer store no
+            // register.
             let may_be_empty =
                 setting.kind.is_list() && setting.default != "*" || setting.kind == ValueKind::Text;
             if clean_value(text).is_empty() && !may_be_empty {
@@ -166,15 +168,15 @@ pub(crate) fn override_from(
     }
 }
 
-/// Adds the defaults that differ in a pod. The operator does not write them into the file: a changed file would restart every peer, and an
-/// earlier image would warn of the unknown key.
+/// Adds the defaults that differ in a pod. The operator does not write them into the file: a changed file
+/// would restart every peer, and an earlier image would warn of the unknown key.
 pub(crate) fn add_pod_defaults(raw_values: &mut RawValues) {
     let off = RawValue { value: YamlValue::Bool(false), origin: Origin::Nowhere };
     raw_values.entry("discovery.lan").or_insert(off);
 }
 
-/// The variable that a similar name was probably meant for: mistyped, in small letters, shortened (`SORCHA_STATE_DIR`), lengthened, or
-/// without its section (`SORCHA_LINKS_MAX`).
+/// The variable that a similar name was probably meant for: mistyped, in small letters, shortened
+/// (`SORCHA_STATE_DIR`), lengthened, or without its section (`SORCHA_LINKS_MAX`).
 fn meant_variable(program: &Program, variable: &str, value: &str) -> Option<String> {
     let written = variable.to_ascii_uppercase().replace('-', "_");
     let name = written.strip_prefix(program.variable_prefix)?;

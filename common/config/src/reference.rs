@@ -1,4 +1,5 @@
-//! Reference pages, made from the tables of settings: `docs/reference/configuration.md` and `docs/reference/bridge.md`.
+//! Reference pages, made from the tables of settings: `docs/reference/configuration.md` and
+//! `docs/reference/bridge.md`.
 
 use std::fmt::Write;
 
@@ -84,7 +85,8 @@ fn write_table(program: &Program, page: &mut String) {
     }
 }
 
-/// Turns ` (docs/PAGE)` at the end of a sentence into a link. Descriptions have plain paths, because `kubectl explain` shows them too.
+/// Turns ` (docs/PAGE)` at the end of a sentence into a link. Descriptions have plain paths, because
+/// `kubectl explain` shows them too.
 fn link_to_page(meaning: &str) -> String {
     let Some((before, rest)) = meaning.split_once(" (docs/") else { return meaning.to_owned() };
     let Some((page, after)) = rest.split_once(')') else { return meaning.to_owned() };

@@ -1,7 +1,7 @@
 //! Notices that the content of files has changed, by reading them at an interval.
 //!
-//! That costs little for a few KiB. Unlike inotify and the times of a file, it also works on network file systems, with editors that
-//! replace a file, and with the kubelet, which swaps a link above it.
+//! That costs little for a few KiB. Unlike inotify and the times of a file, it also works on network file
+//! systems, with editors that replace a file, and with the kubelet, which swaps a link above it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep_until};
 /// The usual time between the two reads of a change. Guess: a program writes a small file much faster.
 const SETTLE_TIME: Duration = Duration::from_millis(50);
 
-/// Reports each new content once. A change counts when a second read agrees, because the first read may have met a half-written file, or
-/// files of two versions.
+/// Reports each new content once. A change counts when a second read agrees, because the first read may have
+/// met a half-written file, or files of two versions.
 pub struct FileWatcher<T> {
     read: Arc<dyn Fn() -> T + Send + Sync>,
     interval: Duration,
@@ -26,7 +26,8 @@ pub struct FileWatcher<T> {
 }
 
 impl<T: Clone + PartialEq + Send + 'static> FileWatcher<T> {
-    /// `read` runs on a blocking thread. It should return its errors as a part of `T`, so that each error is reported once too.
+    /// `read` runs on a blocking thread. It should return its errors as a part of `T`, so that each error is
+    /// reported once too.
     pub fn new(interval: Duration, read: impl Fn() -> T + Send + Sync + 'static) -> Self {
         let read = Arc::new(read);
         let next_read = Instant::now();
@@ -53,8 +54,8 @@ impl<T: Clone + PartialEq + Send + 'static> FileWatcher<T> {
         Self { settle_time, ..self }
     }
 
-    /// Waits for new content. Without [`Self::starting_from`], the first call returns the present content at once. A cancelled call neither
-    /// loses nor delays a change.
+    /// Waits for new content. Without [`Self::starting_from`], the first call returns the present content at
+    /// once. A cancelled call neither loses nor delays a change.
     pub async fn next_change(&mut self) -> T {
         loop {
             sleep_until(self.next_read).await;

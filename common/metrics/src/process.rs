@@ -1,4 +1,5 @@
-//! The resources that the process uses, under the names of other Prometheus clients. Read from /proc; elsewhere they stay 0.
+//! The resources that the process uses, under the names of other Prometheus clients. Read from /proc;
+//! elsewhere they stay 0.
 
 use prometheus::{Counter, Gauge, IntGauge};
 use rustix::process::{Resource, getrlimit};

@@ -1,7 +1,9 @@
-//! The root by which applications trust the peers that serve them, and the server certificates that it issues.
+//! The root by which applications trust the peers that serve them, and the server certificates that it
+//! issues.
 //!
-//! It is not a root of the network: it names no trust domain, so no peer accepts it, and replacing the network's CA does not concern
-//! applications. Its certificates follow RFC 5280 as strictly as OpenSSL's `X509_V_FLAG_X509_STRICT` asks, which Python 3.13 sets.
+//! It is not a root of the network: it names no trust domain, so no peer accepts it, and replacing the
+//! network's CA does not concern applications. Its certificates follow RFC 5280 as strictly as OpenSSL's
+//! `X509_V_FLAG_X509_STRICT` asks, which Python 3.13 sets.
 
 use std::net::IpAddr;
 
@@ -20,9 +22,11 @@ use crate::authority::{
 use crate::sign::{KeyError, pkcs8_from_pem};
 use crate::{certificate, certificates_from_pem, names};
 
-/// Validity of a server certificate. A guess: outside Kubernetes a person renews it, and Apple's systems refuse more than 825 days.
+/// Validity of a server certificate. A guess: outside Kubernetes a person renews it, and Apple's systems
+/// refuse more than 825 days.
 pub const SERVER_VALIDITY: SignedDuration = SignedDuration::from_hours(365 * 24);
-/// The most names of a server certificate. With names of 100 characters it stays below the size that this crate reads.
+/// The most names of a server certificate. With names of 100 characters it stays below the size that this
+/// crate reads.
 pub const SERVER_NAMES_MAX: usize = 128;
 
 /// A root for applications, with its key.
@@ -117,7 +121,8 @@ impl ApplicationRoot {
         self.not_after
     }
 
-    /// Issues a server certificate with a new key. A name is an IP address or a DNS name, whose first label may be `*`.
+    /// Issues a server certificate with a new key. A name is an IP address or a DNS name, whose first label
+    /// may be `*`.
     pub fn issue(
         &self,
         server_names: &[String],

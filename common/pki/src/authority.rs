@@ -21,7 +21,8 @@ use crate::{PemError, certificate, certificates_from_pem, constraints, names};
 
 /// Validity of a leaf certificate (docs/operating/certificates.md).
 pub const LEAF_VALIDITY: SignedDuration = SignedDuration::from_hours(30 * 24);
-/// Default validity of a root: ten years (a guess; roots are replaced in stages, see docs/operating/certificates.md).
+/// Default validity of a root: ten years (a guess; roots are replaced in stages, see
+/// docs/operating/certificates.md).
 pub const ROOT_VALIDITY: SignedDuration = SignedDuration::from_hours(10 * 365 * 24);
 /// The validity of a certificate begins this long before it is issued, for clocks that are behind.
 pub const BACKDATED: SignedDuration = SignedDuration::from_mins(5);
@@ -46,8 +47,8 @@ pub struct IssueRequest {
     pub uri: SpiffeId,
     /// At most [`NAMES_MAX`]; for clients that check names, such as browsers. Peers check only the URI.
     pub dns_names: Vec<String>,
-    /// Additional DNS names. A name is left out if the root's name constraints forbid it. All are left out if another authority signed the
-    /// root, because that authority's constraints are unknown here.
+    /// Additional DNS names. A name is left out if the root's name constraints forbid it. All are left out if
+    /// another authority signed the root, because that authority's constraints are unknown here.
     pub optional_dns_names: Vec<String>,
     /// At most [`NAMES_MAX`].
     pub ip_addresses: Vec<IpAddr>,
@@ -215,8 +216,9 @@ impl Authority {
         Ok(IssuedCertificate { cert_pem, key_pem: Zeroizing::new(key.serialize_pem()) })
     }
 
-    /// Signs the root of the next authority with this one, and returns that certificate as PEM. With it in the chain, peers that trust only
-    /// this root accept what the next authority signs (RFC 4210 § 4.4, "new with old").
+    /// Signs the root of the next authority with this one, and returns that certificate as PEM. With it in
+    /// the chain, peers that trust only this root accept what the next authority signs (RFC 4210 § 4.4, "new
+    /// with old").
     pub fn cross_sign(&self, next: &Self) -> Result<String, AuthorityError> {
         if next.trust_domain != self.trust_domain {
             return Err(self.other_domain(&root_uri(&next.trust_domain)));
@@ -249,7 +251,8 @@ impl Authority {
         ))
     }
 
-    /// Issues a leaf (PEM) for a key, such as that of a signing request. Everything else in the certificate comes from `request`.
+    /// Issues a leaf (PEM) for a key, such as that of a signing request. Everything else in the certificate
+    /// comes from `request`.
     pub fn issue_for_request(
         &self,
         request: &IssueRequest,
@@ -271,7 +274,8 @@ impl Authority {
             )));
         }
         let not_after = request.not_after.min(self.not_after);
-        // A validity that ends before that of the root begins is kept: such a certificate is only useful for tests.
+        // A validity that ends before that of the root begins is kept: such a certificate is only useful for
+        // tests.
         let earliest = if not_after > self.not_before { self.not_before } else { request.not_before };
         let not_before = request.not_before.max(earliest);
         check_validity(not_before, not_after, self.not_after)?;
@@ -317,7 +321,8 @@ fn key_identifier(root: &X509Certificate<'_>) -> KeyIdMethod {
     given.map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified)
 }
 
-/// A new authority whose certificate an external authority has to sign. Peers need not trust the external authority.
+/// A new authority whose certificate an external authority has to sign. Peers need not trust the external
+/// authority.
 pub struct UnsignedAuthority {
     key_pem: Zeroizing<String>,
     request_pem: String,
@@ -338,8 +343,8 @@ impl UnsignedAuthority {
         &self.request_pem
     }
 
-    /// Completes the authority with its signed certificate (PEM). Further certificates of the chain are ignored, since peers trust the
-    /// first one directly.
+    /// Completes the authority with its signed certificate (PEM). Further certificates of the chain are
+    /// ignored, since peers trust the first one directly.
     pub fn signed(&self, certificates: &[u8]) -> Result<Authority, AuthorityError> {
         let certificates = certificates_from_pem(certificates)?;
         let first = certificates.first().ok_or(AuthorityError::SeveralRoots(0))?;

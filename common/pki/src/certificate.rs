@@ -1,4 +1,5 @@
-//! Parses one certificate and checks its form and its signature. [`crate::trust`] decides which certificates are trusted.
+//! Parses one certificate and checks its form and its signature. [`crate::trust`] decides which certificates
+//! are trusted.
 
 use std::fmt::Display;
 
@@ -52,8 +53,8 @@ impl CheckError {
         Self::Unreadable(why.to_string())
     }
 
-    /// Whether a peer with other roots or another clock may accept the certificate. All other errors are the same at every peer, so a peer
-    /// that relays such a certificate is at fault.
+    /// Whether a peer with other roots or another clock may accept the certificate. All other errors are the
+    /// same at every peer, so a peer that relays such a certificate is at fault.
     pub fn depends_on_verifier(&self) -> bool {
         // Another peer may trust the same authority by a certificate without name constraints.
         !matches!(self, Self::Invalid(_) | Self::Unreadable(_))
@@ -184,7 +185,8 @@ pub(crate) fn check_extensions(
     Ok(())
 }
 
-/// Whether every subtree of name constraints is of a supported kind and has no bounds (`minimum`, `maximum`), which RFC 5280 forbids.
+/// Whether every subtree of name constraints is of a supported kind and has no bounds (`minimum`, `maximum`),
+/// which RFC 5280 forbids.
 fn are_supported_constraints(constraints: &NameConstraints<'_>, der: &[u8]) -> bool {
     let lists = [&constraints.permitted_subtrees, &constraints.excluded_subtrees];
     lists.into_iter().flatten().flatten().all(|subtree| match &subtree.base {
@@ -211,8 +213,8 @@ fn has_no_bounds(der: &[u8]) -> Option<bool> {
     Some(true)
 }
 
-/// Whether the unsigned part is exactly ecdsa-with-SHA256 without parameters (RFC 5758 § 3.2), followed by a bit string. The parser is
-/// lenient there, but a certificate must have only one encoding.
+/// Whether the unsigned part is exactly ecdsa-with-SHA256 without parameters (RFC 5758 § 3.2), followed by a
+/// bit string. The parser is lenient there, but a certificate must have only one encoding.
 fn has_exact_algorithm(certificate: &X509Certificate<'_>) -> bool {
     const ALGORITHM: [u8; 13] =
         [0x30, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02, 0x03];
@@ -234,7 +236,8 @@ pub(crate) fn check_leaf_form(leaf: &X509Certificate<'_>, uri: &SpiffeId) -> Res
     if !usage.is_some_and(KeyUsage::digital_signature) {
         return Err(refused_usage(uri, "digitalSignature"));
     }
-    // Without the extension, or with anyExtendedKeyUsage, a certificate is for every purpose (RFC 5280 § 4.2.1.12).
+    // Without the extension, or with anyExtendedKeyUsage, a certificate is for every purpose (RFC 5280 §
+    // 4.2.1.12).
     let extended =
         leaf.extended_key_usage().map_err(|_| CheckError::unreadable("its extended key usage is damaged"))?;
     let missing = match extended.map(|usage| usage.value).filter(|usage| !usage.any) {
@@ -265,7 +268,8 @@ pub(crate) fn check_may_sign(ca: &X509Certificate<'_>) -> Result<(), CheckError>
     Err(refused_usage(ca.subject(), "keyCertSign"))
 }
 
-/// Checks the path length (RFC 5280 § 4.2.1.9). `below` counts the non-self-issued intermediates between this CA and the leaf.
+/// Checks the path length (RFC 5280 § 4.2.1.9). `below` counts the non-self-issued intermediates between this
+/// CA and the leaf.
 pub(crate) fn check_path_length(ca: &X509Certificate<'_>, below: usize) -> Result<(), CheckError> {
     let constraints =
         ca.basic_constraints().map_err(|_| CheckError::unreadable("its basic constraints are damaged"))?;
@@ -302,7 +306,8 @@ pub(crate) fn validity(certificate: &X509Certificate<'_>) -> Result<Validity, Ch
     Ok((time(certificate.validity().not_before)?, time(certificate.validity().not_after)?))
 }
 
-/// Returns the validity period if it includes `at`. Both ends are inclusive (RFC 5280 § 4.1.2.5), in whole seconds.
+/// Returns the validity period if it includes `at`. Both ends are inclusive (RFC 5280 § 4.1.2.5), in whole
+/// seconds.
 pub(crate) fn check_time(
     certificate: &X509Certificate<'_>,
     subject: impl Display,

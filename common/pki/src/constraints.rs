@@ -1,7 +1,8 @@
-//! Name constraints of an authority (RFC 5280 § 4.2.1.10): which names may appear in the certificates below it.
+//! Name constraints of an authority (RFC 5280 § 4.2.1.10): which names may appear in the certificates below
+//! it.
 //!
-//! Supports URIs, DNS names, IP addresses, e-mail addresses and directory names. An authority that constrains another kind of name is
-//! refused, because its certificates could not be checked.
+//! Supports URIs, DNS names, IP addresses, e-mail addresses and directory names. An authority that constrains
+//! another kind of name is refused, because its certificates could not be checked.
 
 use std::fmt::Display;
 use std::net::IpAddr;
@@ -52,7 +53,8 @@ fn constraints_of<'a>(authority: &'a X509Certificate<'_>) -> Option<&'a NameCons
     Some(authority.name_constraints().ok()??.value)
 }
 
-/// The name (DER) that every subject below an authority must begin with: the first directory name that it permits.
+/// The name (DER) that every subject below an authority must begin with: the first directory name that it
+/// permits.
 pub(crate) fn subject_prefix<'a>(authority: &'a X509Certificate<'_>) -> Option<&'a [u8]> {
     let permitted = constraints_of(authority)?.permitted_subtrees.as_ref()?;
     permitted.iter().find_map(|subtree| match &subtree.base {
@@ -71,8 +73,8 @@ fn allows(constraints: &NameConstraints<'_>, name: &GeneralName<'_>) -> bool {
     permitted.is_empty() || permitted.contains(&true)
 }
 
-/// Whether a name lies in a subtree; `None` if they are of different kinds. Returns `in_doubt` if the constraint cannot be applied to the
-/// name.
+/// Whether a name lies in a subtree; `None` if they are of different kinds. Returns `in_doubt` if the
+/// constraint cannot be applied to the name.
 fn covers(base: &GeneralName<'_>, name: &GeneralName<'_>, in_doubt: bool) -> Option<bool> {
     Some(match (base, name) {
         (GeneralName::URI(base), GeneralName::URI(uri)) => {
@@ -117,7 +119,8 @@ fn matches_host(base: &str, host: &str) -> bool {
     if base.starts_with('.') { ends_with(host, base) } else { base.eq_ignore_ascii_case(host) }
 }
 
-/// `example.org` matches that name and every name below it; `.example.org`, which is common, only those below it.
+/// `example.org` matches that name and every name below it; `.example.org`, which is common, only those below
+/// it.
 fn is_below(base: &str, name: &str) -> bool {
     base.is_empty()
         || matches_host(base, name)

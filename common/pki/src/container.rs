@@ -1,4 +1,5 @@
-//! Reads certificates from binary files: DER, also with OpenSSL's trust settings, and PKCS #7 (RFC 2315), in which Windows saves chains.
+//! Reads certificates from binary files: DER, also with OpenSSL's trust settings, and PKCS #7 (RFC 2315), in
+//! which Windows saves chains.
 
 use x509_parser::asn1_rs::{Any, Class, DerParser, FromDer as _, SequenceIterator, Tag};
 

@@ -88,7 +88,8 @@ impl From<String> for Fault {
 }
 
 impl DeniedError {
-    /// Whether a peer starts in spite of these faults: they are doubtful names, or unknown first words, which a later version may define.
+    /// Whether a peer starts in spite of these faults: they are doubtful names, or unknown first words, which
+    /// a later version may define.
     pub fn is_tolerable(&self) -> bool {
         self.faults.iter().all(|(_, fault)| !matches!(fault, Fault::Entry(_)))
     }
@@ -107,14 +108,15 @@ impl fmt::Display for DeniedError {
 }
 
 impl Denied {
-    /// Parses the file. `own`: the peer that reads it; plain names are those of peers in its network. Fails if any line is invalid
-    /// or doubtful.
+    /// Parses the file. `own`: the peer that reads it; plain names are those of peers in its network. Fails
+    /// if any line is invalid or doubtful.
     pub fn parse(text: &[u8], own: &SpiffeId) -> Result<Self, DeniedError> {
         let (denied, error) = Self::parse_valid_lines(text, own);
         error.map_or(Ok(denied), Err)
     }
 
-    /// Parses the valid and the doubtful lines, and reports all but the valid ones. Comments may be in any encoding.
+    /// Parses the valid and the doubtful lines, and reports all but the valid ones. Comments may be in any
+    /// encoding.
     pub fn parse_valid_lines(text: &[u8], own: &SpiffeId) -> (Self, Option<DeniedError>) {
         let mut denied = Self::default();
         let mut faults = Vec::new();
@@ -125,7 +127,8 @@ impl Denied {
         (denied, error)
     }
 
-    /// Adds the entries of `before`, such as an earlier content of the file. Entries beyond the limits are dropped.
+    /// Adds the entries of `before`, such as an earlier content of the file. Entries beyond the limits are
+    /// dropped.
     pub fn add_all(&mut self, before: &Self) {
         for target in &before.bans {
             let _full = self.ban(target.clone());
@@ -169,8 +172,8 @@ impl Denied {
         Ok(())
     }
 
-    /// Parses a line, which may be empty, and adds its entry. A leading hyphen and quotes are ignored, and commas or colons separate words
-    /// as spaces do.
+    /// Parses a line, which may be empty, and adds its entry. A leading hyphen and quotes are ignored, and
+    /// commas or colons separate words as spaces do.
     fn add_line(&mut self, line: &str, own: &SpiffeId) -> Result<(), Fault> {
         let is_separator = |letter: char| letter.is_whitespace() || "\"',;=".contains(letter);
         let line = plain_letters(line);
@@ -213,8 +216,9 @@ impl Denied {
     }
 }
 
-/// Parses the target of a ban: an address, a network, or a peer by its URI or by its name in the network of `own`. A mistyped
-/// address that is valid as a name is that name; `banned_name_warning` has the warning for it.
+/// Parses the target of a ban: an address, a network, or a peer by its URI or by its name in the network of
+/// `own`. A mistyped address that is valid as a name is that name; `banned_name_warning` has the warning for
+/// it.
 pub fn parse_ban_target(text: &str, own: &SpiffeId) -> Result<BanTarget, String> {
     if looks_like_address(text) && banned_name_warning(text).is_none() {
         let plain = parse_network(text).map_or_else(|_| text.to_owned(), |(ip, bits)| format!("{ip}/{bits}"));
@@ -223,7 +227,8 @@ pub fn parse_ban_target(text: &str, own: &SpiffeId) -> Result<BanTarget, String>
     parse_peer(text, own).map(BanTarget::Peer).map_err(|error| error.to_string())
 }
 
-/// Parses the URI of a peer, or its name in the network of `own`. Ignores letter case, since names of peers are in lower case.
+/// Parses the URI of a peer, or its name in the network of `own`. Ignores letter case, since names of peers
+/// are in lower case.
 fn parse_peer(text: &str, own: &SpiffeId) -> Result<SpiffeId, SpiffeError> {
     let text = plain_letters(text).trim().to_ascii_lowercase();
     if text.starts_with("spiffe://") {

@@ -1,7 +1,9 @@
-//! What peers and the operator share for enrolment: renewal times, the server's name, the file `enrolment`, and join tokens.
+//! What peers and the operator share for enrolment: renewal times, the server's name, the file `enrolment`,
+//! and join tokens.
 //!
-//! Enrolment is one way for a peer to get its certificate: it makes a key, and asks a server of the operator to certify it. A pod proves
-//! its identity with its service-account token, a peer outside the cluster with a join token.
+//! Enrolment is one way for a peer to get its certificate: it makes a key, and asks a server of the operator
+//! to certify it. A pod proves its identity with its service-account token, a peer outside the cluster with a
+//! join token.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +19,8 @@ use crate::spiffe::{SpiffeError, SpiffeId, check_network, check_peer};
 
 /// The audience of a pod's service-account token. Tokens for other audiences are refused.
 pub const AUDIENCE: &str = "sorcha-enrol";
-/// How long an expired certificate can still be used to renew itself, and for nothing else (docs/operating/certificates.md).
+/// How long an expired certificate can still be used to renew itself, and for nothing else
+/// (docs/operating/certificates.md).
 pub const RENEWAL_GRACE: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// The operator's name in its SPIFFE URI; no peer gets it.
 pub const OPERATOR: &str = "operator";
@@ -36,7 +39,8 @@ pub fn renew_at(not_before: Timestamp, not_after: Timestamp) -> Timestamp {
     not_before + life / 3
 }
 
-/// Identifies a network by the namespace and name of its manifest, since one server enrols peers of several networks.
+/// Identifies a network by the namespace and name of its manifest, since one server enrols peers of several
+/// networks.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NetworkRef {
     /// `metadata.namespace`.
@@ -87,7 +91,8 @@ impl FromStr for NetworkRef {
     }
 }
 
-/// The file that names the servers that issue a peer's certificates. It is next to the certificates, or in the directory `tls.enrolment`.
+/// The file that names the servers that issue a peer's certificates. It is next to the certificates, or in
+/// the directory `tls.enrolment`.
 pub const SOURCE_FILE: &str = "enrolment";
 /// An optional file in the same directory: the token that identifies the pod.
 pub const TOKEN_FILE: &str = "token";

@@ -1,9 +1,10 @@
-//! Certificates on disk: a peer's directory (`tls.crt`, `tls.key`, `ca.crt`, perhaps `retired.crt`) and a CA's (`ca.crt`,
-//! `ca.key`).
+//! Certificates on disk: a peer's directory (`tls.crt`, `tls.key`, `ca.crt`, perhaps `retired.crt`) and a
+//! CA's (`ca.crt`, `ca.key`).
 //!
-//! A directory may hold the certificates of several peers, each under its own name (`<peer>.crt`, `<peer>.key`), as in the
-//! Kubernetes Secret of a pool. Every file is written under a temporary name and then renamed; keys have mode 0600 from the start.
-//! Modes do not depend on the umask, and what root writes for a peer belongs to that peer's user.
+//! A directory may hold the certificates of several peers, each under its own name (`<peer>.crt`,
+//! `<peer>.key`), as in the Kubernetes Secret of a pool. Every file is written under a temporary name and
+//! then renamed; keys have mode 0600 from the start. Modes do not depend on the umask, and what root writes
+//! for a peer belongs to that peer's user.
 
 use std::fs;
 use std::io::{ErrorKind, Write};
@@ -28,7 +29,8 @@ pub const ROSTER_FILE: &str = "roster";
 pub const AUTHORITY_KEY_FILE: &str = "ca.key";
 /// The link through which Kubernetes swaps all files of a mounted Secret or ConfigMap at once.
 const SWAP_LINK: &str = "..data";
-/// Maximum number of rereads if the files change during a read. Guess: the kubelet changes them about once a minute.
+/// Maximum number of rereads if the files change during a read. Guess: the kubelet changes them about once a
+/// minute.
 const SWAPS_MAX: usize = 3;
 /// Longest file that is read.
 pub const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -68,8 +70,8 @@ pub struct IdentityFiles {
 }
 
 impl IdentityFiles {
-    /// The files of this peer in a directory: `tls.crt` and `tls.key` if one of them exists, else `<name>.crt` and `<name>.key`. Does not
-    /// check that both files of the pair exist.
+    /// The files of this peer in a directory: `tls.crt` and `tls.key` if one of them exists, else
+    /// `<name>.crt` and `<name>.key`. Does not check that both files of the pair exist.
     pub fn of(directory: &Path, name: &str) -> Result<Self, FileError> {
         // A dangling link counts: it is being replaced, or broken.
         let there = |path: &PathBuf| fs::symlink_metadata(path).is_ok();
@@ -109,8 +111,8 @@ pub struct IdentityContent {
     pub roster: Vec<u8>,
 }
 
-/// Reads a peer's files from a directory. If Kubernetes replaces them meanwhile (the link `..data` changes), all are read again, so that the
-/// key belongs to the certificate.
+/// Reads a peer's files from a directory. If Kubernetes replaces them meanwhile (the link `..data` changes),
+/// all are read again, so that the key belongs to the certificate.
 pub fn read_identity(directory: &Path, name: &str) -> Result<IdentityContent, FileError> {
     for _ in 0..SWAPS_MAX {
         let target = swap_target(directory);
@@ -151,7 +153,8 @@ pub fn write_identity(
     write(&directory.join(CERTIFICATE_FILE), issued.cert_pem.as_bytes(), 0o644)
 }
 
-/// Writes a CA's directory. An existing CA is not overwritten. The key belongs to the writer, also in another user's directory.
+/// Writes a CA's directory. An existing CA is not overwritten. The key belongs to the writer, also in another
+/// user's directory.
 pub fn write_authority(directory: &Path, authority: &Authority) -> Result<(), FileError> {
     make_directory(directory)?;
     let certificate = directory.join(TRUST_FILE);
@@ -195,8 +198,8 @@ pub fn read_optional(path: &Path) -> Result<Vec<u8>, FileError> {
     }
 }
 
-/// Writes a file under a temporary name, renames it, and syncs both it and its directory. If root writes it, it keeps the owner of the file
-/// that it replaces, or else gets that of its directory.
+/// Writes a file under a temporary name, renames it, and syncs both it and its directory. If root writes it,
+/// it keeps the owner of the file that it replaces, or else gets that of its directory.
 pub fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), FileError> {
     write_with(path, content, mode, |file, temporary| match fs::symlink_metadata(path) {
         Ok(replaced) if replaced.is_file() && replaced.uid() != 0 => change_owner(file, temporary, &replaced),
@@ -222,8 +225,9 @@ fn write_with(
     written.and_then(|()| sync_parent(path)).map_err(FileError::io(path, "written"))
 }
 
-/// Gives an open file or directory of root to the owner of the directory that holds it, so that a command under `sudo` leaves nothing that
-/// the peer cannot open. Does nothing if another user calls it, or if the directory is shared, as /tmp is.
+/// Gives an open file or directory of root to the owner of the directory that holds it, so that a command
+/// under `sudo` leaves nothing that the peer cannot open. Does nothing if another user calls it, or if the
+/// directory is shared, as /tmp is.
 pub fn inherit_owner(file: &fs::File, path: &Path) {
     const WRITABLE_BY_ALL: u32 = 0o002;
     if let Ok(directory) = fs::metadata(parent(path))
@@ -234,7 +238,8 @@ pub fn inherit_owner(file: &fs::File, path: &Path) {
     }
 }
 
-/// Gives a file of root to the owner of `model`. That user may have put a link at `path`, whose target must stay root's.
+/// Gives a file of root to the owner of `model`. That user may have put a link at `path`, whose target must
+/// stay root's.
 fn change_owner(file: &fs::File, path: &Path, model: &fs::Metadata) {
     let (Ok(opened), Ok(named)) = (file.metadata(), fs::symlink_metadata(path)) else { return };
     let is_named = (opened.dev(), opened.ino()) == (named.dev(), named.ino());
@@ -254,8 +259,9 @@ fn replace(path: &Path, create: impl FnOnce(&Path) -> std::io::Result<()>) -> st
     replaced.inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
-/// Replaces all files of a peer atomically, as Kubernetes does: writes them to a new directory, then points the link `..data` there. So
-/// neither [`read_identity`] nor a crash mixes old and new files. Each entry is (name, content, mode). Other files are removed.
+/// Replaces all files of a peer atomically, as Kubernetes does: writes them to a new directory, then points
+/// the link `..data` there. So neither [`read_identity`] nor a crash mixes old and new files. Each entry is
+/// (name, content, mode). Other files are removed.
 pub fn swap_identity(directory: &Path, files: &[(&str, &[u8], u32)]) -> Result<(), FileError> {
     make_directory(directory)?;
     let before = swap_target(directory);
@@ -290,7 +296,8 @@ pub fn swap_identity(directory: &Path, files: &[(&str, &[u8], u32)]) -> Result<(
     sync(directory).map_err(refused)
 }
 
-/// Completes a [`swap_identity`] that a crash has interrupted: links every file behind `..data`, unless there is another file of its name.
+/// Completes a [`swap_identity`] that a crash has interrupted: links every file behind `..data`, unless there
+/// is another file of its name.
 pub fn link_files(directory: &Path) -> Result<(), FileError> {
     let Some(target) = swap_target(directory) else { return Ok(()) };
     let refused = FileError::io(directory, "written");
@@ -315,7 +322,8 @@ fn sync(directory: &Path) -> std::io::Result<()> {
     fs::File::open(directory)?.sync_all()
 }
 
-/// Makes the name of a new file or directory durable, where the directory can be read and its file system syncs directories.
+/// Makes the name of a new file or directory durable, where the directory can be read and its file system
+/// syncs directories.
 fn sync_parent(path: &Path) -> std::io::Result<()> {
     sync(parent(path)).or_else(|error| match error.kind() {
         ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
@@ -332,7 +340,8 @@ pub fn make_directory(directory: &Path) -> Result<(), FileError> {
     make_directory_with_mode(directory, 0o700)
 }
 
-/// Creates a directory and its parents durably. Each new one gets this mode, and its owner as [`inherit_owner`] says.
+/// Creates a directory and its parents durably. Each new one gets this mode, and its owner as
+/// [`inherit_owner`] says.
 pub fn make_directory_with_mode(directory: &Path, mode: u32) -> Result<(), FileError> {
     /// Passes the group of a directory on to new entries; the umask does not affect it.
     const SET_GROUP_ID: u32 = 0o2000;

@@ -2,7 +2,8 @@
 //!
 //! Every key is ECDSA P-256; every identity is one SPIFFE URI, `spiffe://<trust domain>/<network>/<peer>`;
 //! every CA belongs to one trust domain, and a chain is checked against the roots of its own domain only, so
-//! that no organisation can impersonate another's peers. Used by the peer's CLI, by the operator's CA and by local mode.
+//! that no organisation can impersonate another's peers. Used by the peer's CLI, by the operator's CA and by
+//! local mode.
 //!
 //! This crate reads no clock: callers pass the time. Only [`files`] reads and writes files.
 

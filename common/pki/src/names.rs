@@ -1,7 +1,8 @@
 //! Writes the issuer and the subject of a certificate byte for byte.
 //!
-//! rcgen keeps a name as a map from attribute type to value, so it turns `DC=com,DC=example` into `DC=example`. Names of company CAs repeat
-//! types, and a certificate whose issuer differs from its CA's subject belongs to no chain (RFC 5280 § 4.1.2.4).
+//! rcgen keeps a name as a map from attribute type to value, so it turns `DC=com,DC=example` into
+//! `DC=example`. Names of company CAs repeat types, and a certificate whose issuer differs from its CA's
+//! subject belongs to no chain (RFC 5280 § 4.1.2.4).
 
 use rcgen::SigningKey;
 use yasna::models::ObjectIdentifier;

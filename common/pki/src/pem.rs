@@ -1,5 +1,6 @@
-//! Reads PEM texts (RFC 7468) as people make them: joined without a line end between them, with byte-order marks, indented, on one line,
-//! or copied from JSON (with `\\n`) or from a Secret (in base64). [`crate::container`] reads the content of their sections.
+//! Reads PEM texts (RFC 7468) as people make them: joined without a line end between them, with byte-order
+//! marks, indented, on one line, or copied from JSON (with `\\n`) or from a Secret (in base64).
+//! [`crate::container`] reads the content of their sections.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,8 +16,9 @@ use crate::{CERTIFICATES_PER_FILE_MAX, container};
 const DASHES: &str = "-----";
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
-/// Labels of sections with certificates. Old programs write `X509`, which means the same (RFC 7468 § 5.1); `openssl x509 -trustout` writes
-/// `TRUSTED`. The last two hold several certificates (RFC 7468 §§ 8 and 9), as in Windows `.p7b` files.
+/// Labels of sections with certificates. Old programs write `X509`, which means the same (RFC 7468 § 5.1);
+/// `openssl x509 -trustout` writes `TRUSTED`. The last two hold several certificates (RFC 7468 §§ 8 and 9),
+/// as in Windows `.p7b` files.
 const LABELS: [&str; 5] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE", "PKCS7", "CMS"];
 const MIXED_FORMATS_ERROR: &str = "it mixes DER with other data: convert each certificate to PEM with `openssl x509 -inform DER`, and concatenate the results";
 /// How the base64 of a PEM text begins: `-----BEGIN`.
@@ -33,7 +35,8 @@ pub enum PemError {
     Invalid(String),
 }
 
-/// Reads all certificates of a PEM text, in order, as DER. Other sections, such as keys, are ignored. Reads files in DER too.
+/// Reads all certificates of a PEM text, in order, as DER. Other sections, such as keys, are ignored. Reads
+/// files in DER too.
 pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
     let found = bundle_from_pem(pem)?;
     if found.len() > CERTIFICATES_PER_FILE_MAX {
@@ -44,7 +47,8 @@ pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
     Ok(found)
 }
 
-/// As [`certificates_from_pem`], without a limit on their number: for a bundle of public roots, such as that of an operating system.
+/// As [`certificates_from_pem`], without a limit on their number: for a bundle of public roots, such as that
+/// of an operating system.
 pub fn bundle_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
     let invalid = |why: String| Err(PemError::Invalid(why));
     let mut found = Vec::new();
@@ -98,7 +102,8 @@ pub(crate) struct Sections {
     begun: usize,
 }
 
-/// Puts every boundary on its own line and drops the text outside sections, so a commented-out section (`# -----BEGIN ...`) is ignored.
+/// Puts every boundary on its own line and drops the text outside sections, so a commented-out section
+/// (`# -----BEGIN ...`) is ignored.
 pub(crate) fn sections(pem: &[u8]) -> Sections {
     let decoded = unwrapped(Zeroizing::new(decode_text_leniently(pem)));
     let mut text = Zeroizing::new(String::with_capacity(decoded.len() + 64));
@@ -129,7 +134,8 @@ pub(crate) fn sections(pem: &[u8]) -> Sections {
                 }
                 rest = &rest[end..];
             } else {
-                // Count a boundary with too few dashes, or with typographic dashes, so that its certificate is not silently skipped.
+                // Count a boundary with too few dashes, or with typographic dashes, so that its certificate
+                // is not silently skipped.
                 let begins = plain_letters(rest).starts_with('-') && rest.contains("BEGIN CERTIFICATE");
                 begun += usize::from(begins);
                 break;
@@ -139,7 +145,8 @@ pub(crate) fn sections(pem: &[u8]) -> Sections {
     Sections { text, begun }
 }
 
-/// Extracts the PEM text from a pasted value: a Secret's value in base64, or a JSON string with `\\n` for line ends.
+/// Extracts the PEM text from a pasted value: a Secret's value in base64, or a JSON string with `\\n` for
+/// line ends.
 fn unwrapped(text: Zeroizing<String>) -> Zeroizing<String> {
     if text.trim_start().starts_with(BASE64_PEM_PREFIX) {
         let coded: Zeroizing<String> = Zeroizing::new(text.split_whitespace().collect());

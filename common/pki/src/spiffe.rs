@@ -1,7 +1,7 @@
 //! SPIFFE ids as this project uses them: `spiffe://<trust domain>/<network id>/<peer>`.
 //!
-//! Stricter than the SPIFFE standard (SPIFFE-ID § 2), so that two ids are equal if and only if their texts are:
-//! lower case only, exactly two path segments, no percent-encoding, no query, no port.
+//! Stricter than the SPIFFE standard (SPIFFE-ID § 2), so that two ids are equal if and only if their texts
+//! are: lower case only, exactly two path segments, no percent-encoding, no query, no port.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,8 +1,10 @@
-//! Checks certificates: each root is trusted for one trust domain, and a leaf is checked by the roots of its own domain.
+//! Checks certificates: each root is trusted for one trust domain, and a leaf is checked by the roots of its
+//! own domain.
 //!
-//! A small, strict subset of path validation (RFC 5280 § 6): ECDSA P-256 with SHA-256 only, at most three intermediates, name constraints
-//! of the usual kinds, no policies (certificates with policies are refused), no revocation lists of CAs: the operator or a file tells peers
-//! which certificates are revoked ([`crate::denied`], docs/internals/identity.md).
+//! A small, strict subset of path validation (RFC 5280 § 6): ECDSA P-256 with SHA-256 only, at most three
+//! intermediates, name constraints of the usual kinds, no policies (certificates with policies are refused),
+//! no revocation lists of CAs: the operator or a file tells peers which certificates are revoked
+//! ([`crate::denied`], docs/internals/identity.md).
 
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
@@ -213,7 +215,8 @@ impl TrustBundle {
     }
 }
 
-/// Checks an authority against the certificates below it (leaf first), and returns the period in which all of them are valid.
+/// Checks an authority against the certificates below it (leaf first), and returns the period in which all of
+/// them are valid.
 fn check_authority(
     authority: &X509Certificate<'_>,
     below: &[X509Certificate<'_>],
@@ -227,8 +230,8 @@ fn check_authority(
     Ok((not_before.max(valid_below.0), not_after.min(valid_below.1)))
 }
 
-/// A root is trusted by its name and key (RFC 5280 § 6.1.1 d), not by its signer: it may be self-signed, or signed by an authority that
-/// peers do not know.
+/// A root is trusted by its name and key (RFC 5280 § 6.1.1 d), not by its signer: it may be self-signed, or
+/// signed by an authority that peers do not know.
 fn root_from(der: &[u8]) -> Result<Root, CheckError> {
     let root = parse(der)?;
     public_key(&root)?;

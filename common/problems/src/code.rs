@@ -1,5 +1,5 @@
-//! The table of all problem codes. Users mute problems and write alerts by these names, so a code is never renamed. Each code has a runbook
-//! in docs/runbooks.md.
+//! The table of all problem codes. Users mute problems and write alerts by these names, so a code is never
+//! renamed. Each code has a runbook in docs/runbooks.md.
 
 use std::fmt;
 use std::time::Duration;
@@ -65,9 +65,9 @@ macro_rules! codes {
     };
 }
 
-// Code, usual severity, seconds until it appears, seconds until it clears, description. The delays are guesses: a minute is longer than the
-// restart of a peer, and the longer delays outlast a burst of load. Some rules have a time of their own,
-// such as the age of a transaction.
+// Code, usual severity, seconds until it appears, seconds until it clears, description. The delays are
+// guesses: a minute is longer than the restart of a peer, and the longer delays outlast a burst of load. Some
+// rules have a time of their own, such as the age of a transaction.
 codes! {
     PeerAway,                 Warning,  60,  0, "A peer of the network cannot be reached.";
     NoLinks,                  Error,    60,  0, "A peer is not connected to any other peer.";
@@ -115,7 +115,8 @@ impl Code {
         self.definition().name
     }
 
-    /// The code with this name, ignoring case. A peer of a later version may report codes that are unknown here.
+    /// The code with this name, ignoring case. A peer of a later version may report codes that are unknown
+    /// here.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|code| code.as_str().eq_ignore_ascii_case(name))
     }

@@ -1,5 +1,5 @@
-//! The command of a next step: its program, its peer and its arguments. `Display` words it for a POSIX shell, and [`Command::parse`] reads
-//! one that has arrived as text.
+//! The command of a next step: its program, its peer and its arguments. `Display` words it for a POSIX shell,
+//! and [`Command::parse`] reads one that has arrived as text.
 
 use std::fmt;
 
@@ -62,8 +62,8 @@ impl Command {
         Self::new(Program::Peer, arguments)
     }
 
-    /// Reads a command line; `None` if it is empty. `Display` gives the same text again, so this makes no command safe to run: see
-    /// [`accept_reported`](crate::accept_reported).
+    /// Reads a command line; `None` if it is empty. `Display` gives the same text again, so this makes no
+    /// command safe to run: see [`accept_reported`](crate::accept_reported).
     pub fn parse(line: &str) -> Option<Self> {
         if line.is_empty() {
             return None;
@@ -77,7 +77,8 @@ impl Command {
         Some(Self { program, peer: None, arguments })
     }
 
-    /// Sets the peer that the command is meant for. The command line does not change, because each reader reaches a peer in another way.
+    /// Sets the peer that the command is meant for. The command line does not change, because each reader
+    /// reaches a peer in another way.
     #[must_use]
     pub fn on(self, peer: &str) -> Self {
         Self { peer: Some(peer.to_owned()), ..self }
@@ -93,7 +94,8 @@ impl Command {
         self
     }
 
-    /// Adds options that select the peer, the bridge or the cluster, at the place where the program accepts them.
+    /// Adds options that select the peer, the bridge or the cluster, at the place where the program accepts
+    /// them.
     #[must_use]
     pub fn with_options(mut self, options: &[(&str, impl AsRef<str>)]) -> Self {
         let position = match self.program {
@@ -163,7 +165,8 @@ impl fmt::Display for Command {
     }
 }
 
-/// Parses each command that a sentence has in backticks, and words it again as `adapt` returns it. Next steps cross the APIs as sentences.
+/// Parses each command that a sentence has in backticks, and words it again as `adapt` returns it. Next steps
+/// cross the APIs as sentences.
 pub fn adapt_quoted_commands(sentence: &str, adapt: impl Fn(Command) -> Command) -> String {
     let mut parts: Vec<String> = sentence.split('`').map(str::to_owned).collect();
     for pair in parts[1..].chunks_mut(2) {

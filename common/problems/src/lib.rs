@@ -1,7 +1,8 @@
 //! Problems: what needs an administrator, at a peer or in a network.
 //!
-//! Peers and the operator find problems. The command line, the dashboards and the metrics only show them. [`Code`] lists the kinds of
-//! problems, [`merge`] joins several lists so that one cause is one problem, and [`summary`] gives the headline of a list.
+//! Peers and the operator find problems. The command line, the dashboards and the metrics only show them.
+//! [`Code`] lists the kinds of problems, [`merge`] joins several lists so that one cause is one problem, and
+//! [`summary`] gives the headline of a list.
 
 mod code;
 mod command;

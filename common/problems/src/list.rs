@@ -9,13 +9,15 @@ use crate::command::Command;
 use crate::problem::Problem;
 use crate::wording::count;
 
-/// The peers that a merged problem names in `seen_by`; further ones are left out. Guess: more than people read.
+/// The peers that a merged problem names in `seen_by`; further ones are left out. Guess: more than people
+/// read.
 pub const SEEN_BY_MAX: usize = 16;
 
 /// Joins lists so that one cause is one problem, and sorts the result.
 ///
-/// Of problems with the same code and subject, the first of the most severe ones gives the sentences, and a mute of any of them applies. A
-/// problem is left out if another one explains it: if paris reports that its certificate has expired, it is not also listed as away.
+/// Of problems with the same code and subject, the first of the most severe ones gives the sentences, and a
+/// mute of any of them applies. A problem is left out if another one explains it: if paris reports that its
+/// certificate has expired, it is not also listed as away.
 pub fn merge(lists: impl IntoIterator<Item = impl IntoIterator<Item = Problem>>) -> Vec<Problem> {
     let mut merged: BTreeMap<(String, String), Problem> = BTreeMap::new();
     for problem in lists.into_iter().flatten() {
@@ -49,15 +51,16 @@ fn combine(kept: &mut Problem, mut other: Problem) {
     }
 }
 
-/// Puts errors first and muted problems last. Among equals, the order is that of the table of codes, and then by subject.
+/// Puts errors first and muted problems last. Among equals, the order is that of the table of codes, and then
+/// by subject.
 pub fn sort(problems: &mut [Problem]) {
     problems.sort_by_cached_key(|problem| {
         (problem.is_muted(), Reverse(problem.severity), Code::parse(&problem.code), problem.subject.clone())
     });
 }
 
-/// The problems of `peer` as other peers and the operator may see them. All private problems become a single `LocalProblem`, which reveals
-/// neither their kind, their number nor their time.
+/// The problems of `peer` as other peers and the operator may see them. All private problems become a single
+/// `LocalProblem`, which reveals neither their kind, their number nor their time.
 pub fn public_forms(problems: &[Problem], peer: &str) -> Vec<Problem> {
     let mut public: Vec<Problem> = problems.iter().filter(|problem| !problem.private).cloned().collect();
     let private = problems.iter().filter(|problem| problem.private);

@@ -6,7 +6,8 @@ use crate::command::{Command, Program, adapt_quoted_commands};
 /// The subject of problems with the backup that the operator runs.
 pub const OPERATOR_BACKUP: &str = "spec.backup";
 
-/// The commands in the sentence of a step that are meant for the peer with the problem. Others, such as `unban`, run elsewhere.
+/// The commands in the sentence of a step that are meant for the peer with the problem. Others, such as
+/// `unban`, run elsewhere.
 const OWN_SUBCOMMANDS: [&str; 3] = ["cursors", "members", "register"];
 
 /// Something that needs an administrator. The code and the subject together identify it.
@@ -106,7 +107,8 @@ impl Problem {
         self.command.as_ref().map(Command::to_string).unwrap_or_default()
     }
 
-    /// The peer on which to run the command. The APIs do not carry it, so for a problem of a peer it follows from the code.
+    /// The peer on which to run the command. The APIs do not carry it, so for a problem of a peer it follows
+    /// from the code.
     pub fn command_peer(&self) -> Option<&str> {
         let usual = if self.is(Code::PeerAway) { Some(&self.subject) } else { self.seen_by.first() };
         self.command.as_ref().and_then(Command::target_peer).or(usual.map(String::as_str))
@@ -130,7 +132,8 @@ impl Problem {
         self.command = self.command.take().map(select);
     }
 
-    /// For a reader who cannot reach [`Self::command_peer`]: says where to run the command, unless the step says so already.
+    /// For a reader who cannot reach [`Self::command_peer`]: says where to run the command, unless the step
+    /// says so already.
     pub fn name_machine(&mut self) {
         let Some(peer) = self.command_peer() else { return };
         if self.command.is_some() && !self.is(Code::PeerAway) && !self.next_step.contains(peer) {

@@ -1,4 +1,5 @@
-//! Checks the commands in a problem that another machine reports. An administrator pastes them, and that machine may be in a thief's hands.
+//! Checks the commands in a problem that another machine reports. An administrator pastes them, and that
+//! machine may be in a thief's hands.
 
 use crate::command::Command;
 use crate::problem::Problem;
@@ -23,8 +24,8 @@ const HARMLESS_WITH_NAME: [&str; 4] = [
     "sorcha-peer register show ",
 ];
 
-/// The problem that `peer` has reported, as another machine may show it. If the next step has a command that is not known to be harmless,
-/// also in backticks, the reader is sent to the status of that peer instead.
+/// The problem that `peer` has reported, as another machine may show it. If the next step has a command that
+/// is not known to be harmless, also in backticks, the reader is sent to the status of that peer instead.
 pub fn accept_reported(problem: Problem, peer: &str) -> Problem {
     let problem = Problem { seen_by: vec![peer.to_owned()], ..problem };
     let are_quoted_harmless = problem.next_step.split('`').skip(1).step_by(2).all(is_harmless);

@@ -34,7 +34,8 @@ pub fn quote(word: &str) -> String {
     }
 }
 
-/// Whether the text is one argument that needs no quotes, and is no option. It may be a list such as `deployments,pods`.
+/// Whether the text is one argument that needs no quotes, and is no option. It may be a list such as
+/// `deployments,pods`.
 pub fn is_plain_name(text: &str) -> bool {
     !text.starts_with('-') && text.split(',').all(|part| quote(part) == part)
 }

@@ -1,7 +1,8 @@
 //! Rate limiting by the generic cell rate algorithm (ITU-T I.371), which behaves like a token bucket.
 //!
-//! Costs and bursts are given as the time that they take to refill. For ten requests a second with a burst of 30, each request costs
-//! 100 ms and the burst is 3 s. The caller passes both with every call, so the rate may change at any time.
+//! Costs and bursts are given as the time that they take to refill. For ten requests a second with a burst of
+//! 30, each request costs 100 ms and the burst is 3 s. The caller passes both with every call, so the rate
+//! may change at any time.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
@@ -57,8 +58,8 @@ impl RateLimit {
     }
 }
 
-/// The key under which a caller's address is limited. One host has 2^64 IPv6 addresses (RFC 4291 § 2.5.1), so each /64 prefix counts as
-/// one address.
+/// The key under which a caller's address is limited. One host has 2^64 IPv6 addresses (RFC 4291 § 2.5.1), so
+/// each /64 prefix counts as one address.
 pub fn address_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

@@ -1,8 +1,9 @@
-//! Decides whose signature counts among the declarations of one register. The answer depends on the declarations and their bases, and not
-//! on the order in which they arrived.
+//! Decides whose signature counts among the declarations of one register. The answer depends on the
+//! declarations and their bases, and not on the order in which they arrived.
 //!
-//! Authority passes along a *chain* of grants of the role owner. It begins with the founder, or with the earliest owner that this peer has
-//! a declaration of. A removed owner passes it on only to the owners that its removers knew.
+//! Authority passes along a *chain* of grants of the role owner. It begins with the founder, or with the
+//! earliest owner that this peer has a declaration of. A removed owner passes it on only to the owners that
+//! its removers knew.
 
 use crate::declaration::{Change, Declaration, Role, Term};
 use crate::signed::{Basis, KeptDeclaration};
@@ -12,8 +13,8 @@ use crate::signed::{Basis, KeptDeclaration};
 pub(crate) enum Authority<'a> {
     /// Everything: the chain leads to its signer, and no owner has removed the signer.
     Full,
-    /// Its signer was removed, but only by owners that were removed too. Its removals count, and the grants that all these removers had
-    /// seen.
+    /// Its signer was removed, but only by owners that were removed too. Its removals count, and the grants
+    /// that all these removers had seen.
     Disputed {
         removers: Vec<&'a Declaration>,
     },
@@ -31,7 +32,8 @@ pub(crate) fn find_authorities<'a>(kept: &[&'a KeptDeclaration]) -> Vec<Authorit
     let mut applies: Vec<bool> =
         (0..all.len()).map(|at| was_owner[at] && kept[at].basis == Basis::Witnessed).collect();
     let by_witnessed = Chain::new(&all, root, &applies);
-    // Members that have its resignation refuse an owner's other declarations, which it may have signed after a restore.
+    // Members that have its resignation refuse an owner's other declarations, which it may have signed after
+    // a restore.
     let has_resigned = |one: &Declaration| {
         let term = one.term();
         one.end_of(term).is_none()
@@ -86,14 +88,16 @@ impl Chain {
     }
 }
 
-/// Whether `later` ends the term in which `one` was signed. An owner's resignation is in force until another owner records it.
+/// Whether `later` ends the term in which `one` was signed. An owner's resignation is in force until another
+/// owner records it.
 fn removes_signer(later: &Declaration, one: &Declaration) -> bool {
     let term = one.term();
     let is_resignation = later.term() == term && one.end_of(term).is_some();
     later.recoveries == one.recoveries && later.end_of(term).is_some() && !is_resignation
 }
 
-/// Whether the chain begins with an owner that another one has appointed, and no declaration of that one proves it.
+/// Whether the chain begins with an owner that another one has appointed, and no declaration of that one
+/// proves it.
 pub(crate) fn begins_without_proof(all: &[&Declaration]) -> bool {
     let root = find_root(all);
     let grant = all.iter().find(|one| one.term() == root).and_then(|one| grant_of_term(one));
@@ -106,7 +110,8 @@ fn grant_of_term(one: &Declaration) -> Option<&Change> {
     one.changes(term.owner, Role::Owner).get(term.grant)
 }
 
-/// The term with which the chain begins: back from the first declaration, as far as declarations of the granting owners are kept.
+/// The term with which the chain begins: back from the first declaration, as far as declarations of the
+/// granting owners are kept.
 fn find_root<'a>(all: &[&'a Declaration]) -> Term<'a> {
     let mut root = all[0];
     let mut visited = vec![all[0].term()];
@@ -128,7 +133,8 @@ fn find_root<'a>(all: &[&'a Declaration]) -> Term<'a> {
     }
 }
 
-/// Which declarations are reached from those of the term `root`. `leads`: whether the declaration at a position leads to a term.
+/// Which declarations are reached from those of the term `root`. `leads`: whether the declaration at a
+/// position leads to a term.
 fn follow_chain(all: &[&Declaration], root: Term<'_>, leads: impl Fn(usize, Term<'_>) -> bool) -> Vec<bool> {
     let mut reached: Vec<bool> = all.iter().map(|one| one.term() == root).collect();
     let mut waiting: Vec<usize> = (0..all.len()).filter(|at| reached[*at]).collect();

@@ -1,9 +1,11 @@
-//! A declaration: who is a member, writer or owner of one private register, with every change since it was founded. A private register is a
-//! named series of transactions that only its members get. This file has the data and the rules to query, merge and validate it.
+//! A declaration: who is a member, writer or owner of one private register, with every change since it was
+//! founded. A private register is a named series of transactions that only its members get. This file has the
+//! data and the rules to query, merge and validate it.
 //!
-//! The changes of one peer in one role alternate: granted, removed, granted. Two declarations merge entry by entry, and the longer
-//! list of changes counts (a causal-length set: Yu and Rostad, PaPoC 2020). So a removal wins over a grant that knew of no removal. `resolve`
-//! lets it also win over a grant that knew only of another one.
+//! The changes of one peer in one role alternate: granted, removed, granted. Two declarations merge entry by
+//! entry, and the longer list of changes counts (a causal-length set: Yu and Rostad, PaPoC 2020). So a
+//! removal wins over a grant that knew of no removal. `resolve` lets it also win over a grant that knew only
+//! of another one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +20,8 @@ const NETWORK_BYTES_MAX: usize = 63;
 /// Bytes of a SPIFFE URI: more than the longest trust domain, network id and peer name take together.
 const URI_BYTES_MAX: usize = 640;
 
-/// Entries of [`Declaration::concurrent_removals`]; the earliest is dropped. They fit into the room that every declaration reserves.
+/// Entries of [`Declaration::concurrent_removals`]; the earliest is dropped. They fit into the room that
+/// every declaration reserves.
 const CONCURRENT_REMOVALS_MAX: usize = 32;
 
 /// What a peer may do with a register. Writers and owners must be members too.
@@ -87,15 +90,17 @@ pub struct Change {
     pub number: u32,
     /// When it was made, by that owner's clock.
     pub at_unix_ms: u64,
-    /// Set only in a removal: the peer's last transaction that stays valid, if it had published any. Boxed, because few changes have one.
+    /// Set only in a removal: the peer's last transaction that stays valid, if it had published any. Boxed,
+    /// because few changes have one.
     pub last_valid: Option<Box<TransactionNumber>>,
-    /// Whether `last_valid` can still rise. In the removal of an owner it applies to the writers that this owner had added unseen.
+    /// Whether `last_valid` can still rise. In the removal of an owner it applies to the writers that this
+    /// owner had added unseen.
     pub finality: Finality,
 }
 
 impl Change {
-    /// Decides between two changes at the same position in the history of a peer and role. The higher rank wins the merge: the change that
-    /// keeps more transactions valid, then the earlier change.
+    /// Decides between two changes at the same position in the history of a peer and role. The higher rank
+    /// wins the merge: the change that keeps more transactions valid, then the earlier change.
     fn rank(&self) -> impl Ord {
         (&self.last_valid, Reverse(self.at_unix_ms), self.number, &self.by, self.finality)
     }
@@ -118,8 +123,8 @@ impl Change {
             == (other.is_grant, other.number, other.at_unix_ms, &other.by)
     }
 
-    /// Identifies a removal. From the highest bits: 24 of the declaration's number, so that later ones have higher ids; 24 that name the
-    /// peer and the role; 16 that name the owner and the time.
+    /// Identifies a removal. From the highest bits: 24 of the declaration's number, so that later ones have
+    /// higher ids; 24 that name the peer and the role; 16 that name the owner and the time.
     pub(crate) fn id(&self) -> u64 {
         let hash = |text: &str, bytes: &[u8]| {
             let hash = Sha256::new().chain_update(text).chain_update(bytes).finalize();
@@ -132,7 +137,8 @@ impl Change {
     }
 }
 
-/// How long members keep a register's transactions. In a merge the value set by the higher-numbered declaration wins, then the longer age.
+/// How long members keep a register's transactions. In a merge the value set by the higher-numbered
+/// declaration wins, then the longer age.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Retention {
     /// `None`: for ever.
@@ -147,8 +153,8 @@ impl Retention {
     }
 }
 
-/// The time from one grant of the role owner to a peer until its removal. A peer that is made an owner again begins another term, so that
-/// nothing that it signed in between counts.
+/// The time from one grant of the role owner to a peer until its removal. A peer that is made an owner again
+/// begins another term, so that nothing that it signed in between counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Term<'a> {
     /// SPIFFE URI.
@@ -181,15 +187,17 @@ pub struct Declaration {
     pub expired_before_unix_ms: u64,
     /// How often a peer has taken over the register with the consent of the members' administrators.
     pub recoveries: u32,
-    /// Ids of the removals that the signer knew and the history lacks, because another owner removed the same peer at the same time; sorted.
-    /// `None` in declarations of version 0.1.0 and of the operator, which count as having known every removal.
+    /// Ids of the removals that the signer knew and the history lacks, because another owner removed the same
+    /// peer at the same time; sorted. `None` in declarations of version 0.1.0 and of the operator, which
+    /// count as having known every removal.
     pub concurrent_removals: Option<Vec<u64>>,
     /// All changes, by peer and role, and within those in the order in which they were made.
     pub history: Vec<Change>,
 }
 
 impl Declaration {
-    /// A register without members, to be passed to [`Declaration::edited`]. `nonce` is ignored if the founder is the operator.
+    /// A register without members, to be passed to [`Declaration::edited`]. `nonce` is ignored if the founder
+    /// is the operator.
     pub fn founded(network: &str, name: &str, founder: &str, nonce: [u8; 16]) -> Self {
         let founder: Arc<str> = founder.into();
         let mut empty = Self {
@@ -257,14 +265,16 @@ impl Declaration {
         self.peers().filter(move |peer| self.has(peer, role))
     }
 
-    /// The change by which a former writer lost the right to publish. `None` for a writer, and for a peer that never was one.
+    /// The change by which a former writer lost the right to publish. `None` for a writer, and for a peer
+    /// that never was one.
     pub fn writer_removal(&self, peer: &str) -> Option<&Change> {
         let writer = self.changes(peer, Role::Writer).last()?;
         let last = if writer.is_grant { self.changes(peer, Role::Member).last()? } else { writer };
         (!last.is_grant).then_some(last)
     }
 
-    /// The change by which a former writer lost the right to publish, if its last valid transaction is not final yet.
+    /// The change by which a former writer lost the right to publish, if its last valid transaction is not
+    /// final yet.
     pub fn pending_removal(&self, peer: &str) -> Option<&Change> {
         self.writer_removal(peer).filter(|removal| {
             removal.finality == Finality::Pending
@@ -272,7 +282,8 @@ impl Declaration {
         })
     }
 
-    /// The last valid transaction of a peer: [`TransactionNumber::MAX`] for a writer, `None` if none is valid.
+    /// The last valid transaction of a peer: [`TransactionNumber::MAX`] for a writer, `None` if none is
+    /// valid.
     pub fn last_valid(&self, peer: &str) -> Option<TransactionNumber> {
         if self.has(peer, Role::Writer) {
             return Some(TransactionNumber::MAX);
@@ -307,7 +318,8 @@ impl Declaration {
         self.changes(&change.peer, change.role).iter().any(|other| other.is_same(change))
     }
 
-    /// Whether its signer knew of every removal that `other` knows of one peer and role. `entry`: these changes in `other`.
+    /// Whether its signer knew of every removal that `other` knows of one peer and role. `entry`: these
+    /// changes in `other`.
     pub(crate) fn knew_of(&self, entry: &[Change], other: &Self) -> bool {
         const SUBJECT_BITS: u64 = 0xff_ffff << 16;
         let (Some(ids), Some(first)) = (&self.concurrent_removals, entry.get(1)) else { return true };
@@ -364,8 +376,8 @@ impl Declaration {
         self.history.chunk_by(|one, other| (&one.peer, one.role) == (&other.peer, other.role))
     }
 
-    /// A digest that two members compare to find out whether their merged declarations are equal. It leaves out
-    /// [`Change::finality`], which versions before 0.3.0 do not read.
+    /// A digest that two members compare to find out whether their merged declarations are equal. It leaves
+    /// out [`Change::finality`], which versions before 0.3.0 do not read.
     pub fn digest(&self) -> u64 {
         let mut hash = Sha256::new().chain_update(self.id().0).chain_update(self.signer.as_bytes());
         let (set_in, age_ms) = self.retention.rank();

@@ -1,8 +1,10 @@
-//! The signed declarations that a peer keeps of one private register: which further ones it admits, and which it passes on. Owners sign
-//! independently, so a peer may keep several. `resolve` says what they mean together.
+//! The signed declarations that a peer keeps of one private register: which further ones it admits, and which
+//! it passes on. Owners sign independently, so a peer may keep several. `resolve` says what they mean
+//! together.
 //!
-//! A peer admits the declarations of the owners. It admits that of a removed owner if another member *witnesses* it: that member stored
-//! it before it learnt of the removal. So a removal that has reached one member reaches all, whatever becomes of its signer.
+//! A peer admits the declarations of the owners. It admits that of a removed owner if another member
+//! *witnesses* it: that member stored it before it learnt of the removal. So a removal that has reached one
+//! member reaches all, whatever becomes of its signer.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -13,14 +15,15 @@ use crate::migration::assign_bases;
 use crate::resolve::{Resolution, resolve};
 use crate::signed::{Basis, KeptDeclaration, SignedDeclaration};
 
-/// Limit on current declarations, those that their signer has not replaced: about one for each owner. It applies to those of owners and
-/// to those of former owners separately, so that the latter cannot block a change.
+/// Limit on current declarations, those that their signer has not replaced: about one for each owner. It
+/// applies to those of owners and to those of former owners separately, so that the latter cannot block a
+/// change.
 const CURRENT_MAX: usize = 32;
-/// Limit on the current declarations of one term of an owner, so that one owner cannot fill `CURRENT_MAX`. An owner has several only after
-/// it lost its state.
+/// Limit on the current declarations of one term of an owner, so that one owner cannot fill `CURRENT_MAX`. An
+/// owner has several only after it lost its state.
 const CURRENT_PER_TERM_MAX: usize = 8;
-/// Replaced declarations that are kept because they removed a member, which may not know it yet, or changed an owner. The oldest is
-/// dropped.
+/// Replaced declarations that are kept because they removed a member, which may not know it yet, or changed
+/// an owner. The oldest is dropped.
 const NOTICES_MAX: usize = 32;
 
 /// Where a declaration comes from.
@@ -42,7 +45,8 @@ pub enum Admission {
     Kept,
     /// The declaration, or a later one by the same signer that contains it, is kept already.
     Known,
-    /// A peer claims the register with it ([`Declaration::recovered`]). It is not kept until the administrator consents.
+    /// A peer claims the register with it ([`Declaration::recovered`]). It is not kept until the
+    /// administrator consents.
     NeedsConsent,
     /// It is not kept, for this reason.
     Refused(String),
@@ -72,7 +76,8 @@ impl Declarations {
         (!kept.is_empty()).then(|| Self::of(kept))
     }
 
-    /// As [`Declarations::restore`], also for a store of version 0.1.0, which has no `bases`. `me`: the URI of this peer.
+    /// As [`Declarations::restore`], also for a store of version 0.1.0, which has no `bases`. `me`: the URI
+    /// of this peer.
     pub fn load(signed: Vec<Arc<SignedDeclaration>>, bases: &[Basis], me: &str) -> Option<Self> {
         if bases.len() == signed.len() || signed.is_empty() {
             Self::restore(signed, bases)
@@ -91,8 +96,8 @@ impl Declarations {
         &self.resolution.merged
     }
 
-    /// What a claim of this peer continues. Its own declarations count as if they had a witness, so that an owner that a thief has removed
-    /// does not adopt the thief's grants.
+    /// What a claim of this peer continues. Its own declarations count as if they had a witness, so that an
+    /// owner that a thief has removed does not adopt the thief's grants.
     pub fn for_claim(&self) -> Arc<Declaration> {
         if self.kept.len() == 1 || self.kept.iter().all(|one| one.basis != Basis::Own) {
             return self.merged().clone();
@@ -114,21 +119,23 @@ impl Declarations {
         &self.kept
     }
 
-    /// Whether a role rests on a declaration of a removed owner. Peers of version 0.1.0 follow only once an owner has signed again.
+    /// Whether a role rests on a declaration of a removed owner. Peers of version 0.1.0 follow only once an
+    /// owner has signed again.
     pub fn needs_signature(&self) -> bool {
         let Resolution { merged, of_owners } = &self.resolution;
         let differs = |signed: &Arc<Declaration>, role| !signed.with_role(role).eq(merged.with_role(role));
         of_owners.as_ref().is_none_or(|signed| Role::ALL.into_iter().any(|role| differs(signed, role)))
     }
 
-    /// Whether this peer trusts an owner without the declaration that appointed it. Members that do not know that owner refuse what this
-    /// peer passes on, so it asks for the declarations even of a member whose digest is equal.
+    /// Whether this peer trusts an owner without the declaration that appointed it. Members that do not know
+    /// that owner refuse what this peer passes on, so it asks for the declarations even of a member whose
+    /// digest is equal.
     pub fn lacks_proof(&self) -> bool {
         begins_without_proof(&current(&self.kept).map(KeptDeclaration::declaration).collect::<Vec<_>>())
     }
 
-    /// The declarations that another member needs, oldest first. Those with changes that do not count come last, so that the member does
-    /// not apply these changes until it gets the rest.
+    /// The declarations that another member needs, oldest first. Those with changes that do not count come
+    /// last, so that the member does not apply these changes until it gets the rest.
     pub fn current(&self) -> Vec<KeptDeclaration> {
         let mut sorted: Vec<&KeptDeclaration> = current(&self.kept).collect();
         sorted.sort_by_cached_key(|one| {
@@ -138,8 +145,8 @@ impl Declarations {
         sorted.into_iter().cloned().collect()
     }
 
-    /// Whether a declaration has a removal that counts although no remaining owner has signed it. A peer of version 0.1.0 is not sent
-    /// such a declaration: it would take the signer for an owner, or refuse it.
+    /// Whether a declaration has a removal that counts although no remaining owner has signed it. A peer of
+    /// version 0.1.0 is not sent such a declaration: it would take the signer for an owner, or refuse it.
     pub fn has_late_removal(&self, one: &KeptDeclaration) -> bool {
         let is_signed = |peer: &str, role, removals: usize| {
             self.resolution
@@ -154,7 +161,8 @@ impl Declarations {
                 .any(|changes| !is_signed(&changes[0].peer, changes[0].role, changes.len() / 2))
     }
 
-    /// Whether offering this declaration with this provenance would change nothing, because it is kept already.
+    /// Whether offering this declaration with this provenance would change nothing, because it is kept
+    /// already.
     pub fn knows(&self, signed: &SignedDeclaration, provenance: Provenance) -> bool {
         let offered = self.find_basis(&signed.declaration, provenance).unwrap_or(Basis::Link);
         let mut covering = self
@@ -164,8 +172,8 @@ impl Declarations {
         covering.any(|one| one.basis >= offered || self.is_own_in_force(one))
     }
 
-    /// Whether this peer has signed a declaration that applies without a witness: as an owner, or as a resignation that no other owner has
-    /// recorded yet.
+    /// Whether this peer has signed a declaration that applies without a witness: as an owner, or as a
+    /// resignation that no other owner has recorded yet.
     fn is_own_in_force(&self, one: &KeptDeclaration) -> bool {
         let own = one.declaration();
         let term = one.declaration().term();
@@ -202,9 +210,9 @@ impl Declarations {
         Admission::Kept
     }
 
-    /// Follows a claim to which the administrator of the peer `me` has consented. The peer's own declarations end, because without a
-    /// witness they would keep it different from the other members; a witness sends them again. Those that had one still prove whom this
-    /// peer has made an owner, until the next claim.
+    /// Follows a claim to which the administrator of the peer `me` has consented. The peer's own declarations
+    /// end, because without a witness they would keep it different from the other members; a witness sends
+    /// them again. Those that had one still prove whom this peer has made an owner, until the next claim.
     pub fn consent(&mut self, claim: Arc<SignedDeclaration>, me: &str) -> Admission {
         if claim.declaration.recoveries > self.merged().recoveries {
             let is_own = |one: &KeptDeclaration| &*one.declaration().signer == me;
@@ -256,8 +264,8 @@ impl Declarations {
         }
     }
 
-    /// A new member trusts the first declaration that it gets, until the founder's arrives. A founder that was removed must not win back
-    /// such members.
+    /// A new member trusts the first declaration that it gets, until the founder's arrives. A founder that
+    /// was removed must not win back such members.
     fn is_of_missing_founder(&self, one: &Declaration) -> bool {
         let merged = self.merged();
         let term = one.term();

@@ -1,7 +1,8 @@
-//! Makes the next declaration of a private register: the history of its members, writers and owners, which an owner signs.
+//! Makes the next declaration of a private register: the history of its members, writers and owners, which an
+//! owner signs.
 //!
-//! The caller describes the wanted state in an `Edit`. `Declaration::edited` checks that the signer may make the change, and adds a grant
-//! or removal to the history for each role that differs.
+//! The caller describes the wanted state in an `Edit`. `Declaration::edited` checks that the signer may make
+//! the change, and adds a grant or removal to the history for each role that differs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,8 +11,9 @@ use crate::declaration::{Change, Declaration, Finality, Retention, Role, Transac
 use crate::name::trust_domain_of;
 use crate::{DECLARATION_BYTES_MAX, RETENTION_AGE_MS_MIN};
 
-/// Upper bounds of the encoded size: the fixed fields, what a URI takes besides its text, a grant, a removal. Times count
-/// with six bytes, which last until 2109, and the number of a removal with three, which last for two million declarations.
+/// Upper bounds of the encoded size: the fixed fields, what a URI takes besides its text, a grant, a removal.
+/// Times count with six bytes, which last until 2109, and the number of a removal with three, which last for
+/// two million declarations.
 const FIXED_BYTES: usize = 1024;
 const URI_BYTES: usize = 3;
 const GRANT_BYTES: usize = 23;
@@ -26,7 +28,8 @@ pub struct Roles {
     pub is_owner: bool,
 }
 
-/// Where the valid transactions of a removed writer end. [`PendingRemovals`](crate::PendingRemovals) decides that.
+/// Where the valid transactions of a removed writer end. [`PendingRemovals`](crate::PendingRemovals) decides
+/// that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cutoff {
     /// The transactions up to this one stay valid, besides those that the removal keeps already.
@@ -42,7 +45,8 @@ pub struct Edit {
     pub members: BTreeMap<String, Roles>,
     /// How long transactions are kept; `None`: for ever.
     pub retention_age_ms: Option<u64>,
-    /// The last transaction of each writer that the signer knows of. If the edit removes a writer, the members report later ones.
+    /// The last transaction of each writer that the signer knows of. If the edit removes a writer, the
+    /// members report later ones.
     pub last_numbers: BTreeMap<String, TransactionNumber>,
     /// By the URI of a peer that this edit removes, or whose removal is pending.
     pub cutoffs: BTreeMap<String, Cutoff>,
@@ -112,8 +116,8 @@ impl Declaration {
         self.with_edit(edit, signer, now_unix_ms)
     }
 
-    /// The declaration by which `signer` claims the register: it becomes a member and the only owner. Another member follows it only
-    /// with the consent of its administrator.
+    /// The declaration by which `signer` claims the register: it becomes a member and the only owner. Another
+    /// member follows it only with the consent of its administrator.
     pub fn recovered(&self, signer: &str, now_unix_ms: u64) -> Result<Self, EditError> {
         let register = self.name.clone();
         if self.is_of_operator() {
@@ -175,7 +179,8 @@ impl Declaration {
             && next.history.len() == self.history.len()
             && !edit.changes_roles_or_retention(self)
         {
-            // The second step of a removal is no new change, so it keeps the number. Its later time makes it replace the first step.
+            // The second step of a removal is no new change, so it keeps the number. Its later time makes it
+            // replace the first step.
             next.number = self.number;
             next.issued_unix_ms = now_unix_ms.max(self.issued_unix_ms.saturating_add(1));
         }
@@ -198,7 +203,8 @@ impl Declaration {
         Ok(next)
     }
 
-    /// Applies a cutoff to the pending removal of a peer, and to the roles that this declaration takes from it.
+    /// Applies a cutoff to the pending removal of a peer, and to the roles that this declaration takes from
+    /// it.
     fn apply_cutoff(&mut self, peer: &str, cutoff: Cutoff) {
         let pending = self.pending_removal(peer).cloned();
         for change in self.history.iter_mut().filter(|change| &*change.peer == peer && !change.is_grant) {
@@ -241,7 +247,8 @@ impl Declaration {
         }
     }
 
-    /// An upper bound of the encoded size once every role is removed. Grants stop before that, so that a removal always fits.
+    /// An upper bound of the encoded size once every role is removed. Grants stop before that, so that a
+    /// removal always fits.
     fn bytes_after_removing_all(&self) -> usize {
         let uris: usize = self.peers().map(|peer| peer.len() + URI_BYTES).sum();
         let grants = self.history.iter().filter(|change| change.is_grant).count();

@@ -1,7 +1,9 @@
-//! Encodes and decodes a declaration (the history of a private register's members and their roles) as protobuf.
+//! Encodes and decodes a declaration (the history of a private register's members and their roles) as
+//! protobuf.
 //!
-//! The structs repeat the messages `Declaration` and `RoleChange` of register.proto, so that `peer/core`, which knows no other protobuf,
-//! can keep declarations encoded. Each URI is written once, in `uris`; the other fields refer to a URI by its index.
+//! The structs repeat the messages `Declaration` and `RoleChange` of register.proto, so that `peer/core`,
+//! which knows no other protobuf, can keep declarations encoded. Each URI is written once, in `uris`; the
+//! other fields refer to a URI by its index.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -121,7 +123,8 @@ pub fn encode(declaration: &Declaration) -> Bytes {
     encoded.encode_to_vec().into()
 }
 
-/// Reads a declaration from the bytes that were signed; see [`Declaration::check`] for its rules. The error is a sentence.
+/// Reads a declaration from the bytes that were signed; see [`Declaration::check`] for its rules. The error
+/// is a sentence.
 pub fn decode(signed: &[u8]) -> Result<Declaration, String> {
     let encoded = Encoded::decode(signed)
         .map_err(|error| format!("the register definition is not a valid protobuf message: {error}"))?;

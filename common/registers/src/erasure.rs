@@ -1,4 +1,5 @@
-//! An erasure: an owner's signed, permanent order to remove the bodies of some transactions of a private register. Their headers stay.
+//! An erasure: an owner's signed, permanent order to remove the bodies of some transactions of a private
+//! register. Their headers stay.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -121,7 +122,8 @@ impl Erasure {
         }
     }
 
-    /// Whether its signer may erase in this register, or once could. Such an erasure counts if another member has admitted it.
+    /// Whether its signer may erase in this register, or once could. Such an erasure counts if another member
+    /// has admitted it.
     pub fn is_of_present_or_former_owner(&self, register: &Declaration) -> bool {
         self.is_of_owner(register) || !register.changes(&self.signer, Role::Owner).is_empty()
     }

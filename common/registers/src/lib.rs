@@ -1,6 +1,6 @@
-//! Private registers: their names, who may read and write them, and how declarations change and merge (docs/internals/registers.md). A
-//! private register is a named series of transactions that only its members get. Its declaration is the signed history of its members,
-//! writers and owners.
+//! Private registers: their names, who may read and write them, and how declarations change and merge
+//! (docs/internals/registers.md). A private register is a named series of transactions that only its members
+//! get. Its declaration is the signed history of its members, writers and owners.
 //!
 //! Pure, and shared by peers and the operator. Signing and sending happen elsewhere.
 
@@ -36,7 +36,8 @@ pub use signed::{Basis, DECLARATION_DOMAIN, KeptDeclaration, SignedDeclaration};
 
 /// Bytes of one encoded declaration. With its certificate it fits into one frame.
 pub const DECLARATION_BYTES_MAX: usize = 54 * 1024;
-/// Private registers of its own trust domain that one peer holds; further declarations are refused. Each takes about 1.5 KB of memory.
+/// Private registers of its own trust domain that one peer holds; further declarations are refused. Each
+/// takes about 1.5 KB of memory.
 pub const REGISTERS_MAX: usize = 16_384;
 /// Shortest retention of a register, as for `retention.age`.
 pub const RETENTION_AGE_MS_MIN: u64 = 60_000;

@@ -1,12 +1,14 @@
-//! Reads the declarations of a register as version 0.1.0 stored them. It kept no [`Basis`], and ignored everything that a removed owner had
-//! signed. This file finds the declarations that counted by its rules, so that an upgrade changes no role.
+//! Reads the declarations of a register as version 0.1.0 stored them. It kept no [`Basis`], and ignored
+//! everything that a removed owner had signed. This file finds the declarations that counted by its rules, so
+//! that an upgrade changes no role.
 
 use std::sync::Arc;
 
 use crate::declaration::{Declaration, Role};
 use crate::signed::{Basis, KeptDeclaration, SignedDeclaration};
 
-/// Gives each stored declaration its basis, and puts first the one with which the chain of owners began. `me`: the URI of this peer.
+/// Gives each stored declaration its basis, and puts first the one with which the chain of owners began.
+/// `me`: the URI of this peer.
 pub(crate) fn assign_bases(mut stored: Vec<Arc<SignedDeclaration>>, me: &str) -> Vec<KeptDeclaration> {
     if let Some(founders) = stored.iter().position(|one| one.declaration.signer == one.declaration.founder) {
         stored[..=founders].rotate_right(1);
@@ -52,8 +54,8 @@ fn deposes(one: &Declaration, owner: &str) -> bool {
     removes(one, owner) && &*one.changes(owner, Role::Owner)[1].by != owner
 }
 
-/// Those of `others` to whose signer a chain of grants leads from the signer of `first`. A removed owner continues the chain only to
-/// owners that every signer of a `counted` declaration that removes it knows of.
+/// Those of `others` to whose signer a chain of grants leads from the signer of `first`. A removed owner
+/// continues the chain only to owners that every signer of a `counted` declaration that removes it knows of.
 fn chain_from<'a>(
     first: &Declaration,
     mut others: Vec<&'a Arc<Declaration>>,
@@ -74,8 +76,8 @@ fn chain_from<'a>(
     chain
 }
 
-/// Leaves out the declarations of owners that a remaining owner has removed. If owners have removed each other, all their removals count.
-/// Of an owner that has removed itself, only declarations that say so count.
+/// Leaves out the declarations of owners that a remaining owner has removed. If owners have removed each
+/// other, all their removals count. Of an owner that has removed itself, only declarations that say so count.
 fn of_remaining_owners<'a>(chain: &[&'a Arc<Declaration>]) -> Vec<&'a Arc<Declaration>> {
     let has_resigned = |one: &Declaration| is_removed_owner(one, &one.signer);
     let is_outdated = |one: &Declaration| {

@@ -1,5 +1,5 @@
-//! Names and ids of registers, the named series of transactions. An open register has a free label, and any peer may hold it. A private
-//! register is named `<trust domain>/<name>`, and only its members get it.
+//! Names and ids of registers, the named series of transactions. An open register has a free label, and any
+//! peer may hold it. A private register is named `<trust domain>/<name>`, and only its members get it.
 
 use std::fmt;
 
@@ -25,7 +25,8 @@ impl RegisterId {
         Self::hash(&[b"sorcha-open-register-v1", label.as_bytes()])
     }
 
-    /// The id of a private register. `nonce` is random, so that only peers that were members can compute the id.
+    /// The id of a private register. `nonce` is random, so that only peers that were members can compute the
+    /// id.
     pub fn of_private(name: &str, founder: &str, nonce: &[u8; 16]) -> Self {
         Self::hash(&[b"sorcha-private-register-v1", nonce, name.as_bytes(), b"\n", founder.as_bytes()])
     }
@@ -53,7 +54,8 @@ impl fmt::Debug for RegisterId {
 #[error("{0}")]
 pub struct NameError(String);
 
-/// The full name `<trust domain>/<name>` of a private register. A name without a trust domain is in `own_domain`.
+/// The full name `<trust domain>/<name>` of a private register. A name without a trust domain is in
+/// `own_domain`.
 pub fn full_name(given: &str, own_domain: &str) -> Result<String, NameError> {
     let text = given.trim().to_ascii_lowercase();
     let (domain, name) = text.split_once('/').unwrap_or((own_domain, &text));

@@ -1,5 +1,6 @@
-//! Chooses the declarations that tell a peer that it is no member. It may learn nothing that happened afterwards, so it gets the
-//! declaration that ended its membership, and those that prove the signer, if they list the peer as a member or say nothing more.
+//! Chooses the declarations that tell a peer that it is no member. It may learn nothing that happened
+//! afterwards, so it gets the declaration that ended its membership, and those that prove the signer, if they
+//! list the peer as a member or say nothing more.
 
 use crate::declaration::{Change, Declaration, Role};
 use crate::declarations::Declarations;
@@ -11,10 +12,12 @@ pub fn notice_of_removal(declarations: &Declarations, peer: &str) -> Vec<KeptDec
     find_with_proof(declarations.kept(), removal, peer)
 }
 
-/// What to send to a peer that takes itself for a member by the declaration `believed`, if [`notice_of_removal`] may not convince it.
+/// What to send to a peer that takes itself for a member by the declaration `believed`, if
+/// [`notice_of_removal`] may not convince it.
 ///
-/// If that grant is void, it is the removal of the owner that signed it. If the peer was removed several times since, it is the first of
-/// these removals: the proof of the last one's signer may be in a declaration that the peer may not see.
+/// If that grant is void, it is the removal of the owner that signed it. If the peer was removed several
+/// times since, it is the first of these removals: the proof of the last one's signer may be in a declaration
+/// that the peer may not see.
 pub fn correction(declarations: &Declarations, believed: &Declaration, peer: &str) -> Vec<KeptDeclaration> {
     let merged = declarations.merged();
     if merged.has(peer, Role::Member) || !believed.has(peer, Role::Member) {
@@ -22,7 +25,8 @@ pub fn correction(declarations: &Declarations, believed: &Declaration, peer: &st
     }
     let changes = merged.changes(peer, Role::Member);
     let known = believed.changes(peer, Role::Member).len();
-    // Another owner may have added the peer too, without knowing of a removal that only the void grant had answered.
+    // Another owner may have added the peer too, without knowing of a removal that only the void grant had
+    // answered.
     let has_lost_answer = changes.last().is_some_and(|removal| believed.lists(removal));
     let removal = if known > changes.len() || has_lost_answer {
         merged.end_of(believed.term())
@@ -32,7 +36,8 @@ pub fn correction(declarations: &Declarations, believed: &Declaration, peer: &st
     find_with_proof(declarations.kept(), removal, peer)
 }
 
-/// The declaration that made a removal, preceded by those that made its signer an owner, as far as `peer` may see them.
+/// The declaration that made a removal, preceded by those that made its signer an owner, as far as `peer` may
+/// see them.
 fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &str) -> Vec<KeptDeclaration> {
     let mut next = removal.and_then(|removal| find_earliest(kept, |one| has_made(one, removal)));
     let mut notice = Vec::new();
@@ -41,8 +46,9 @@ fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &st
         let later = found.declaration();
         let term = found.declaration().term();
         let grant = later.changes(term.owner, Role::Owner).get(term.grant);
-        // The declaration that made the grant may have been replaced before this peer got it, also by one that was signed at the same
-        // time as the removal. Its signer still took `peer` for a member, and would have sent it there.
+        // The declaration that made the grant may have been replaced before this peer got it, also by one
+        // that was signed at the same time as the removal. Its signer still took `peer` for a member, and
+        // would have sent it there.
         next = grant.filter(|grant| grant.by != later.signer).and_then(|grant| {
             find_earliest(kept, |one| {
                 one.signer == grant.by
@@ -52,7 +58,8 @@ fn find_with_proof(kept: &[KeptDeclaration], removal: Option<&Change>, peer: &st
             })
         });
     }
-    // The removal holds here because a later declaration has repeated it, which the peer may not see. So this peer is its witness.
+    // The removal holds here because a later declaration has repeated it, which the peer may not see. So this
+    // peer is its witness.
     if let Some(removal) = notice.first_mut().filter(|removal| removal.basis == Basis::Link) {
         removal.basis = Basis::Witnessed;
     }

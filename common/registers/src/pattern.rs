@@ -14,7 +14,8 @@ pub struct PeerPattern(String);
 pub struct PatternError(String);
 
 impl PeerPattern {
-    /// Reads a peer's name or SPIFFE URI; `*` in the name stands for any characters. A name alone is in `own_domain`.
+    /// Reads a peer's name or SPIFFE URI; `*` in the name stands for any characters. A name alone is in
+    /// `own_domain`.
     pub fn parse(given: &str, own_domain: &str, network: &str) -> Result<Self, PatternError> {
         let text = given.trim().to_ascii_lowercase();
         let shown: String = given.escape_debug().take(80).collect();

@@ -1,9 +1,10 @@
-//! Decides which transactions of a removed writer stay valid. Every removal passes through here, whether a command, the roster, a ban or a
-//! manifest has caused it (docs/internals/registers.md).
+//! Decides which transactions of a removed writer stay valid. Every removal passes through here, whether a
+//! command, the roster, a ban or a manifest has caused it (docs/internals/registers.md).
 //!
-//! A removal has two steps. The first declaration cuts the writer off, and marks the removal as pending. Each member that stores this
-//! declaration reports the writer's last transaction in its store, and transactions are valid up to the highest report. When all members
-//! have reported, an owner signs that number as final. No date takes part in the decision.
+//! A removal has two steps. The first declaration cuts the writer off, and marks the removal as pending. Each
+//! member that stores this declaration reports the writer's last transaction in its store, and transactions
+//! are valid up to the highest report. When all members have reported, an owner signs that number as final.
+//! No date takes part in the decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +33,8 @@ struct PendingRemoval {
 pub struct AwaitedPeers<'a> {
     /// Members. They report as soon as they learn of the removal.
     pub members: Vec<&'a str>,
-    /// Peers that were removed together with the writer, or later. They report only if they become members again.
+    /// Peers that were removed together with the writer, or later. They report only if they become members
+    /// again.
     pub former_members: Vec<&'a str>,
 }
 
@@ -42,18 +44,19 @@ pub enum ReportsOutcome {
     Merged,
     /// They are malformed, or belong to declarations with another digest.
     Ignored,
-    /// One is about a removal that is not pending here. The digest does not show that difference, so the two peers must exchange their
-    /// declarations.
+    /// One is about a removal that is not pending here. The digest does not show that difference, so the two
+    /// peers must exchange their declarations.
     DeclarationsDiffer,
 }
 
-/// The pending removals of one register by the writer's URI, with what the members have reported. Each method that takes a declaration
-/// needs the one that these removals were made for.
+/// The pending removals of one register by the writer's URI, with what the members have reported. Each method
+/// that takes a declaration needs the one that these removals were made for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PendingRemovals(BTreeMap<String, PendingRemoval>);
 
 impl PendingRemovals {
-    /// The pending removals of a register's next merged declaration. Those that were pending before keep their reports.
+    /// The pending removals of a register's next merged declaration. Those that were pending before keep
+    /// their reports.
     #[must_use]
     pub fn carried_over(mut self, declaration: &Declaration) -> Self {
         let carry = |writer: &str| {
@@ -102,7 +105,8 @@ impl PendingRemovals {
         declaration.last_valid(peer).max(self.0.get(peer).and_then(|removal| removal.highest))
     }
 
-    /// The last transaction of a peer that the store of `me` keeps. Until `me` has reported, its store keeps all that it has.
+    /// The last transaction of a peer that the store of `me` keeps. Until `me` has reported, its store keeps
+    /// all that it has.
     pub fn last_kept(&self, declaration: &Declaration, peer: &str, me: &str) -> Option<TransactionNumber> {
         if self.needs_report(peer, me) {
             return Some(TransactionNumber::UNLIMITED);
@@ -110,13 +114,14 @@ impl PendingRemovals {
         self.last_valid(declaration, peer)
     }
 
-    /// Whether `member` still has to report on the removal of `writer`. A writer has no say in its own removal.
+    /// Whether `member` still has to report on the removal of `writer`. A writer has no say in its own
+    /// removal.
     pub fn needs_report(&self, writer: &str, member: &str) -> bool {
         writer != member && self.0.get(writer).is_some_and(|removal| !removal.reporters.contains(member))
     }
 
-    /// Adds the reports of this peer, whose URI is `me`. The declaration must be durable, so that the store gets no later transaction.
-    /// `last_stored` returns a writer's last transaction in the store.
+    /// Adds the reports of this peer, whose URI is `me`. The declaration must be durable, so that the store
+    /// gets no later transaction. `last_stored` returns a writer's last transaction in the store.
     pub fn report(&mut self, me: &str, last_stored: impl Fn(&str) -> Option<TransactionNumber>) {
         for (writer, removal) in self.0.iter_mut().filter(|(writer, _)| *writer != me) {
             removal.reporters.insert(me.to_owned());
@@ -133,7 +138,8 @@ impl PendingRemovals {
 
     /// Merges the encoded reports that the member `sender` has sent to `me`.
     ///
-    /// Both must have the same declarations. So an owner that has all reports also knows every member that another owner had added.
+    /// Both must have the same declarations. So an owner that has all reports also knows every member that
+    /// another owner had added.
     pub fn merge(
         &mut self,
         declaration: &Declaration,
@@ -173,8 +179,9 @@ impl PendingRemovals {
         awaited
     }
 
-    /// What an owner has to sign now, for [`Edit::cutoffs`](crate::Edit::cutoffs). A removal becomes final when no peer is awaited. Until
-    /// then a higher number is signed too, because peers before 0.3.0 read no reports.
+    /// What an owner has to sign now, for [`Edit::cutoffs`](crate::Edit::cutoffs). A removal becomes final
+    /// when no peer is awaited. Until then a higher number is signed too, because peers before 0.3.0 read no
+    /// reports.
     pub fn cutoffs_to_sign(&self, declaration: &Declaration) -> BTreeMap<String, Cutoff> {
         let cutoff_of = |writer: &str| {
             let last_valid = self.last_valid(declaration, writer);
@@ -185,7 +192,8 @@ impl PendingRemovals {
         self.writers().filter_map(cutoff_of).collect()
     }
 
-    /// The cutoff that ends the wait. Transactions of the writer that only the awaited peers hold become void.
+    /// The cutoff that ends the wait. Transactions of the writer that only the awaited peers hold become
+    /// void.
     pub fn forced_cutoff(&self, writer: &str) -> Cutoff {
         Cutoff { last_valid: self.0.get(writer).and_then(|removal| removal.highest), is_final: true }
     }

@@ -1,8 +1,9 @@
 //! Computes what the declarations of one register say together (docs/internals/registers.md).
 //!
-//! The declarations of the remaining owners are joined. To that come the *late removals*: those of a removed owner that its remover had not
-//! seen. Such an owner may have been a thief, so its grants end with it, and its removals void no transaction. Last, a removal is
-//! repeated if the peer was admitted again by an owner that did not know of it.
+//! The declarations of the remaining owners are joined. To that come the *late removals*: those of a removed
+//! owner that its remover had not seen. Such an owner may have been a thief, so its grants end with it, and
+//! its removals void no transaction. Last, a removal is repeated if the peer was admitted again by an owner
+//! that did not know of it.
 
 use std::sync::Arc;
 
@@ -10,9 +11,9 @@ use crate::authority::{Authority, find_authorities};
 use crate::declaration::{Change, Declaration, Finality, Role, TransactionNumber, join_entries};
 use crate::signed::{Basis, KeptDeclaration};
 
-/// Grants that the late removals of one declaration may add to the history, as the steps before them. Above this only removals of roles
-/// that are granted now count, so that a thief cannot fill the history. Guess: an owner seldom adds and removes so many peers while all
-/// other owners are away.
+/// Grants that the late removals of one declaration may add to the history, as the steps before them. Above
+/// this only removals of roles that are granted now count, so that a thief cannot fill the history. Guess: an
+/// owner seldom adds and removes so many peers while all other owners are away.
 const UNSEEN_GRANTS_MAX: usize = 64;
 
 /// What the declarations of a register say.
@@ -27,7 +28,8 @@ pub(crate) struct Resolution {
 /// Resolves at least one declaration.
 pub(crate) fn resolve(kept: &[&KeptDeclaration]) -> Resolution {
     let resolution = join(kept);
-    // A repeated removal ends a term too. Members then refuse what this peer has signed in it, so this peer must not apply that either.
+    // A repeated removal ends a term too. Members then refuse what this peer has signed in it, so this peer
+    // must not apply that either.
     let is_refused = |one: &KeptDeclaration| {
         let own = one.declaration();
         let term = one.declaration().term();
@@ -82,8 +84,8 @@ fn join(kept: &[&KeptDeclaration]) -> Resolution {
     Resolution { merged: share(merged), of_owners: of_owners.map(share) }
 }
 
-/// Adds the changes of owners that have removed each other, as far as both sides knew them. The longest retention applies, because a
-/// shorter one would delete transactions.
+/// Adds the changes of owners that have removed each other, as far as both sides knew them. The longest
+/// retention applies, because a shorter one would delete transactions.
 fn add_undisputed(of_owners: Option<&Declaration>, judged: &[(&Declaration, Authority<'_>)]) -> Declaration {
     let mut disputed = Vec::new();
     let mut entries = Vec::new();
@@ -113,8 +115,9 @@ fn add_undisputed(of_owners: Option<&Declaration>, judged: &[(&Declaration, Auth
     }
 }
 
-/// The entries of `base`, each continued up to a removal that only `one` has. `keeps_transactions`: a writer that only `one` has added
-/// counts as removed, not as one that never was a writer, because no remaining owner has decided against it.
+/// The entries of `base`, each continued up to a removal that only `one` has. `keeps_transactions`: a writer
+/// that only `one` has added counts as removed, not as one that never was a writer, because no remaining
+/// owner has decided against it.
 fn find_late_removals(base: &Declaration, one: &Declaration, keeps_transactions: bool) -> Vec<Vec<Change>> {
     let mut late: Vec<(&[Change], Vec<Change>)> = Vec::new();
     // The signer may have been appointed by the owner that was removed.
@@ -148,7 +151,8 @@ fn find_late_removals(base: &Declaration, one: &Declaration, keeps_transactions:
     }
     if late.iter().flat_map(|(_, unseen)| unseen).filter(|change| change.is_grant).count() > UNSEEN_GRANTS_MAX
     {
-        // The signature of a removed owner has no authority whatever follows the removal, so the history must show it.
+        // The signature of a removed owner has no authority whatever follows the removal, so the history must
+        // show it.
         late.retain(|(_, unseen)| {
             !unseen[0].is_grant && (unseen.len() == 1 || unseen[0].role == Role::Owner)
         });
@@ -159,8 +163,8 @@ fn find_late_removals(base: &Declaration, one: &Declaration, keeps_transactions:
     late.into_iter().map(|(known, unseen)| [known, &unseen].concat()).collect()
 }
 
-/// The entries of `merged` that end with a grant, each continued with a removal that no owner has answered with a grant. This happens if two
-/// owners remove a peer at the same time, and one admits it again.
+/// The entries of `merged` that end with a grant, each continued with a removal that no owner has answered
+/// with a grant. This happens if two owners remove a peer at the same time, and one admits it again.
 fn find_unanswered_removals(
     merged: &Declaration,
     judged: &[(&Declaration, Authority<'_>)],

@@ -3,12 +3,14 @@
 use crate::declaration::{Declaration, Role};
 use crate::declarations::Provenance;
 
-/// Which certificates of its signer make a declaration valid. Each must have been valid when it was signed, under a root that the peer has.
+/// Which certificates of its signer make a declaration valid. Each must have been valid when it was signed,
+/// under a root that the peer has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SignerCheck {
     /// Only one whose key and root are still in use.
     Current,
-    /// Also one whose machine was installed again, or whose root is retired. So a register outlives the disk and the CA of its owner.
+    /// Also one whose machine was installed again, or whose root is retired. So a register outlives the disk
+    /// and the CA of its owner.
     Superseded,
     /// Also a revoked one.
     Revoked,

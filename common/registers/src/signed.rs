@@ -22,14 +22,16 @@ pub struct SignedDeclaration {
     pub certificate: Bytes,
 }
 
-/// Why a peer keeps a declaration. It decides what is left of the declaration once its signer is removed. The numbers are stored.
+/// Why a peer keeps a declaration. It decides what is left of the declaration once its signer is removed. The
+/// numbers are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Basis {
     /// Its signer had been removed when it arrived. It only proves whom the signer made an owner.
     Link = 0,
     /// This peer signed it. It applies while this peer is an owner.
     Own = 1,
-    /// A member other than its signer stored it before that member learnt of the signer's removal. Its removals apply for good.
+    /// A member other than its signer stored it before that member learnt of the signer's removal. Its
+    /// removals apply for good.
     Witnessed = 2,
 }
 

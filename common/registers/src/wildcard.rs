@@ -1,4 +1,5 @@
-//! Matches names against patterns with `*`: registers in the rights of applications, and peers in lists of members.
+//! Matches names against patterns with `*`: registers in the rights of applications, and peers in lists of
+//! members.
 
 /// Whether one of the patterns matches.
 pub fn matches_any(patterns: &[String], name: &str) -> bool {

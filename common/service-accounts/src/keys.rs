@@ -43,8 +43,8 @@ impl KeySet {
 }
 
 impl Key {
-    /// Whether this key made the signature. The algorithm must be the key's. These are all algorithms of service-account tokens
-    /// (pkg/serviceaccount/jwt.go of Kubernetes).
+    /// Whether this key made the signature. The algorithm must be the key's. These are all algorithms of
+    /// service-account tokens (pkg/serviceaccount/jwt.go of Kubernetes).
     pub(crate) fn has_signed(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text).unwrap_or_default();
         // An uncompressed point (SEC 1, 2.3.3).

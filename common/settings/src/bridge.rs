@@ -1,4 +1,5 @@
-//! The settings of `sorcha-bridge`, the program that connects an installation of the Sorcha ledger platform to a peer.
+//! The settings of `sorcha-bridge`, the program that connects an installation of the Sorcha ledger platform
+//! to a peer.
 
 use crate::table::{duration, of_file};
 use crate::{NONE, SettingDefinition, ValueKind};

@@ -1,8 +1,8 @@
 //! Defines every setting of a peer and of a bridge: key, accepted values, default and meaning.
 //!
-//! From these tables, `sorcha-config` reads configuration files and environment variables and prints the reference pages,
-//! `sorcha-crds` generates fields of the manifest, and `sorcha-peer-core` takes its defaults. [`HOLDERS_MAX`] is here because both
-//! the core and the clients of its API check it.
+//! From these tables, `sorcha-config` reads configuration files and environment variables and prints the
+//! reference pages, `sorcha-crds` generates fields of the manifest, and `sorcha-peer-core` takes its
+//! defaults. [`HOLDERS_MAX`] is here because both the core and the clients of its API check it.
 
 mod bridge;
 mod table;
@@ -51,8 +51,8 @@ pub const NONE: &str = "none";
 /// The value of `proxy.url` that leaves the choice to `HTTPS_PROXY`.
 pub const ENVIRONMENT: &str = "environment";
 
-/// Other peers that a peer counts as holders of one transaction (peers that have it on disk). Further ones are not counted, so peers and
-/// clients refuse to wait for more.
+/// Other peers that a peer counts as holders of one transaction (peers that have it on disk). Further ones
+/// are not counted, so peers and clients refuse to wait for more.
 pub const HOLDERS_MAX: u32 = 64;
 
 /// The definition of one setting.

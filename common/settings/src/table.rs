@@ -1,10 +1,11 @@
-//! The table of all settings of a peer: key, accepted values, default and meaning. The checks of configuration files, the reference page
-//! and fields of the operator's manifest are derived from it.
+//! The table of all settings of a peer: key, accepted values, default and meaning. The checks of
+//! configuration files, the reference page and fields of the operator's manifest are derived from it.
 
 use crate::value::{Range, ValueKind};
 use crate::{ENVIRONMENT, HOST_NAME, NONE, REQUIRED, SettingDefinition};
 
-/// A setting from which no field of the manifest is generated: either the manifest has no such field, or it defines the field itself.
+/// A setting from which no field of the manifest is generated: either the manifest has no such field, or it
+/// defines the field itself.
 pub(crate) const fn of_file(
     key: &'static str,
     kind: ValueKind,
@@ -36,7 +37,8 @@ const fn integer(min: u32, max: u32, unit: &'static str) -> ValueKind {
     ValueKind::Integer { min, max, unit }
 }
 
-/// All settings, in the order of the configuration file and its reference. Defaults without a source are guesses.
+/// All settings, in the order of the configuration file and its reference. Defaults without a source are
+/// guesses.
 pub const SETTINGS: &[SettingDefinition] = &[
     of_file("configVersion", integer(1, 1, "versions"), "1", "Version of the configuration file format."),
     of_file("networkId", ValueKind::Label, REQUIRED, "Id of the network that the peer belongs to."),

@@ -1,4 +1,5 @@
-//! The kinds of values that settings accept, and their ranges. This file only describes them; `sorcha-config` checks values against them.
+//! The kinds of values that settings accept, and their ranges. This file only describes them; `sorcha-config`
+//! checks values against them.
 
 use std::fmt;
 
@@ -35,9 +36,11 @@ pub enum ValueKind {
     Service,
     /// `host:port` or `unix:/path` of a peer's local API.
     ApiAddress,
-    /// A list of `ID=PEER`: for the bridge, each register with the peer beside the Sorcha node that writes it.
+    /// A list of `ID=PEER`: for the bridge, each register with the peer beside the Sorcha node that writes
+    /// it.
     RegisterHomes,
-    /// A list of `ID=PEER` in which an id may be repeated: for the bridge, the peers that a register is shared with.
+    /// A list of `ID=PEER` in which an id may be repeated: for the bridge, the peers that a register is
+    /// shared with.
     RegisterMembers,
     /// A list of labels of open registers. With `allows_all`, `*` alone stands for all.
     RegisterLabels {
@@ -107,8 +110,8 @@ impl fmt::Display for Range {
     }
 }
 
-/// Converts a duration (`15m`) to milliseconds, or a size (`64Mi`) to bytes. Reads only the few forms in this crate's tables, and panics on
-/// others; `sorcha-text` parses user input.
+/// Converts a duration (`15m`) to milliseconds, or a size (`64Mi`) to bytes. Reads only the few forms in this
+/// crate's tables, and panics on others; `sorcha-text` parses user input.
 pub(crate) fn number(text: &str) -> u64 {
     let unit = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
     let factor = match unit {

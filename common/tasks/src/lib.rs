@@ -1,7 +1,8 @@
-//! Ends a program when a background task that it needs has panicked, so that systemd or the kubelet restarts the program.
+//! Ends a program when a background task that it needs has panicked, so that systemd or the kubelet restarts
+//! the program.
 //!
-//! tokio ends only the task that panics. That suits a task that serves one connection. A peer that has lost its certificate
-//! renewal, however, would look healthy until its certificate expires.
+//! tokio ends only the task that panics. That suits a task that serves one connection. A peer that has lost
+//! its certificate renewal, however, would look healthy until its certificate expires.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::LazyLock;

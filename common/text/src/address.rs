@@ -1,4 +1,5 @@
-//! Parses and checks addresses that users write: `host:port`, listen addresses, host names, IP addresses and IP networks.
+//! Parses and checks addresses that users write: `host:port`, listen addresses, host names, IP addresses and
+//! IP networks.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -25,8 +26,8 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// Reads `host:port`, also as the URL `http://host:port/`. The host is a DNS name or an IP address, IPv6 in brackets. `port` is the default
-/// port; if it is `None`, the text must have a port.
+/// Reads `host:port`, also as the URL `http://host:port/`. The host is a DNS name or an IP address, IPv6 in
+/// brackets. `port` is the default port; if it is `None`, the text must have a port.
 pub fn parse_host_port(text: &str, port: Option<u16>) -> Result<HostPort, ValueError> {
     let refused = |advice: &str| ValueError::new(text, "host:port", advice);
     let plain = plain_letters(text);
@@ -73,8 +74,8 @@ pub fn parse_host_port(text: &str, port: Option<u16>) -> Result<HostPort, ValueE
     Ok(HostPort { host: host.to_owned(), port })
 }
 
-/// Reads where to listen: an IP address with a port, which may be 0 for any free one. `:7450` and `*:7450` are every address of
-/// this machine, `localhost` is 127.0.0.1; other names are not resolved.
+/// Reads where to listen: an IP address with a port, which may be 0 for any free one. `:7450` and `*:7450`
+/// are every address of this machine, `localhost` is 127.0.0.1; other names are not resolved.
 pub fn parse_listen_address(text: &str) -> Result<SocketAddr, ValueError> {
     let plain = plain_letters(text);
     let written = without_http(plain.trim());
@@ -130,14 +131,16 @@ pub fn is_host_name(host: &str) -> bool {
     name.len() <= 253 && name.split('.').all(label)
 }
 
-/// Whether a text has only lower-case letters, digits and the characters of `between`, and begins and ends with a letter or digit.
+/// Whether a text has only lower-case letters, digits and the characters of `between`, and begins and ends
+/// with a letter or digit.
 pub fn is_lower_case_name(text: &str, between: &str) -> bool {
     let is_end = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
     let is_known = |letter: char| is_end(letter) || between.contains(letter);
     text.starts_with(is_end) && text.ends_with(is_end) && text.chars().all(is_known)
 }
 
-/// Whether a text is a DNS label in lower case (RFC 1123, 2.1), as the name of a namespace or a network id must be.
+/// Whether a text is a DNS label in lower case (RFC 1123, 2.1), as the name of a namespace or a network id
+/// must be.
 pub fn is_dns_label(text: &str) -> bool {
     text.len() <= 63 && is_lower_case_name(text, "-")
 }
@@ -154,8 +157,8 @@ pub fn parse_ip(text: &str) -> Result<IpAddr, ValueError> {
     read.ok_or_else(|| ValueError::new(text, "an IP address", "write it as 192.0.2.7 or 2001:db8::7"))
 }
 
-/// Reads an IP address, or a network as its address and prefix length: `10.0.0.0/8`, `2001:db8::/32`. An IPv4-mapped IPv6 address
-/// (`::ffff:192.0.2.7`) becomes an IPv4 address.
+/// Reads an IP address, or a network as its address and prefix length: `10.0.0.0/8`, `2001:db8::/32`. An
+/// IPv4-mapped IPv6 address (`::ffff:192.0.2.7`) becomes an IPv4 address.
 pub fn parse_network(text: &str) -> Result<(IpAddr, u8), ValueError> {
     let advice = "write it as 192.0.2.7, 10.0.0.0/8 or 2001:db8::/32";
     let refused = || ValueError::new(text, "an address or a network", advice);
@@ -176,8 +179,9 @@ pub fn parse_network(text: &str) -> Result<(IpAddr, u8), ValueError> {
     if length > bits_of(&address) { Err(refused()) } else { Ok((address, length)) }
 }
 
-/// Whether a text can only be meant as an address or a network, right or mistyped: `10.0.0.0/8`, `192.0.2.300`,
-/// `10.0.0`, `2001:db8:::1`. The name of a peer may hold digits and dots, but does not look like one.
+/// Whether a text can only be meant as an address or a network, right or mistyped: `10.0.0.0/8`,
+/// `192.0.2.300`, `10.0.0`, `2001:db8:::1`. The name of a peer may hold digits and dots, but does not look
+/// like one.
 pub fn looks_like_address(text: &str) -> bool {
     let text = plain_letters(text);
     let text = text.trim();

@@ -1,5 +1,5 @@
-//! Warnings for values that are valid, but probably do not mean what their writer thinks. A release accepted them, so they cannot be
-//! refused.
+//! Warnings for values that are valid, but probably do not mean what their writer thinks. A release accepted
+//! them, so they cannot be refused.
 
 use std::time::Duration;
 
@@ -9,12 +9,14 @@ use crate::{excerpt, looks_like_address, parse_duration, parse_network, plain_le
 
 /// A shorter retention is doubted: its writer may have meant months by `m`.
 const USUAL_RETENTION_MIN: Duration = Duration::from_secs(3600);
-/// How long a doubtful retention waits before it deletes anything. Guess: long enough to notice the problem in the status.
+/// How long a doubtful retention waits before it deletes anything. Guess: long enough to notice the problem
+/// in the status.
 pub const DOUBTFUL_RETENTION_DELAY: Duration = Duration::from_secs(3600);
 /// What people write where `*` is needed.
 const WORDS_FOR_ALL: [&str; 6] = ["all", "any", "every", "everything", "true", "yes"];
 
-/// The warning for a duration without a unit, where people mean hours or days. `None` for zero and for any other text.
+/// The warning for a duration without a unit, where people mean hours or days. `None` for zero and for any
+/// other text.
 pub fn bare_number_warning(text: &str) -> Option<String> {
     let plain = plain_letters(text);
     let written = plain.trim();
@@ -38,15 +40,16 @@ pub fn retention_warning(text: &str) -> Option<String> {
     })
 }
 
-/// Whether a retention is shortened to less than an hour, or to a time that is no whole number of minutes, as `3650` for ten years is.
-/// The value decides, because APIs and rendered files do not keep the text. `present_ms` is `None` if data is kept for ever.
+/// Whether a retention is shortened to less than an hour, or to a time that is no whole number of minutes, as
+/// `3650` for ten years is. The value decides, because APIs and rendered files do not keep the text.
+/// `present_ms` is `None` if data is kept for ever.
 pub fn is_doubtful_shortening(present_ms: Option<u64>, next_ms: u64) -> bool {
     let is_doubtful = Duration::from_millis(next_ms) < USUAL_RETENTION_MIN || !next_ms.is_multiple_of(60_000);
     is_doubtful && present_ms.is_none_or(|present_ms| next_ms < present_ms)
 }
 
-/// The warning for an item of an application's `read`, `write` or `writePrivate`. A register's name may have any characters, so the item
-/// counts exactly as it is written.
+/// The warning for an item of an application's `read`, `write` or `writePrivate`. A register's name may have
+/// any characters, so the item counts exactly as it is written.
 pub fn permitted_register_warning(name: &str) -> Option<String> {
     let shown = excerpt(name);
     let plain = plain_letters(name);
@@ -85,12 +88,14 @@ pub fn held_labels_warning(labels: &[String]) -> Option<String> {
     Some(format!("'{label}' means the one register named '{label}': {advice}"))
 }
 
-/// Whether a text is valid as the name of a peer, but looks like an address, right or mistyped: `192.0.2.7`, `198.51.100`.
+/// Whether a text is valid as the name of a peer, but looks like an address, right or mistyped: `192.0.2.7`,
+/// `198.51.100`.
 fn is_address_like_name(text: &str) -> bool {
     looks_like_address(text) && is_lower_case_name(&plain_letters(text).trim().to_ascii_lowercase(), "-.")
 }
 
-/// The warning for the subject of a ban that looks like a mistyped address, and so is read as the name of a peer.
+/// The warning for the subject of a ban that looks like a mistyped address, and so is read as the name of a
+/// peer.
 pub fn banned_name_warning(text: &str) -> Option<String> {
     (is_address_like_name(text) && parse_network(text).is_err()).then(|| {
         format!(
@@ -111,7 +116,8 @@ pub fn revoked_name_warning(text: &str) -> Option<String> {
     })
 }
 
-/// The warning for the origin in a filter that is neither the name of a peer nor its URI, or that looks like an address.
+/// The warning for the origin in a filter that is neither the name of a peer nor its URI, or that looks like
+/// an address.
 pub fn origin_warning(text: &str) -> Option<String> {
     let plain = plain_letters(text).trim().to_ascii_lowercase();
     let is_name = |name: &str| name.len() <= 253 && is_lower_case_name(name, "-.");

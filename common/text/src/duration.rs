@@ -12,9 +12,9 @@ const UNITS: [(&str, u128); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_
 /// A twelfth of 365 days, so that a retention of `12mo` keeps as much as one of `1y`.
 const HOURS_PER_MONTH: i64 = 730;
 
-/// Reads a duration: numbers with units, largest first, with or without spaces (`1h30m`, `720h0m0s`, `10 sec`, `1.5h`,
-/// `2 weeks`), `HH:MM:SS`, or ISO 8601 (`P30D`). A day has 24 hours, and a year 365 days. A whole number alone counts seconds, as for
-/// systemd and in the fields of Kubernetes that end in `Seconds`.
+/// Reads a duration: numbers with units, largest first, with or without spaces (`1h30m`, `720h0m0s`,
+/// `10 sec`, `1.5h`, `2 weeks`), `HH:MM:SS`, or ISO 8601 (`P30D`). A day has 24 hours, and a year 365 days. A
+/// whole number alone counts seconds, as for systemd and in the fields of Kubernetes that end in `Seconds`.
 pub fn parse_duration(text: &str) -> Result<Duration, ValueError> {
     if divides_thousands(&plain_letters(text)) {
         let advice = "its comma could be a thousands separator or a decimal separator; write 1800s or 1.8s";
@@ -23,7 +23,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, ValueError> {
     parse_with_decimal_comma(text)
 }
 
-/// As [`parse_duration`], but reads `1,800s` as 1.8 seconds, with a warning. For the options of commands, which 780105f read so.
+/// As [`parse_duration`], but reads `1,800s` as 1.8 seconds, with a warning. For the options of commands,
+/// which 780105f read so.
 pub fn parse_duration_with_warning(text: &str) -> Result<(Duration, Option<String>), ValueError> {
     let duration = parse_with_decimal_comma(text)?;
     let warning = divides_thousands(&plain_letters(text)).then(|| {
@@ -62,7 +63,8 @@ fn parse_with_decimal_comma(text: &str) -> Result<Duration, ValueError> {
     }
 }
 
-/// Whether a comma stands before exactly three digits, as in `1,800s`: half of the world reads 1800, the other half 1.8.
+/// Whether a comma stands before exactly three digits, as in `1,800s`: half of the world reads 1800, the
+/// other half 1.8.
 fn divides_thousands(text: &str) -> bool {
     let is_other = |letter: char| !letter.is_ascii_digit();
     text.match_indices(',').any(|(comma, _)| {
@@ -72,7 +74,8 @@ fn divides_thousands(text: &str) -> bool {
     })
 }
 
-/// Converts units to lower case, so that `1H` and `10 Minutes` are accepted. A single `M` stays: it could be a month or a minute.
+/// Converts units to lower case, so that `1H` and `10 Minutes` are accepted. A single `M` stays: it could be
+/// a month or a minute.
 fn lower_case_units(text: &str) -> String {
     if text.starts_with(['P', 'p', '-', '+']) {
         return text.to_owned();
@@ -93,7 +96,8 @@ fn has_ambiguous_unit(text: &str) -> bool {
         && text.split(|character: char| !character.is_alphabetic()).any(|unit| unit == "M")
 }
 
-/// The duration in units from days to milliseconds, largest first, such as `1h30m`; less than a millisecond is left out.
+/// The duration in units from days to milliseconds, largest first, such as `1h30m`; less than a millisecond
+/// is left out.
 pub fn format_duration(duration: Duration) -> String {
     let mut rest = duration.as_millis();
     let mut text = String::new();

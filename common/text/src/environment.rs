@@ -1,5 +1,5 @@
-//! Cleans values of environment variables: removes the quotes, comments and line ends that `docker run --env-file`, Compose, systemd and
-//! mounted Secrets leave in them, and splits lists.
+//! Cleans values of environment variables: removes the quotes, comments and line ends that
+//! `docker run --env-file`, Compose, systemd and mounted Secrets leave in them, and splits lists.
 
 use std::net::Ipv6Addr;
 
@@ -9,7 +9,8 @@ use crate::letters::is_blank;
 const QUOTES: [&str; 2] =
     ["\"\u{201c}\u{201d}\u{201e}\u{201f}\u{ab}\u{bb}", "'\u{2018}\u{2019}\u{201a}\u{201b}"];
 
-/// Removes white space and line ends around a value, and one pair of matching quotes, which `docker run --env-file` keeps.
+/// Removes white space and line ends around a value, and one pair of matching quotes, which
+/// `docker run --env-file` keeps.
 pub fn clean_value(raw: &str) -> &str {
     let value = raw.trim_matches(is_blank);
     for quotes in QUOTES {
@@ -23,8 +24,8 @@ pub fn clean_value(raw: &str) -> &str {
     value
 }
 
-/// Removes a comment, which begins with a `#` after white space, as in YAML and in Compose files. `docker run --env-file` and systemd pass
-/// it with the value. A `#` within quotes belongs to the value.
+/// Removes a comment, which begins with a `#` after white space, as in YAML and in Compose files.
+/// `docker run --env-file` and systemd pass it with the value. A `#` within quotes belongs to the value.
 pub fn without_comment(raw: &str) -> &str {
     let value = raw.trim_matches(is_blank);
     let quotes = QUOTES.iter().find(|quotes| value.starts_with(|first| quotes.contains(first)));
@@ -37,7 +38,8 @@ pub fn without_comment(raw: &str) -> &str {
     comment.map_or(value, |(at, _)| value[..at].trim_end_matches(is_blank))
 }
 
-/// Splits a list at commas, semicolons and white space. The items may be quoted, and the list may be in square brackets.
+/// Splits a list at commas, semicolons and white space. The items may be quoted, and the list may be in
+/// square brackets.
 pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
     let text = clean_value(text);
     let inside = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));

@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-/// Labels with which tonic, hyper, h2 and kube wrap an error. They name a layer of the library, and not what has happened.
+/// Labels with which tonic, hyper, h2 and kube wrap an error. They name a layer of the library, and not what
+/// has happened.
 const LAYER_LABELS: [&str; 12] = [
     "transport error",
     "connection error",
@@ -22,7 +23,8 @@ const CLOSED_PHRASES: [&str; 3] =
     ["broken pipe", "without sending TLS close_notify", "not a result of an error"];
 const CLOSED: &str = "the connection was closed";
 
-/// An error and its causes on one line, each after a colon. Leaves out repetitions and the libraries' own labels.
+/// An error and its causes on one line, each after a colon. Leaves out repetitions and the libraries' own
+/// labels.
 pub fn error_chain(error: &dyn Error) -> String {
     let causes = std::iter::successors(error.source(), |&cause| cause.source());
     let mut line = String::new();

@@ -69,8 +69,8 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, TextError> {
     Ok(with_plain_line_ends(text.strip_prefix(MARK).unwrap_or(&text)))
 }
 
-/// As [`decode_text`], but replaces invalid bytes by `U+FFFD`. For files whose comments may have another encoding, and whose parser refuses
-/// that character elsewhere.
+/// As [`decode_text`], but replaces invalid bytes by `U+FFFD`. For files whose comments may have another
+/// encoding, and whose parser refuses that character elsewhere.
 pub fn decode_text_leniently(bytes: &[u8]) -> String {
     decode_text(bytes).unwrap_or_else(|_| {
         let text = String::from_utf8_lossy(bytes);
@@ -122,7 +122,8 @@ fn with_plain_line_ends(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
-/// Decodes UTF-16, which is recognised by its byte-order mark, or by every other byte of the first characters being zero.
+/// Decodes UTF-16, which is recognised by its byte-order mark, or by every other byte of the first characters
+/// being zero.
 fn utf16(bytes: &[u8]) -> Result<Option<String>, TextError> {
     let unit: fn([u8; 2]) -> u16 = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(TextError::Utf32),

@@ -2,7 +2,8 @@
 
 use crate::ValueError;
 
-/// A certificate's SHA-256 as 64 lower-case digits, from a fingerprint as people copy it: also with `sha256:`, colons, blanks or capitals.
+/// A certificate's SHA-256 as 64 lower-case digits, from a fingerprint as people copy it: also with
+/// `sha256:`, colons, blanks or capitals.
 pub fn parse_fingerprint(text: &str) -> Result<String, ValueError> {
     let lower = text.trim().to_ascii_lowercase();
     let digits =

@@ -1,5 +1,5 @@
-//! `IpNetwork`: a range of IP addresses, as bans name it. It parses only the plain form; [`crate::parse_network`] reads the other forms
-//! that users write.
+//! `IpNetwork`: a range of IP addresses, as bans name it. It parses only the plain form;
+//! [`crate::parse_network`] reads the other forms that users write.
 
 use std::fmt;
 use std::net::IpAddr;

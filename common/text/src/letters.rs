@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-/// Normalises spaces, hyphens, quotes and full-width characters to ASCII, and removes invisible characters. For names, numbers and addresses,
-/// not for prose.
+/// Normalises spaces, hyphens, quotes and full-width characters to ASCII, and removes invisible characters.
+/// For names, numbers and addresses, not for prose.
 pub fn plain_letters(text: &str) -> Cow<'_, str> {
     if text.is_ascii() {
         return Cow::Borrowed(text);
@@ -11,7 +11,8 @@ pub fn plain_letters(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.chars().filter(|letter| !is_invisible(*letter)).map(plain).collect())
 }
 
-/// Whether a character has no width: zero-width spaces and joiners, direction marks, soft hyphens, byte-order marks.
+/// Whether a character has no width: zero-width spaces and joiners, direction marks, soft hyphens, byte-order
+/// marks.
 pub fn is_invisible(letter: char) -> bool {
     matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }

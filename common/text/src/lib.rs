@@ -1,8 +1,8 @@
 //! One parser for each kind of value in manifest, peer configuration, command line, environment and API.
 //!
-//! Every parser ignores white space around the value, and accepts characters that a web page or a word processor has changed
-//! ([`letters`]). Its error names the value and an accepted form. The parsers read what the functions `format_*` write, in all released
-//! versions.
+//! Every parser ignores white space around the value, and accepts characters that a web page or a word
+//! processor has changed ([`letters`]). Its error names the value and an accepted form. The parsers read what
+//! the functions `format_*` write, in all released versions.
 //!
 //! Only [`mod@file`] reads files and standard input.
 

@@ -6,8 +6,9 @@ const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 /// Longest filter, in bytes.
 const BYTES_MAX: usize = 1024;
 
-/// Reads `level` or `target=level`, separated by commas; levels in any letter case, and `warning` means `warn`. Returns a filter for
-/// `tracing-subscriber`. Unknown levels are refused here, because that crate would take them for targets and then log nothing.
+/// Reads `level` or `target=level`, separated by commas; levels in any letter case, and `warning` means
+/// `warn`. Returns a filter for `tracing-subscriber`. Unknown levels are refused here, because that crate
+/// would take them for targets and then log nothing.
 pub fn parse_log_filter(text: &str) -> Result<String, ValueError> {
     let is_target = |word: &str| {
         !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_:-".contains(&byte))

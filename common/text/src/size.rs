@@ -12,8 +12,9 @@ const BINARY: [(&str, u32); 6] = [("Ki", 10), ("Mi", 20), ("Gi", 30), ("Ti", 40)
 /// Units and their powers of ten.
 const DECIMAL: [(&str, u32); 6] = [("k", 3), ("M", 6), ("G", 9), ("T", 12), ("P", 15), ("E", 18)];
 
-/// Reads a size in bytes: a quantity of Kubernetes (`64Mi`, `1.5G`, `1e9`, `500m`), also with a `B` behind it and a
-/// space before its unit. `Ki`, `Mi`, ... count in 1024, `k`, `M`, ... in 1000. A part of a byte is rounded up.
+/// Reads a size in bytes: a quantity of Kubernetes (`64Mi`, `1.5G`, `1e9`, `500m`), also with a `B` behind it
+/// and a space before its unit. `Ki`, `Mi`, ... count in 1024, `k`, `M`, ... in 1000. A part of a byte is
+/// rounded up.
 pub fn parse_size(text: &str) -> Result<u64, ValueError> {
     let thousandths = parse_thousandths(text)?;
     let too_large = |_| ValueError::new(text, "a size", "it is above 2^64 bytes");

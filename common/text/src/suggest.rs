@@ -3,7 +3,8 @@
 /// The shortest abbreviation that is recognised, such as `heartbeat` for `heartbeatInterval`.
 const SHORTENED_LETTERS_MIN: usize = 4;
 
-/// The value of the most similar name, if one is similar enough; the first of several. Ignores letter case, hyphens and underscores.
+/// The value of the most similar name, if one is similar enough; the first of several. Ignores letter case,
+/// hyphens and underscores.
 pub fn nearest<'a, T>(written: &str, candidates: impl IntoIterator<Item = (&'a str, T)>) -> Option<T> {
     let plain = |name: &str| name.to_lowercase().replace(['-', '_'], "");
     let written = plain(written);

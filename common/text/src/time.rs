@@ -12,8 +12,8 @@ const PROGRAM_FORMATS: [&str; 3] =
     ["%b %d %H:%M:%S %Y GMT", "%a %b %d %H:%M:%S UTC %Y", "%a %b %d %I:%M:%S %p UTC %Y"];
 
 /// Parses a time, in milliseconds since 1970 (UTC): `2026-12-17T10:00:00Z`, `2026-12-17 11:00+01:00`,
-/// `2026-12-17` (its beginning), `Thu, 17 Dec 2026 10:00:00 GMT`, `Dec 17 10:00:00 2026 GMT`. Without an offset it is
-/// read as UTC, which is what all programs of Sorcha print.
+/// `2026-12-17` (its beginning), `Thu, 17 Dec 2026 10:00:00 GMT`, `Dec 17 10:00:00 2026 GMT`. Without an
+/// offset it is read as UTC, which is what all programs of Sorcha print.
 pub fn parse_time(text: &str) -> Result<i64, ValueError> {
     let written = plain_letters(text);
     let written = written.trim();
@@ -32,7 +32,8 @@ pub fn parse_time(text: &str) -> Result<i64, ValueError> {
     read.map(Timestamp::as_millisecond).ok_or_else(|| ValueError::new(text, "a time", advice))
 }
 
-/// As [`parse_time`], but refuses a time without a zone. For a time that limits what cannot be undone, such as a restore.
+/// As [`parse_time`], but refuses a time without a zone. For a time that limits what cannot be undone, such
+/// as a restore.
 pub fn parse_zoned_time(text: &str) -> Result<i64, ValueError> {
     let written = plain_letters(text);
     if written.trim().parse::<DateTime>().is_ok() && written.trim().parse::<Timestamp>().is_err() {
@@ -43,8 +44,8 @@ pub fn parse_zoned_time(text: &str) -> Result<i64, ValueError> {
     parse_time(text)
 }
 
-/// RFC 3339 in UTC, such as `2026-12-17T10:00:00Z`, with milliseconds if there are any; the number if it is no
-/// valid date.
+/// RFC 3339 in UTC, such as `2026-12-17T10:00:00Z`, with milliseconds if there are any; the number if it is
+/// no valid date.
 pub fn format_time(unix_ms: i64) -> String {
     Timestamp::from_millisecond(unix_ms).map_or_else(|_| format!("{unix_ms} ms"), |time| time.to_string())
 }

@@ -1,6 +1,7 @@
 //! Parses YAML into a tree that keeps the line of every value, for error messages.
 //!
-//! Pasted text is repaired first: web pages put non-breaking spaces into the indentation, and Markdown puts a code fence around the text.
+//! Pasted text is repaired first: web pages put non-breaking spaces into the indentation, and Markdown puts a
+//! code fence around the text.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -176,8 +177,8 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 }
 
-/// Removes a Markdown fence, and replaces unusual spaces in the YAML syntax by plain ones. Line numbers and the characters within values
-/// stay as they are.
+/// Removes a Markdown fence, and replaces unusual spaces in the YAML syntax by plain ones. Line numbers and
+/// the characters within values stay as they are.
 pub fn plain_yaml(text: &str) -> Cow<'_, str> {
     let fence = fence_of(text);
     if text.is_ascii() && fence.is_none() {

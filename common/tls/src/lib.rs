@@ -1,8 +1,9 @@
 //! TLS configurations for peers and the operator. The caller decides which certificates are trusted.
 //!
-//! Host names are not checked: the SPIFFE URI in the certificate identifies a peer. After the handshake, the dialling side compares it
-//! with the peer that it expects, and the accepting side takes it as the identity of the remote peer. Session resumption is off: a
-//! resumed TLS 1.3 session skips the check of the certificate.
+//! Host names are not checked: the SPIFFE URI in the certificate identifies a peer. After the handshake, the
+//! dialling side compares it with the peer that it expects, and the accepting side takes it as the identity
+//! of the remote peer. Session resumption is off: a resumed TLS 1.3 session skips the check of the
+//! certificate.
 
 use std::fmt;
 use std::io;
@@ -53,15 +54,16 @@ impl fmt::Debug for CertificateVerifier {
 }
 
 impl CertificateVerifier {
-    /// Accepts the certificates that pass this check. The handshake offers only ECDSA P-256 signatures, see `supported_verify_schemes`.
+    /// Accepts the certificates that pass this check. The handshake offers only ECDSA P-256 signatures, see
+    /// `supported_verify_schemes`.
     pub fn new(trust_check: Arc<TrustCheck>) -> Self {
         Self { trust_check: Some(trust_check), ..Self::accept_any() }
     }
 
     /// Accepts any certificate, where the caller does not rely on the remote identity.
     pub fn accept_any() -> Self {
-        // Not the process's default provider, which another library could change. AES-128 is preferred: it is cheaper than AES-256, and no
-        // practical attack on it is known.
+        // Not the process's default provider, which another library could change. AES-128 is preferred: it is
+        // cheaper than AES-256, and no practical attack on it is known.
         let mut provider = rustls::crypto::ring::default_provider();
         provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
         Self { provider: Arc::new(provider), trust_check: None }
@@ -80,8 +82,8 @@ impl CertificateVerifier {
     }
 }
 
-/// Words the error of a handshake in which a [`TrustCheck`] has refused the remote side: rustls shows the reason in its debug form. Other
-/// errors stay as they are.
+/// Words the error of a handshake in which a [`TrustCheck`] has refused the remote side: rustls shows the
+/// reason in its debug form. Other errors stay as they are.
 pub fn explain_refusal(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(Error::InvalidCertificate(CertificateError::Other(reason))) => {

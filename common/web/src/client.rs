@@ -1,4 +1,5 @@
-//! Sends one request over HTTP/1.1, on a connection that the caller has opened: by address, by name, or through a cluster's API server.
+//! Sends one request over HTTP/1.1, on a connection that the caller has opened: by address, by name, or
+//! through a cluster's API server.
 
 use bytes::Bytes;
 use futures::future::{Either, select};

@@ -1,7 +1,9 @@
-//! The shared part of the dashboards of a peer and of a network: embedded files, their HTTP headers, and checks of `Host` and
-//! `Origin`. `client` and `listen` have the other HTTP code that peer and operator share.
+//! The shared part of the dashboards of a peer and of a network: embedded files, their HTTP headers, and
+//! checks of `Host` and `Origin`. `client` and `listen` have the other HTTP code that peer and operator
+//! share.
 //!
-//! `files/` contains the style and the scripts that the pages share, such as the list of problems, tables and the picture of links.
+//! `files/` contains the style and the scripts that the pages share, such as the list of problems, tables and
+//! the picture of links.
 
 pub mod client;
 pub mod listen;
@@ -50,8 +52,8 @@ pub fn find(own: &[File], name: &str) -> Option<([(HeaderName, HeaderValue); 5],
     Some((headers, *content))
 }
 
-/// Whether a `Host` header (a name or address, with or without a port) means this machine, which listens at `listen`. Pages that use
-/// DNS rebinding send another name.
+/// Whether a `Host` header (a name or address, with or without a port) means this machine, which listens at
+/// `listen`. Pages that use DNS rebinding send another name.
 pub fn is_this_machine(host: &str, listen: IpAddr) -> bool {
     let host = host_only(host);
     // DNS rebinding needs a name. 0.0.0.0 listens at all addresses of the machine.

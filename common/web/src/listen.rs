@@ -1,4 +1,5 @@
-//! Opens the TCP listeners of the project's servers, so that `[::]` accepts both IPv6 and IPv4, as far as the machine has them.
+//! Opens the TCP listeners of the project's servers, so that `[::]` accepts both IPv6 and IPv4, as far as the
+//! machine has them.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -9,8 +10,9 @@ use tokio::net::TcpListener;
 /// Connections that wait to be accepted, as in tokio.
 const BACKLOG: i32 = 1024;
 
-/// Listens at this address. `[::]` accepts IPv4 too, regardless of `net.ipv6.bindv6only`, and only IPv4 if the kernel has no IPv6.
-/// Remote IPv4 addresses may then be mapped to IPv6, see [`std::net::IpAddr::to_canonical`].
+/// Listens at this address. `[::]` accepts IPv4 too, regardless of `net.ipv6.bindv6only`, and only IPv4 if
+/// the kernel has no IPv6. Remote IPv4 addresses may then be mapped to IPv6, see
+/// [`std::net::IpAddr::to_canonical`].
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let is_every_address = address.is_ipv6() && address.ip().is_unspecified();
     bind(address).or_else(|error| match error.kind() {

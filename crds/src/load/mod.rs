@@ -1,7 +1,7 @@
 //! Reads a manifest from YAML text. Errors name the line and the field, and say what to do.
 //!
-//! This checks fields and their types. [`crate::bounds`] checks ranges, lengths and patterns, and `sorcha-operator-plan` the rules
-//! between fields.
+//! This checks fields and their types. [`crate::bounds`] checks ranges, lengths and patterns, and
+//! `sorcha-operator-plan` the rules between fields.
 
 mod shape;
 mod spellings;
@@ -50,8 +50,9 @@ pub fn load(text: &str) -> Result<SorchaPeerNetwork, ManifestError> {
     load_file(text).map(|manifest| manifest.network)
 }
 
-/// Reads a text with one network, alone, beside other objects or in a `List`. What is left out (or null) takes its default.
-/// Fields, types, `apiVersion` and `kind` are right afterwards; ranges and rules are not checked yet.
+/// Reads a text with one network, alone, beside other objects or in a `List`. What is left out (or null)
+/// takes its default. Fields, types, `apiVersion` and `kind` are right afterwards; ranges and rules are not
+/// checked yet.
 pub fn load_file(text: &str) -> Result<Manifest, ManifestError> {
     if text.len() > MANIFEST_BYTES_MAX {
         return Err(ManifestError::TooLong(text.len()));
@@ -64,7 +65,8 @@ pub fn load_file(text: &str) -> Result<Manifest, ManifestError> {
     let (mut networks, mut others): (Vec<YamlNode>, Vec<YamlNode>) = documents.partition(may_be_network);
     others.retain(|other| text_of(other, "kind") != Some("Namespace"));
     if networks.is_empty() && !others.is_empty() {
-        // No document is a network: take the first object, so that the check of `apiVersion` and `kind` reports the problem.
+        // No document is a network: take the first object, so that the check of `apiVersion` and `kind`
+        // reports the problem.
         networks.push(others.remove(0));
     }
     let mut document = match networks.len() {
@@ -128,7 +130,8 @@ fn name_of(document: &YamlNode) -> String {
 /// The field that holds a partial pod template.
 const POD_TEMPLATE_FIELD: &str = "podTemplate";
 
-/// A value as JSON. A null field is a field left out, except in a pod template, where it removes what the operator would set.
+/// A value as JSON. A null field is a field left out, except in a pod template, where it removes what the
+/// operator would set.
 fn into_json(value: YamlValue, keeps_null: bool) -> Json {
     match value {
         YamlValue::Null => Json::Null,

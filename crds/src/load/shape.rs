@@ -1,5 +1,5 @@
-//! Checks whether the YAML document of a manifest has the fields and types of the CRD's schema. Runs before deserialisation, so that every
-//! problem is reported with its line, and an unknown field with a suggestion.
+//! Checks whether the YAML document of a manifest has the fields and types of the CRD's schema. Runs before
+//! deserialisation, so that every problem is reported with its line, and an unknown field with a suggestion.
 
 use std::slice;
 

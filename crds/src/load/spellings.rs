@@ -1,5 +1,5 @@
-//! Rewrites values of a manifest that an API server would refuse for their spelling (`64 MB`, `P30D`, `yes`, `3.0`) into the form that it
-//! accepts. The loader calls this before it checks the manifest.
+//! Rewrites values of a manifest that an API server would refuse for their spelling (`64 MB`, `P30D`, `yes`,
+//! `3.0`) into the form that it accepts. The loader calls this before it checks the manifest.
 //!
 //! What cannot be read stays as it is, and is refused when the manifest is checked.
 
@@ -17,7 +17,8 @@ use crate::quantity;
 
 /// Whole numbers up to 2^53 are exact as floating point.
 const EXACT_MAX: f64 = 9e15;
-/// The lists that may be one text, as in a peer's file of applications. A structural schema cannot give a field both types.
+/// The lists that may be one text, as in a peer's file of applications. A structural schema cannot give a
+/// field both types.
 const PERMISSION_KEYS: [&str; 3] = ["read", "write", "writePrivate"];
 
 /// Rewrites every value of a document that has an accepted form.

@@ -17,7 +17,8 @@ const POLL_PAUSE: Duration = Duration::from_millis(100);
 /// The pause after each new order behind the backlog, and the longest wait for its confirmation.
 const FRESH_PAUSE: Duration = Duration::from_secs(1);
 const FRESH_WAIT_MAX: Duration = Duration::from_secs(30);
-/// The line is quiet once it carries fewer bytes in one period. That is three times what either product sends at rest (measured).
+/// The line is quiet once it carries fewer bytes in one period. That is three times what either product sends
+/// at rest (measured).
 const QUIET_BYTES: u64 = 5_000;
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
 const QUIET_PERIODS_MAX: usize = 12;
@@ -115,7 +116,8 @@ fn drain_backlog(case: &Case, options: &Options, trace: &Trace, ids: &[String]) 
     }))
 }
 
-/// Runs `drain`, and meanwhile submits new orders whenever the sender has a link. Adds their waits to the figures.
+/// Runs `drain`, and meanwhile submits new orders whenever the sender has a link. Adds their waits to the
+/// figures.
 fn confirm_fresh_orders(
     trace: &Trace,
     mut orders: Orders,

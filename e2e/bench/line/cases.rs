@@ -17,7 +17,8 @@ const ROUND_TRIP_MS: u32 = 40;
 const BUFFER_MS: u32 = 250;
 /// Up and down, in kbit/s.
 const SWEEP_RATES: [(u32, u32); 5] = [(32, 32), (128, 128), (256, 8_000), (1_000, 1_000), (10_000, 10_000)];
-/// Above this rate a backlog has big orders, because a minute of small ones takes too long to submit (a guess).
+/// Above this rate a backlog has big orders, because a minute of small ones takes too long to submit (a
+/// guess).
 const SMALL_ORDERS_KBIT_MAX: u32 = 512;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,7 +97,8 @@ impl Case {
         }
     }
 
-    /// Gives the case a backlog that takes at least `--seconds`, and that outlasts two drops of a line that has any.
+    /// Gives the case a backlog that takes at least `--seconds`, and that outlasts two drops of a line that
+    /// has any.
     fn with_backlog(mut self, kind: &str, options: &Options) -> Self {
         let kbit = if self.is_limited_by_upload() { self.shape.up_kbit } else { self.shape.down_kbit };
         if matches!(self.body, Body::Json(_)) {
@@ -170,7 +172,8 @@ fn list_table(options: &Options) -> Vec<Case> {
     cases
 }
 
-/// Each combination of a rate, a round trip and a buffer. The options replace the part's own `rates` and `round_trips`.
+/// Each combination of a rate, a round trip and a buffer. The options replace the part's own `rates` and
+/// `round_trips`.
 fn list_lines(part: Part, rates: &[(u32, u32)], round_trips: &[u32], options: &Options) -> Vec<Case> {
     fn prefer<'a, T>(given: &'a [T], default: &'a [T]) -> &'a [T] {
         if given.is_empty() { default } else { given }

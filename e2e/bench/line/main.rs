@@ -1,5 +1,5 @@
-//! `cargo xtask bench line`: real peers over a slow line, beside a NATS leaf node and plain TCP. Each case has its own network namespaces
-//! and mostly waits, so the cases run side by side.
+//! `cargo xtask bench line`: real peers over a slow line, beside a NATS leaf node and plain TCP. Each case
+//! has its own network namespaces and mostly waits, so the cases run side by side.
 
 mod arrivals;
 mod background;
@@ -66,7 +66,8 @@ fn check_programs(cases: &[Case], options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Returns the figures of each case under its name. Each case also prints them when it ends, so that an interrupted run keeps them.
+/// Returns the figures of each case under its name. Each case also prints them when it ends, so that an
+/// interrupted run keeps them.
 fn run_side_by_side(cases: &[Case], options: &Options) -> Value {
     let slots: Vec<_> = cases.iter().map(|case| (case, OnceLock::new())).collect();
     let next = AtomicUsize::new(0);

@@ -25,7 +25,8 @@ pub(crate) struct Options {
     /// Print the names of the cases, and measure nothing
     #[arg(long)]
     pub(crate) list: bool,
-    /// Rates of the sweep and the variants in kbit/s, each as RATE or UP/DOWN [sweep: 32,128,256/8000,1000,10000; variants: 256]
+    /// Rates of the sweep and the variants in kbit/s, each as RATE or UP/DOWN [sweep:
+    /// 32,128,256/8000,1000,10000; variants: 256]
     #[arg(long, value_name = "RATE,...", value_delimiter = ',', value_parser = parse_rates)]
     pub(crate) rates: Vec<(u32, u32)>,
     /// Round trips of the sweep and the variants [sweep: 40,600; variants: 40]
@@ -43,7 +44,8 @@ pub(crate) struct Options {
     /// Approximate size of an order in the sweep and the variants [289, or 1913 on fast lines]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=4_000_000))]
     pub(crate) order_bytes: Option<u32>,
-    /// The least time that a backlog of the sweep and the variants is to take. Plain TCP is measured for as long
+    /// The least time that a backlog of the sweep and the variants is to take. Plain TCP is measured for as
+    /// long
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = parse_seconds)]
     pub(crate) seconds: Duration,
     /// Orders that are sent at one a second

@@ -1,5 +1,5 @@
-//! Seeded orders of a supermarket, as JSON. Their ids are random, and some articles of the catalogue sell more often than others, so that
-//! they compress as real receipts do.
+//! Seeded orders of a supermarket, as JSON. Their ids are random, and some articles of the catalogue sell
+//! more often than others, so that they compress as real receipts do.
 
 use sorcha_e2e::random::{Random, noise};
 
@@ -32,7 +32,8 @@ impl Body {
         bytes
     }
 
-    /// About the least that the body takes on a line: its signature, and a quarter of JSON (measured with deflate).
+    /// About the least that the body takes on a line: its signature, and a quarter of JSON (measured with
+    /// deflate).
     pub(crate) fn estimate_wire_bytes(self) -> u32 {
         64 + match self {
             Self::Json(bytes) => bytes / 4,

@@ -174,7 +174,8 @@ fn read_events(stream: TcpStream, arrivals: &Arrivals) -> Result<Infallible> {
     bail!("its last line was '{previous}'")
 }
 
-/// The sum over all labels. A missing metric is an error, so that a renamed one does not look like zero duplicates.
+/// The sum over all labels. A missing metric is an error, so that a renamed one does not look like zero
+/// duplicates.
 fn sum_metric(metrics: &str, name: &str) -> Result<u64> {
     let name = format!("sorcha_peer_{name}");
     let series = metrics.lines().filter_map(|line| line.strip_prefix(&name)?.strip_prefix([' ', '{']));

@@ -15,7 +15,8 @@ pub(crate) trait System: Sync {
     /// Creates the case's registers or streams, and subscribes to them at the receiving server.
     fn subscribe(&self, case: &Case, arrivals: &Arc<Arrivals>) -> Result<()>;
 
-    /// Submits an order, and waits until the sending server has stored it. Returns the id under which it will arrive.
+    /// Submits an order, and waits until the sending server has stored it. Returns the id under which it will
+    /// arrive.
     fn submit(&self, register: &str, order: &Order) -> Result<String>;
 
     /// Submits an order with `ack=1`. Returns whether it was confirmed within `limit`.
@@ -24,7 +25,8 @@ pub(crate) trait System: Sync {
     /// `None` for a product without these metrics.
     fn read_counters(&self) -> Result<Option<Counters>>;
 
-    /// Writes what the servers say about themselves into files whose names start with `label`, and copies their logs.
+    /// Writes what the servers say about themselves into files whose names start with `label`, and copies
+    /// their logs.
     fn save_state(&self, directory: &Path, label: &str) -> Result<()>;
 }
 

@@ -1,4 +1,5 @@
-//! The limits of `bench line`, and whether the figures meet them. A figure that a case has failed to give meets no limit.
+//! The limits of `bench line`, and whether the figures meet them. A figure that a case has failed to give
+//! meets no limit.
 
 use serde_json::Value;
 

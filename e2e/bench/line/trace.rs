@@ -42,7 +42,8 @@ impl Trace<'_> {
         self.directory.as_ref().map_or(Ok(()), |directory| self.system.save_state(directory, label))
     }
 
-    /// Runs `work`, and meanwhile writes a row each second. That takes another thread, so that a slow peer does not delay the measurement.
+    /// Runs `work`, and meanwhile writes a row each second. That takes another thread, so that a slow peer
+    /// does not delay the measurement.
     pub(crate) fn record_phase<T>(&self, phase: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
         let Some(directory) = &self.directory else { return work() };
         let mut file = File::options().append(true).open(directory.join("progress.tsv"))?;

@@ -1,7 +1,9 @@
-//! Compares an application's rates of submissions and of `take` through the port for applications with those on loopback.
+//! Compares an application's rates of submissions and of `take` through the port for applications with those
+//! on loopback.
 //!
-//! Both use REST over HTTP/1.1, as the client libraries do, at the same one of two peers. On the port the application has TLS, the token
-//! of a service account, and failover; on loopback it has no token. Rounds alternate, and the medians count.
+//! Both use REST over HTTP/1.1, as the client libraries do, at the same one of two peers. On the port the
+//! application has TLS, the token of a service account, and failover; on loopback it has no token. Rounds
+//! alternate, and the medians count.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,7 +31,8 @@ use crate::crowd::{Crowd, Place, free_ports};
 use crate::figures::quantile;
 
 const AUDIENCE: &str = "sorcha.org/bench/bench";
-/// Transactions that a cursor reads before it is replaced by a new one. Enough to stay below the 256 cursors of an application.
+/// Transactions that a cursor reads before it is replaced by a new one. Enough to stay below the 256 cursors
+/// of an application.
 const BACKLOG: u64 = 50_000;
 /// How long the peers may take to start and link.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -162,7 +165,8 @@ fn write_directory(
     Ok((Arc::new(config).into(), format!("Bearer {}", cluster.sign(&claims)).parse()?))
 }
 
-/// Submits with idempotency keys on all connections, each while `goes_on` accepts its count so far. Returns the sum.
+/// Submits with idempotency keys on all connections, each while `goes_on` accepts its count so far. Returns
+/// the sum.
 async fn submit_all(
     endpoint: &Endpoint,
     register: &str,

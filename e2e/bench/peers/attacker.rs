@@ -78,7 +78,8 @@ impl Kind {
         }
     }
 
-    /// Actions per second. Guesses: what one attacker can easily send on a processor that it shares with honest clients.
+    /// Actions per second. Guesses: what one attacker can easily send on a processor that it shares with
+    /// honest clients.
     pub(crate) const fn per_second(self) -> f64 {
         match self {
             Self::Handshakes | Self::Loris => 100.0,
@@ -98,12 +99,12 @@ pub(crate) struct Attacker {
     tls: Arc<ClientConfig>,
 }
 
-/// The final period of an attack, in which throttling is measured. Before it, unread data still fills buffers and the HTTP/2 window (some
-/// megabytes).
+/// The final period of an attack, in which throttling is measured. Before it, unread data still fills buffers
+/// and the HTTP/2 window (some megabytes).
 pub(crate) const END: Duration = Duration::from_secs(2);
 
-/// Attacks for `seconds`. Reports the number of actions (in total and in the last two seconds), the number of disconnections, and the last
-/// error.
+/// Attacks for `seconds`. Reports the number of actions (in total and in the last two seconds), the number of
+/// disconnections, and the last error.
 pub(crate) async fn run(
     kind: Kind,
     at: SocketAddrV4,

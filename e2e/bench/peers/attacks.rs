@@ -1,7 +1,9 @@
-//! Measures how much throughput an attacker costs a peer's honest clients. The victim has one processor, all other processes share another.
+//! Measures how much throughput an attacker costs a peer's honest clients. The victim has one processor, all
+//! other processes share another.
 //!
-//! Each attack runs twice at the same rate: against a sink on the victim's processor that discards what it reads, and against the victim.
-//! The result is the victim's throughput under attack as a share of its throughput in the run against the sink.
+//! Each attack runs twice at the same rate: against a sink on the victim's processor that discards what it
+//! reads, and against the victim. The result is the victim's throughput under attack as a share of its
+//! throughput in the run against the sink.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};

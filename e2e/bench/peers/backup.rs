@@ -1,6 +1,7 @@
-//! Compares the rates of `backup write` and `backup restore` with that at which an empty peer catches up, and measures their memory at
-//! two sizes of the history. Also compares an encrypted backup with a plain one, and a backup of many runs with a backup of one run. At
-//! most three copies of the history are on the disk at a time.
+//! Compares the rates of `backup write` and `backup restore` with that at which an empty peer catches up, and
+//! measures their memory at two sizes of the history. Also compares an encrypted backup with a plain one, and
+//! a backup of many runs with a backup of one run. At most three copies of the history are on the disk at a
+//! time.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

@@ -54,8 +54,8 @@ pub(crate) async fn submit_held(client: &mut Client, body: Vec<u8>, holders: Opt
     Ok(client.submit(request).await?.into_inner().id.to_vec())
 }
 
-/// Submits bodies of `bytes` one after another until `until`. With `holders`, each waits until that many other peers hold it. Returns the
-/// ids and the latencies in ms.
+/// Submits bodies of `bytes` one after another until `until`. With `holders`, each waits until that many
+/// other peers hold it. Returns the ids and the latencies in ms.
 pub(crate) async fn submit_until(
     mut client: Client,
     until: Instant,

@@ -55,7 +55,8 @@ impl Crowd {
         Self::prepare_with(place, peers, |_| BOOTSTRAP.collect(), &json!({}))
     }
 
-    /// Like `prepare`, with each peer's bootstrap peers from `bootstrap`, and with additional configuration sections.
+    /// Like `prepare`, with each peer's bootstrap peers from `bootstrap`, and with additional configuration
+    /// sections.
     pub(crate) fn prepare_with(
         place: &Place,
         peers: usize,
@@ -128,7 +129,8 @@ impl Crowd {
         format!("{}:{}", self.host, self.ports[peer])
     }
 
-    /// The peers' names and ports, in the form that the network dashboard needs (`operator/local/examples/page_of_crowd.rs`).
+    /// The peers' names and ports, in the form that the network dashboard needs
+    /// (`operator/local/examples/page_of_crowd.rs`).
     pub(crate) fn whereabouts(&self, place: &Place) -> Value {
         let name =
             |directory: &PathBuf| directory.file_name().map(|name| name.to_string_lossy().into_owned());
@@ -277,8 +279,8 @@ pub(crate) fn socket(directory: &Path) -> PathBuf {
     directory.join("api")
 }
 
-/// Finds free ports below the ephemeral range (`ip_local_port_range`, from 32,768), so that none is taken as a source port while thousands
-/// of links are opened.
+/// Finds free ports below the ephemeral range (`ip_local_port_range`, from 32,768), so that none is taken as
+/// a source port while thousands of links are opened.
 pub(crate) fn free_ports(host: Ipv4Addr, count: usize) -> Result<Vec<u16>> {
     let ports: Vec<u16> = (PORTS_FROM..PORTS_TO)
         .filter(|port| std::net::TcpListener::bind((host, *port)).is_ok())

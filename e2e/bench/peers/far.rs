@@ -1,4 +1,5 @@
-//! Simulates a long-distance connection on one machine: a TCP relay that forwards data to a peer after a delay.
+//! Simulates a long-distance connection on one machine: a TCP relay that forwards data to a peer after a
+//! delay.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -64,7 +64,8 @@ pub(crate) fn allocated_bytes(directory: &Path) -> Result<u64> {
     Ok(sum)
 }
 
-/// Measures the latency of syncing 16 KiB on a directory's disk, ms: median and p99 of 300 syncs, 10 ms apart.
+/// Measures the latency of syncing 16 KiB on a directory's disk, ms: median and p99 of 300 syncs, 10 ms
+/// apart.
 pub(crate) fn syncs(directory: &Path) -> Result<(f64, f64)> {
     let path = directory.join("syncs");
     let mut file = std::fs::File::create(&path)?;

@@ -19,7 +19,8 @@ use crate::attacker::{Attacker, Kind};
 
 /// Timeout for the victim's answers; after it the attacker continues with what it has.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
-/// Decompressed size of a bomb: larger than any chunk may be, and as large as fits into a frame when compressed.
+/// Decompressed size of a bomb: larger than any chunk may be, and as large as fits into a frame when
+/// compressed.
 const BOMB_BYTES: usize = 15_000_000;
 
 /// What was learned from the victim before the attack.
@@ -51,7 +52,8 @@ pub(crate) async fn learn(attacker: &Attacker, ids: &[Vec<u8>]) -> Known {
         }
         anyhow::Ok(())
     };
-    // After a timeout the attack runs with fewer transactions; one that needs any and has none reports an error.
+    // After a timeout the attack runs with fewer transactions; one that needs any and has none reports an
+    // error.
     let _ = tokio::time::timeout(ANSWERS_WITHIN, asking).await;
     known
 }

@@ -1,5 +1,5 @@
-//! Measures what a transaction costs as the store grows. One of two linked peers is filled to each size in turn, and is then killed,
-//! loaded at a steady rate and read. At the end an empty third peer catches up.
+//! Measures what a transaction costs as the store grows. One of two linked peers is filled to each size in
+//! turn, and is then killed, loaded at a steady rate and read. At the end an empty third peer catches up.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -20,7 +20,8 @@ use crate::client::{self, Client};
 use crate::crowd::{Crowd, Place, Running, socket, state_of};
 use crate::figures::{allocated_bytes, cpu, memory, mib, quantile, written_bytes};
 
-/// The peers: the one that is measured, the one that is linked to it, and the one that starts empty at the end.
+/// The peers: the one that is measured, the one that is linked to it, and the one that starts empty at the
+/// end.
 pub(crate) const ORIGIN: usize = 0;
 pub(crate) const HOLDER: usize = 1;
 pub(crate) const NEWCOMER: usize = 2;
@@ -37,7 +38,8 @@ const FILL_STEP_MAX: u64 = 1_000_000;
 const STEADY_RATE: u32 = 500;
 const CURSOR: &str = "growth";
 
-/// A peer that makes no progress for so long fails the benchmark. Guess: far above the longest pause of a store.
+/// A peer that makes no progress for so long fails the benchmark. Guess: far above the longest pause of a
+/// store.
 const STALL_TIMEOUT: Duration = Duration::from_secs(180);
 /// Pause between requests for the status of a peer that catches up, so that they cost it little.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -144,7 +146,8 @@ impl<'a> Origin<'a> {
         Ok(())
     }
 
-    /// Submits at full speed until the peer holds `size`. Returns the cost of the last step, and that of all steps.
+    /// Submits at full speed until the peer holds `size`. Returns the cost of the last step, and that of all
+    /// steps.
     pub(crate) async fn fill(&mut self, size: u64) -> Result<(Value, Value)> {
         let before = Usage::of(&self.process)?;
         let count = size - self.held;
@@ -158,7 +161,8 @@ impl<'a> Origin<'a> {
         }
     }
 
-    /// Submits over one stream, at fixed intervals or as fast as the peer answers. Returns the cost and the waits for answers.
+    /// Submits over one stream, at fixed intervals or as fast as the peer answers. Returns the cost and the
+    /// waits for answers.
     async fn stream(&mut self, count: u64, interval: Option<Duration>) -> Result<Value> {
         let first = self.streamed;
         let before = Usage::of(&self.process)?;
@@ -205,7 +209,8 @@ impl<'a> Origin<'a> {
         Ok(began.elapsed())
     }
 
-    /// Submits one transaction to a new register. Returns how long `tail` takes to find it from the earliest position.
+    /// Submits one transaction to a new register. Returns how long `tail` takes to find it from the earliest
+    /// position.
     async fn read_new_register(&mut self, program: &Path) -> Result<Duration> {
         let register = format!("rare-{}", self.held);
         let body = client::body(u64::MAX - self.held, BODY_BYTES).into();
@@ -229,8 +234,8 @@ impl<'a> Origin<'a> {
         Ok(took)
     }
 
-    /// Times the first request for a new cursor that stands at the beginning of one register, and compares its `behind` with what was
-    /// submitted there.
+    /// Times the first request for a new cursor that stands at the beginning of one register, and compares
+    /// its `behind` with what was submitted there.
     async fn read_cursor(&mut self) -> Result<Value> {
         let open = v1::SubscribeOpen {
             cursor: CURSOR.to_owned(),

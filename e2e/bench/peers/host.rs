@@ -1,7 +1,8 @@
 //! Runs many peers in one process, built from the production code.
 //!
-//! Reads commands line by line: `status` returns link counts and the number of failed dials; `log` returns the transactions received since
-//! the last `log`, as `[id prefix, peer of this process, Unix time in us]`. Exits when standard input closes.
+//! Reads commands line by line: `status` returns link counts and the number of failed dials; `log` returns
+//! the transactions received since the last `log`, as `[id prefix, peer of this process, Unix time in us]`.
+//! Exits when standard input closes.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};

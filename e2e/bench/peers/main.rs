@@ -1,8 +1,9 @@
-//! Benchmarks of real peers: real processes, sockets, mutual TLS and disks. This program measures and prints one JSON object; `cargo xtask
-//! bench` runs the benchmarks by name and compares the results with their thresholds.
+//! Benchmarks of real peers: real processes, sockets, mutual TLS and disks. This program measures and prints
+//! one JSON object; `cargo xtask bench` runs the benchmarks by name and compares the results with their
+//! thresholds.
 //!
-//! Peers that are measured one by one run the real program (`--program`); crowds run in a few processes that hold
-//! many peers each, made of the very same parts (`sorcha_peer::embedded`).
+//! Peers that are measured one by one run the real program (`--program`); crowds run in a few processes that
+//! hold many peers each, made of the very same parts (`sorcha_peer::embedded`).
 
 mod application_port;
 mod attacker;

@@ -1,5 +1,6 @@
-//! A mixed load on five peers, which `cargo xtask pgo` uses as its training run. Code that the training does not reach may become
-//! slower, so this load publishes and subscribes over both APIs, with bodies of several kinds.
+//! A mixed load on five peers, which `cargo xtask pgo` uses as its training run. Code that the training does
+//! not reach may become slower, so this load publishes and subscribes over both APIs, with bodies of several
+//! kinds.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -44,8 +44,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     Ok(report)
 }
 
-/// Fills the first peer's outbox while the second is stopped, then restarts the second. Returns the transactions transferred per second,
-/// and a detailed report.
+/// Fills the first peer's outbox while the second is stopped, then restarts the second. Returns the
+/// transactions transferred per second, and a detailed report.
 pub(crate) async fn drain(crowd: &Crowd, args: &Args) -> Result<(f64, Value)> {
     let here = crowd.start(0)?;
     // Link the peers before stopping one, so that this measures an outage and not a first contact.

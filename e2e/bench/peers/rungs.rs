@@ -1,5 +1,5 @@
-//! Measures the throughput of each transport: one peer sends its outbox to another after an outage, over streams, unary calls and HTTP/1.1
-//! in turn.
+//! Measures the throughput of each transport: one peer sends its outbox to another after an outage, over
+//! streams, unary calls and HTTP/1.1 in turn.
 
 use anyhow::Result;
 use serde_json::{Value, json};

@@ -1,5 +1,6 @@
-//! Measures durable acknowledgements per second for several numbers of clients, each of which waits for its answer, and for one
-//! stream; and how long a single submission waits for another holder. A bare loop that writes and syncs shows what the disk allows.
+//! Measures durable acknowledgements per second for several numbers of clients, each of which waits for its
+//! answer, and for one stream; and how long a single submission waits for another holder. A bare loop that
+//! writes and syncs shows what the disk allows.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -76,7 +77,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     }))
 }
 
-/// Writes and syncs one page after another of a file that is on the disk already, each after `pause`. Returns the time of each, ms.
+/// Writes and syncs one page after another of a file that is on the disk already, each after `pause`. Returns
+/// the time of each, ms.
 fn sync_in_a_loop(directory: &Path, pause: Duration, length: Duration) -> Result<Vec<f64>> {
     const PAGE: [u8; 4096] = [7; 4096];
     const PAGES: usize = 256;

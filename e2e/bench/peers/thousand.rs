@@ -1,4 +1,5 @@
-//! Runs very many peers on one machine in a few processes, plus one peer in its own process to measure its memory.
+//! Runs very many peers on one machine in a few processes, plus one peer in its own process to measure its
+//! memory.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -34,14 +35,16 @@ pub(crate) struct Args {
     /// Rest after the last transaction, s
     #[arg(long, default_value_t = 15)]
     rest: u64,
-    /// Measures nothing: once all are linked it says where they are, and lets them run until its standard input ends
+    /// Measures nothing: once all are linked it says where they are, and lets them run until its standard
+    /// input ends
     #[arg(long)]
     hold: bool,
 }
 
 /// The links have settled when their number has changed by less than one in a thousand for this long.
 const SETTLED: Duration = Duration::from_secs(10);
-/// Timeout for the peers of one process to learn of all earlier peers; after it the next process starts anyway.
+/// Timeout for the peers of one process to learn of all earlier peers; after it the next process starts
+/// anyway.
 const JOINS_WITHIN: Duration = Duration::from_secs(60);
 /// Duration of one sample of CPU usage.
 const RESTS_FOR: Duration = Duration::from_secs(5);
@@ -49,10 +52,11 @@ const RESTS_FOR: Duration = Duration::from_secs(5);
 const RESTS_WITHIN: Duration = Duration::from_secs(300);
 /// Interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
-/// `discovery.heartbeatInterval` of all peers. With the default of 5 s, the heartbeats of 57,000 links alone use one of two cores here; a
-/// peer on its own machine has only 114 links, whose cost is negligible.
+/// `discovery.heartbeatInterval` of all peers. With the default of 5 s, the heartbeats of 57,000 links alone
+/// use one of two cores here; a peer on its own machine has only 114 links, whose cost is negligible.
 const HEARTBEAT: &str = "20s";
-/// `state.cacheBytesMax` of the peers that share processes, so that they fit one machine. The measured peer has the default.
+/// `state.cacheBytesMax` of the peers that share processes, so that they fit one machine. The measured peer
+/// has the default.
 const CROWD_CACHE: &str = "1Mi";
 
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
@@ -69,7 +73,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     while first < alone {
         let end = (first + each).min(alone);
         let mut host = crowd.host(first..end)?;
-        // Start one process after another: a thousand peers that start at once on a few processors only slow each other down.
+        // Start one process after another: a thousand peers that start at once on a few processors only slow
+        // each other down.
         let joining = Instant::now();
         loop {
             let status = host.ask("status")?;
@@ -169,8 +174,9 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     }))
 }
 
-/// Waits until half of the machine is idle or [`RESTS_WITHIN`] has passed: new peers exchange the records of all others, which takes long
-/// for a thousand peers on a few processors. Returns the number of processors that they then use.
+/// Waits until half of the machine is idle or [`RESTS_WITHIN`] has passed: new peers exchange the records of
+/// all others, which takes long for a thousand peers on a few processors. Returns the number of processors
+/// that they then use.
 fn await_rest(hosts: &[(usize, Host)]) -> Result<f64> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from) as f64;
     let taken = || hosts.iter().map(|(_, host)| cpu(host.pid())).sum::<Result<Duration>>();

@@ -1,4 +1,5 @@
-//! A steady load over five peers: measures how long transactions take to reach all of them, and the highest sustainable load.
+//! A steady load over five peers: measures how long transactions take to reach all of them, and the highest
+//! sustainable load.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -40,7 +41,8 @@ pub(crate) struct Args {
 type Arrivals = Arc<Mutex<HashMap<u64, Vec<u64>>>>;
 
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
-    // A transaction is committed at its origin and again at each receiver, so the report includes the disk's sync latency.
+    // A transaction is committed at its origin and again at each receiver, so the report includes the disk's
+    // sync latency.
     let (sync_p50, sync_p99) = syncs(&place.directory)?;
     let crowd = Crowd::prepare(place, PEERS)?;
     let peers = (0..PEERS).map(|peer| crowd.start(peer)).collect::<Result<Vec<_>>>()?;

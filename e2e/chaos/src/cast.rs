@@ -11,14 +11,17 @@ pub(crate) const RETENTION: Duration = Duration::from_secs(60);
 pub(crate) const IDEMPOTENCY_KEYS: Duration = Duration::from_secs(60);
 /// How long a batch is reserved for a consumer (guess: shorter than most mishaps).
 pub(crate) const LEASE: Duration = Duration::from_secs(5);
-/// How far all clocks jump in one step. It is less than the ten days that a certificate has left when it is renewed.
+/// How far all clocks jump in one step. It is less than the ten days that a certificate has left when it is
+/// renewed.
 pub(crate) const WEEK: Duration = Duration::from_secs(7 * 86_400);
-/// How many weeks may pass in a run. The applications keep the machine's clock, so their port's certificate of a year must last.
+/// How many weeks may pass in a run. The applications keep the machine's clock, so their port's certificate
+/// of a year must last.
 pub(crate) const WEEKS_MAX: u32 = 45;
 /// The time within which the promise "available" expects a submission to succeed.
 pub(crate) const SUBMISSION_DEADLINE: Duration = Duration::from_secs(10);
 
-/// A firm with its own network, CA and applications. The firms are no partners, because a network of `init` cannot have any.
+/// A firm with its own network, CA and applications. The firms are no partners, because a network of `init`
+/// cannot have any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Firm {

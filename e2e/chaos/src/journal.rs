@@ -1,7 +1,9 @@
-//! The journal of a run: what the harness did, what the product answered, and what was seen. It is all that the model knows.
+//! The journal of a run: what the harness did, what the product answered, and what was seen. It is all that
+//! the model knows.
 //!
-//! Peers have their short names, and registers their full names. An *order* is one submission of an application, with a number that is
-//! unique in the run. Times are milliseconds since the journal was created, by the machine's true clock.
+//! Peers have their short names, and registers their full names. An *order* is one submission of an
+//! application, with a number that is unique in the run. Times are milliseconds since the journal was
+//! created, by the machine's true clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -23,8 +25,8 @@ pub(crate) struct Entry {
     pub(crate) event: Event,
 }
 
-/// Something that happened. An event that allows the product something is recorded before the action, and an event that obliges the
-/// product is recorded after it.
+/// Something that happened. An event that allows the product something is recorded before the action, and an
+/// event that obliges the product is recorded after it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Event {
     /// A step of the history, for readers. `skipped` is the reason why it did not apply.
@@ -35,8 +37,9 @@ pub(crate) enum Event {
     Note(String),
     /// The machine did not run the harness from `began_ms` until now.
     Stalled { began_ms: u64 },
-    /// All mishaps have ended, the administrator has followed the advice, and the network has converged or has run out of time. The
-    /// observations from here to [`Event::CalmEnded`] must account for all orders that were answered before `orders_before_ms`.
+    /// All mishaps have ended, the administrator has followed the advice, and the network has converged or
+    /// has run out of time. The observations from here to [`Event::CalmEnded`] must account for all orders
+    /// that were answered before `orders_before_ms`.
     CalmBegan { orders_before_ms: u64 },
     /// The survey of a calm check is complete.
     CalmEnded,
@@ -60,8 +63,8 @@ pub(crate) enum Event {
 
     /// A peer's role in a private register changes. A register that no such event names is open.
     Role { register: String, peer: String, role: Role, change: RoleChange },
-    /// The administrator is about to force the removal of a writer, and accepts that its transactions may become void. `reported` are
-    /// the members for which the removal no longer waits.
+    /// The administrator is about to force the removal of a writer, and accepts that its transactions may
+    /// become void. `reported` are the members for which the removal no longer waits.
     RemovalForced {
         register: String,
         writer: String,
@@ -78,25 +81,29 @@ pub(crate) enum Event {
     ErasureConfirmed { ids: BTreeSet<String>, peers: BTreeSet<String> },
     /// An application is about to lose a right, or has got all its rights back.
     Rights { application: String, complete: bool },
-    /// The administrator has done what the next step of a problem says. `failure` is the output of an advised command that failed.
+    /// The administrator has done what the next step of a problem says. `failure` is the output of an advised
+    /// command that failed.
     AdviceFollowed { peer: String, problem: Problem, failure: Option<String> },
-    /// The administrator has made a slip or a dry run at a peer since `began_ms`. `harm` is what the product should have prevented.
+    /// The administrator has made a slip or a dry run at a peer since `began_ms`. `harm` is what the product
+    /// should have prevented.
     Slipped { peer: String, began_ms: u64, command: String, harm: Option<String> },
 
     /// A submission has ended.
     Submitted(Submission),
-    /// A consumer has started to read these registers from the earliest transaction, through these peers. `consumer` names a cursor
-    /// with its database, which several processes may share.
+    /// A consumer has started to read these registers from the earliest transaction, through these peers.
+    /// `consumer` names a cursor with its database, which several processes may share.
     ConsumerStarted { consumer: String, registers: BTreeSet<String>, peers: BTreeSet<String> },
     /// A consumer's database has a new committed row for this order. Each row is recorded once.
     /// `published_ms` is Unix time, by the clock of the peer that published the transaction.
     Processed { consumer: String, order: u64, id: String, published_ms: u64 },
-    /// A consumer was told of a gap of `length` positions. A gap that has another reason than retention has no length.
+    /// A consumer was told of a gap of `length` positions. A gap that has another reason than retention has
+    /// no length.
     Gap { consumer: String, length: Option<u64> },
     /// The product lists these transactions as parked for a consumer.
     Parked { consumer: String, ids: BTreeSet<String> },
 
-    /// All that a peer lists in a register: the transactions with a body, those marked as erased, and the void ones.
+    /// All that a peer lists in a register: the transactions with a body, those marked as erased, and the
+    /// void ones.
     Holdings {
         peer: String,
         register: String,
@@ -105,12 +112,13 @@ pub(crate) enum Event {
         #[serde(default)]
         void: BTreeSet<String>,
     },
-    /// The orders whose markers a search found in one place of a peer, such as its state directory or its log. The search began at
-    /// `began_ms`. A search that finds nothing is recorded too.
+    /// The orders whose markers a search found in one place of a peer, such as its state directory or its
+    /// log. The search began at `began_ms`. A search that finds nothing is recorded too.
     Markers { peer: String, place: String, began_ms: u64, orders: BTreeSet<u64> },
     /// A peer's own problems, from a request that was sent at `began_ms`.
     Problems { peer: String, began_ms: u64, problems: Vec<Problem> },
-    /// What a peer's process uses: anonymous resident memory, file descriptors, and the files of its state directory.
+    /// What a peer's process uses: anonymous resident memory, file descriptors, and the files of its state
+    /// directory.
     Usage { peer: String, memory_bytes: u64, descriptors: u64, disk_bytes: u64 },
 
     /// The backup writer has reported that the location has a peer's transactions as of this time.
@@ -119,8 +127,8 @@ pub(crate) enum Event {
     BackupLossAccepted { location: String },
     /// A backup was verified, and then drilled or restored.
     Restored(Restore),
-    /// The orders whose markers a search found in a backup. The search followed a run of the writer that began at `began_ms`, had no
-    /// erasure delay, and reported no problem.
+    /// The orders whose markers a search found in a backup. The search followed a run of the writer that
+    /// began at `began_ms`, had no erasure delay, and reported no problem.
     BackupMarkers { location: String, peer: String, began_ms: u64, orders: BTreeSet<u64> },
 }
 
@@ -159,7 +167,8 @@ pub(crate) enum RoleChange {
     Requested,
     /// The product has reported that the peer has the role.
     Granted,
-    /// The peer is about to lose the role, or to leave the register. [`Impairment::Removed`] implies this for all its roles.
+    /// The peer is about to lose the role, or to leave the register. [`Impairment::Removed`] implies this for
+    /// all its roles.
     Withdrawn,
 }
 
@@ -222,7 +231,8 @@ pub(crate) struct Restore {
     /// The output of a drill or restore whose exit code was not 0.
     pub(crate) failure: Option<String>,
     pub(crate) summary: RestoreSummary,
-    /// All that the restored peer lists afterwards, erased or not. After a drill, that is the peer of the recovery.
+    /// All that the restored peer lists afterwards, erased or not. After a drill, that is the peer of the
+    /// recovery.
     pub(crate) ids: Option<BTreeSet<String>>,
     /// Whether the running peer had a mishap during the restore.
     pub(crate) had_mishap: bool,
@@ -246,7 +256,8 @@ pub(crate) struct RestoreSummary {
 pub(crate) struct Recovery {
     pub(crate) drilled: RestoreSummary,
     pub(crate) recovered: RestoreSummary,
-    /// If the recovery has refused anything: the orders whose markers are in the backup, but not on the spare machine.
+    /// If the recovery has refused anything: the orders whose markers are in the backup, but not on the spare
+    /// machine.
     pub(crate) refused_orders: BTreeSet<u64>,
 }
 

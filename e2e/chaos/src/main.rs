@@ -1,8 +1,8 @@
-//! The chaos run: takes the real programs through a random history of mishaps and administration, and checks the documented promises
-//! (docs/internals/how-it-is-tested.md).
+//! The chaos run: takes the real programs through a random history of mishaps and administration, and checks
+//! the documented promises (docs/internals/how-it-is-tested.md).
 //!
-//! `history` says what happens, and `run` makes it happen in the `world`, with an `admin`, `applications` and a `survey`. All that they
-//! do and see goes into the `journal`, which the `model` judges.
+//! `history` says what happens, and `run` makes it happen in the `world`, with an `admin`, `applications` and
+//! a `survey`. All that they do and see goes into the `journal`, which the `model` judges.
 
 mod admin;
 mod applications;
@@ -51,8 +51,8 @@ struct Cli {
     /// Length of each history, without the set-up and the calm checks.
     #[arg(long, default_value_t = 90, value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
-    /// Use these kinds of steps, separated by commas. Most steps are undone later, so `revoke` also grants, and `remove` also
-    /// readmits [default: the seed chooses some].
+    /// Use these kinds of steps, separated by commas. Most steps are undone later, so `revoke` also grants,
+    /// and `remove` also readmits [default: the seed chooses some].
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     only: Vec<Kind>,
     /// Cause one fault a minute, and print the share of submissions that succeed within 10 s.
@@ -76,7 +76,8 @@ struct Cli {
     /// Test the sorcha-peer and sorcha-operator in this directory [default: those of this clone].
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
-    /// Keep the history, journal and logs of every run here [default: keep those of failed runs in target/chaos].
+    /// Keep the history, journal and logs of every run here [default: keep those of failed runs in
+    /// target/chaos].
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
     /// Play the history in this folder. Only the sandbox passes this option.

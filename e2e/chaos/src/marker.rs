@@ -28,8 +28,8 @@ pub(crate) fn parse(marker: &str) -> Option<u64> {
     marker.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()
 }
 
-/// The orders whose markers are in a file, or in any file below a folder. A missing file has none, because a running peer may delete
-/// files during the search.
+/// The orders whose markers are in a file, or in any file below a folder. A missing file has none, because a
+/// running peer may delete files during the search.
 pub(crate) fn search(path: &Path) -> Result<BTreeSet<u64>> {
     // grep is much faster than a search in this program, which is not optimised.
     let mut grep = Command::new("grep");

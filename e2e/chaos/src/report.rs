@@ -9,10 +9,12 @@ use crate::cast::SUBMISSION_DEADLINE;
 use crate::journal::{Entry, Event};
 use crate::model::{self, Availability, Verdict};
 
-/// Every run gives these promises something to check. The others depend on the length of the history or on its steps.
+/// Every run gives these promises something to check. The others depend on the length of the history or on
+/// its steps.
 const ALWAYS_CHECKED: [&str; 4] = ["kept", "once", "private", "truthful"];
 
-/// Writes text and a newline to standard output in one piece. The text may quote programs, so control characters are replaced.
+/// Writes text and a newline to standard output in one piece. The text may quote programs, so control
+/// characters are replaced.
 pub(crate) fn print(text: &str) {
     let text = text.replace(|character: char| character.is_control() && character != '\n', " ");
     let _closed = writeln!(std::io::stdout().lock(), "{text}");

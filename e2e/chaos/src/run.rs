@@ -1,4 +1,5 @@
-//! Plays one history: sets both firms up, performs the steps at their times, and ends each round with a calm check.
+//! Plays one history: sets both firms up, performs the steps at their times, and ends each round with a calm
+//! check.
 
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
@@ -25,7 +26,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// The machine has stalled if two heartbeats are more than `STALL_MS` apart.
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const STALL_MS: u64 = 600;
-/// The applications publish for this long after the last mishap, because some faults harm only later transactions.
+/// The applications publish for this long after the last mishap, because some faults harm only later
+/// transactions.
 const AFTERMATH: Duration = Duration::from_secs(5);
 /// The wait for convergence counts its polls instead of time, so that a stalled machine does not use it up.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -33,7 +35,8 @@ const POLLS_WITHOUT_PROGRESS_MAX: usize = 40;
 /// After so many polls without progress, the run asks whether the missing orders can arrive at all.
 const POLLS_PER_REVIEW: usize = 4;
 
-/// Plays the history in a folder, until its end or the first round that breaks a promise. An error means that the harness has failed.
+/// Plays the history in a folder, until its end or the first round that breaks a promise. An error means that
+/// the harness has failed.
 pub(crate) fn play(folder: &Path) -> Result<()> {
     let history = History::read(&folder.join(HISTORY_FILE))?;
     let programs = Programs::load()?;
@@ -61,7 +64,8 @@ pub(crate) fn play(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns when all steps have ended. The administrator works in a separate thread, so that a command that hangs delays no mishap.
+/// Returns when all steps have ended. The administrator works in a separate thread, so that a command that
+/// hangs delays no mishap.
 fn play_round(round: &Round, world: &World, journal: &Journal, admin: &mut Admin<'_>) -> Result<()> {
     let began = Instant::now();
     let sleep_until = |second: u64| sleep(Duration::from_secs(second).saturating_sub(began.elapsed()));
@@ -122,7 +126,8 @@ fn check_calm(world: &World, journal: &Journal, admin: &mut Admin<'_>) -> Result
     perform(Step::Action(Action::Drill), journal, admin)
 }
 
-/// Waits until the peers and consumers have caught up, or make no more progress. Returns whether it had to wait.
+/// Waits until the peers and consumers have caught up, or make no more progress. Returns whether it had to
+/// wait.
 fn await_convergence(world: &World, journal: &Journal, orders_before_ms: u64) -> Result<bool> {
     let count_backlog = || {
         survey::record_parked(world, journal);

@@ -1,6 +1,7 @@
 //! Starts each run in a process with its own mount, PID and network namespaces.
 //!
-//! The run reaches no other network. However this program ends, the kernel removes the run's processes, mounts and links.
+//! The run reaches no other network. However this program ends, the kernel removes the run's processes,
+//! mounts and links.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,8 +18,8 @@ use crate::journal;
 use crate::report::Report;
 use crate::run::{HISTORY_FILE, JOURNAL_FILE};
 
-/// The first process of the namespaces, which stays to reap orphans. It hides the labs of other programs: their processes are invisible
-/// here, so a new lab would remove them as abandoned.
+/// The first process of the namespaces, which stays to reap orphans. It hides the labs of other programs:
+/// their processes are invisible here, so a new lab would remove them as abandoned.
 const INIT: &str = r#"
     for folder in /run/netns /etc/netns; do mkdir -p $folder; mount -t tmpfs tmpfs $folder; done
     "$@"
@@ -40,7 +41,8 @@ pub(crate) struct FinishedRun {
 }
 
 impl Sandbox {
-    /// Checks that this machine can run histories, and builds the applications, which may need the machine's network.
+    /// Checks that this machine can run histories, and builds the applications, which may need the machine's
+    /// network.
     pub(crate) fn prepare(programs: Option<&Path>, output: Option<&Path>) -> Result<Self> {
         if let Some(reason) = lab::lacks(&["unshare", "nsenter", "setpriv", "cc"]) {
             bail!("the chaos run cannot start here: {reason}");

@@ -1,4 +1,5 @@
-//! Fuzzes the core with hostile peers that send well-formed frames in any order, over links that open and break.
+//! Fuzzes the core with hostile peers that send well-formed frames in any order, over links that open and
+//! break.
 //!
 //! Uses two honest peers of the simulator. Every signature counts as valid, so the
 //! attackers' messages are as credible as possible.

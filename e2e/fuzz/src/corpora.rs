@@ -1,6 +1,8 @@
-//! Stored fuzz inputs: seeds made from real data ([`crate::seeds`]), and the files in `corpora/`, with one Base64 input per line.
+//! Stored fuzz inputs: seeds made from real data ([`crate::seeds`]), and the files in `corpora/`, with one
+//! Base64 input per line.
 //!
-//! `cargo xtask fuzz --keep` writes the files. A line that starts with `#` is a comment, such as the description of a finding.
+//! `cargo xtask fuzz --keep` writes the files. A line that starts with `#` is a comment, such as the
+//! description of a finding.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -30,8 +32,8 @@ pub fn inputs(target: &str) -> Vec<Vec<u8>> {
     seeds::of(target).into_iter().chain(kept).collect()
 }
 
-/// Runs the target's one-time initialisation, so that no input is charged for it. Then writes the fuzzer's initial inputs to the directory
-/// in `SORCHA_FUZZ_INPUTS`, if that is set.
+/// Runs the target's one-time initialisation, so that no input is charged for it. Then writes the fuzzer's
+/// initial inputs to the directory in `SORCHA_FUZZ_INPUTS`, if that is set.
 ///
 /// # Panics
 /// If the inputs cannot be written.

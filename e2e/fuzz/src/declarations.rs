@@ -1,4 +1,5 @@
-//! Fuzzes the declarations of private registers: decoding, checking and admitting them. Every signature counts as valid.
+//! Fuzzes the declarations of private registers: decoding, checking and admitting them. Every signature
+//! counts as valid.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ fn read(declaration: Bytes) -> Result<SignedDeclaration, String> {
     declaration::from_proto(&v1::SignedDeclaration { declaration, ..Default::default() })
 }
 
-/// A sequence of encoded declarations. Those of the first one's register are offered to a member in this order.
+/// A sequence of encoded declarations. Those of the first one's register are offered to a member in this
+/// order.
 pub(crate) fn declarations(input: &[u8]) {
     let mut script = Script::new(input);
     let parts = (0..DECLARATIONS_MAX).map(|_| Bytes::copy_from_slice(script.part()));

@@ -7,8 +7,8 @@ use crate::script::Script;
 /// Bound on the number of groups in a journal, and of frames in a segment.
 const GROUPS_MAX: usize = 8;
 
-/// Builds a journal of groups followed by arbitrary bytes. Each group's number is the previous one plus 1 plus an input byte; the byte 0xff
-/// selects an arbitrary number.
+/// Builds a journal of groups followed by arbitrary bytes. Each group's number is the previous one plus 1
+/// plus an input byte; the byte 0xff selects an arbitrary number.
 pub(crate) fn journal(input: &[u8]) {
     let mut script = Script::new(input);
     let mut groups = Vec::new();

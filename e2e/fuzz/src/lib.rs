@@ -1,8 +1,9 @@
 //! Fuzz targets for every decoder that reads from the network or from disk.
 //!
-//! A target is a function of bytes that must not panic, run long, or use memory out of proportion to its input. Most also check that
-//! decoded values round-trip. Targets are independent of the fuzzer: `fuzz_targets/` passes them to libFuzzer (`cargo xtask fuzz`), and
-//! `tests/corpora.rs` replays `corpora/` as regression tests.
+//! A target is a function of bytes that must not panic, run long, or use memory out of proportion to its
+//! input. Most also check that decoded values round-trip. Targets are independent of the fuzzer:
+//! `fuzz_targets/` passes them to libFuzzer (`cargo xtask fuzz`), and `tests/corpora.rs` replays `corpora/`
+//! as regression tests.
 
 mod api;
 mod attackers;
@@ -41,13 +42,15 @@ pub struct Target {
 
 /// All fuzz targets.
 pub const TARGETS: &[Target] = &[
-    // A list entry takes two bytes in a frame and up to 200 in memory, before the list is rejected as too long.
+    // A list entry takes two bytes in a frame and up to 200 in memory, before the list is rejected as too
+    // long.
     of("frames", wire::frames, 400),
     of("signed", wire::signed, 400),
     of("declarations", declarations::declarations, 400),
     of("batches", wire::batches, 400),
     of("packed", wire::packed, 16),
-    // An entry of two bytes repeats the previous push with a header of up to 2 KiB, which the round trip holds several times.
+    // An entry of two bytes repeats the previous push with a header of up to 2 KiB, which the round trip
+    // holds several times.
     of("pushes", wire::pushes, 8000),
     of("trees", wire::trees, 16),
     of("certificates", trust::certificates, 100),

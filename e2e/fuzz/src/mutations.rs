@@ -1,4 +1,5 @@
-//! Random mutations of the stored inputs, without coverage guidance. For tests, which have no time for real fuzzing.
+//! Random mutations of the stored inputs, without coverage guidance. For tests, which have no time for real
+//! fuzzing.
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};

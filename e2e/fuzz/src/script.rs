@@ -1,6 +1,7 @@
 //! Reads a fuzz input as a script: a sequence of choices, numbers and byte strings.
 //!
-//! Every input is a valid script: missing bytes at the end read as zeros. `Writer` makes seeds in the same format.
+//! Every input is a valid script: missing bytes at the end read as zeros. `Writer` makes seeds in the same
+//! format.
 
 /// The rest of a script.
 #[derive(Debug, Clone, Copy)]

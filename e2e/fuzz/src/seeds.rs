@@ -1,5 +1,5 @@
-//! Seed inputs made from real data: the test vectors and the documentation's examples. They save the fuzzer from discovering the format of
-//! a frame or a certificate.
+//! Seed inputs made from real data: the test vectors and the documentation's examples. They save the fuzzer
+//! from discovering the format of a frame or a certificate.
 
 use std::sync::Arc;
 
@@ -243,8 +243,8 @@ fn signatures() -> Vec<Vec<u8>> {
     list(&several["ids"]).zip(list(&several["fields"])).map(of).chain([alone]).collect()
 }
 
-/// Sessions that start with a greeting: one with all frames of the vectors, one for each frame, one with several attackers, and one
-/// about registers.
+/// Sessions that start with a greeting: one with all frames of the vectors, one for each frame, one with
+/// several attackers, and one about registers.
 fn sessions() -> Vec<Vec<u8>> {
     let frames = frames();
     let send =
@@ -276,7 +276,8 @@ fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     written
 }
 
-/// A group for each kind of operation (`peer/store/src/import/old/journal_record.rs`), all in one journal and each in its own.
+/// A group for each kind of operation (`peer/store/src/import/old/journal_record.rs`), all in one journal and
+/// each in its own.
 fn journals() -> Vec<Vec<u8>> {
     let header = bytes(&TRANSACTION["header"]);
     let persist =
@@ -293,7 +294,8 @@ fn journals() -> Vec<Vec<u8>> {
     groups.iter().map(|group| journal(std::slice::from_ref(group))).chain([journal(&groups)]).collect()
 }
 
-/// A certificate and a transaction that names it, alone and with each of some changes (`peer/store/src/log/change.rs`).
+/// A certificate and a transaction that names it, alone and with each of some changes
+/// (`peer/store/src/log/change.rs`).
 fn segments() -> Vec<Vec<u8>> {
     let header = bytes(&TRANSACTION["header"]);
     let body = bytes(&TRANSACTION["body"]);

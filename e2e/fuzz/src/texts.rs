@@ -8,7 +8,8 @@ use sorcha_operator_plan::{ObservedMachine, ObservedNetwork, plan, plan_processe
 
 use crate::script::Script;
 
-/// A configuration file and one environment variable. Whatever the check accepts must load identically in a running peer.
+/// A configuration file and one environment variable. Whatever the check accepts must load identically in a
+/// running peer.
 pub(crate) fn configuration(input: &[u8]) {
     let mut script = Script::new(input);
     let name = text(script.part());

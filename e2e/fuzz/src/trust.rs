@@ -28,7 +28,8 @@ static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     }
 });
 
-/// A certificate chain from a handshake, leaf first. If it is accepted, the identity must be the one in its leaf.
+/// A certificate chain from a handshake, leaf first. If it is accepted, the identity must be the one in its
+/// leaf.
 pub(crate) fn certificates(input: &[u8]) {
     let mut script = Script::new(input);
     let leaf = script.part();
@@ -56,7 +57,8 @@ pub(crate) fn pem(input: &[u8]) {
     }
 }
 
-/// A signing request. Whatever it asks for, the issued certificate must carry the identity that the issuer chose.
+/// A signing request. Whatever it asks for, the issued certificate must carry the identity that the issuer
+/// chose.
 pub(crate) fn requests(input: &[u8]) {
     let Ok(asked) = PublicKey::of_request(input) else { return };
     let Fixture { authority, trusted, at } = &*FIXTURE;

@@ -1,4 +1,5 @@
-//! Fuzzes the wire format: frames, their signed parts, the batches of backups, compressed bodies and chunk trees.
+//! Fuzzes the wire format: frames, their signed parts, the batches of backups, compressed bodies and chunk
+//! trees.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -13,7 +14,8 @@ use sorcha_proto::v1;
 
 use crate::script::Script;
 
-/// An encoded frame. A decoded frame must round-trip, and so must each push of a group and an exchange of cursors.
+/// An encoded frame. A decoded frame must round-trip, and so must each push of a group and an exchange of
+/// cursors.
 pub(crate) fn frames(input: &[u8]) {
     let Ok(frame) = wire::decode_frame(Bytes::copy_from_slice(input)) else { return };
     again(&frame);
@@ -41,7 +43,8 @@ fn again(frame: &Frame) {
     assert_eq!(wire::decode_frame(written).as_ref(), Ok(frame));
 }
 
-/// A header, a record, an envelope or an erasure. Signed bytes must be preserved, and the decoded content must round-trip.
+/// A header, a record, an envelope or an erasure. Signed bytes must be preserved, and the decoded content
+/// must round-trip.
 pub(crate) fn signed(input: &[u8]) {
     let mut script = Script::new(input);
     let kind = script.byte() % 4;
@@ -87,8 +90,8 @@ pub(crate) fn batches(input: &[u8]) {
     assert_eq!(wire::batch_envelopes(&again), Ok(envelopes));
 }
 
-/// A chunk that claims to be compressed must decompress to exactly its declared length, or be rejected. Data compressed here must
-/// round-trip.
+/// A chunk that claims to be compressed must decompress to exactly its declared length, or be rejected. Data
+/// compressed here must round-trip.
 pub(crate) fn packed(input: &[u8]) {
     let mut script = Script::new(input);
     let plain_bytes = u32::from(script.short()) * 2;

@@ -1,4 +1,5 @@
-//! Everything that is kept for the fuzzer, read once more and changed a little: no finding comes back, and no target is without inputs.
+//! Everything that is kept for the fuzzer, read once more and changed a little: no finding comes back, and no
+//! target is without inputs.
 
 use std::panic::catch_unwind;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! A real Kubernetes cluster with real pods: the test node of `cargo xtask cluster`, or an external cluster.
 //!
-//! This module connects to the cluster, runs commands against peers in pods, and kills programs of the test node. `network.rs` manages
-//! networks and `traffic.rs` generates continuous load.
+//! This module connects to the cluster, runs commands against peers in pods, and kills programs of the test
+//! node. `network.rs` manages networks and `traffic.rs` generates continuous load.
 
 mod network;
 mod traffic;
@@ -39,7 +39,8 @@ pub struct Cluster {
     state: Option<PathBuf>,
 }
 
-/// The cluster that `cargo xtask cluster test` names; the inner error says why there is none, for [`crate::skip!`].
+/// The cluster that `cargo xtask cluster test` names; the inner error says why there is none, for
+/// [`crate::skip!`].
 pub fn cluster() -> Result<&'static Cluster, &'static str> {
     static CLUSTER: OnceLock<Option<Cluster>> = OnceLock::new();
     let found = CLUSTER.get_or_init(|| {
@@ -121,8 +122,8 @@ impl Cluster {
         outcome.clone().map_err(|error| anyhow::anyhow!("the chart is not installed: {error}"))
     }
 
-    /// Installs or upgrades the chart with some values set, and waits until the operator is ready. Its namespace
-    /// enforces the restricted Pod Security standard.
+    /// Installs or upgrades the chart with some values set, and waits until the operator is ready. Its
+    /// namespace enforces the restricted Pod Security standard.
     pub fn upgrade(&self, set: &[&str]) -> anyhow::Result<()> {
         self.kubectl_with(&["apply"], &network::namespace(OPERATOR_NAMESPACE))?.ok()?;
         self.deploy(&["upgrade", "--install", RELEASE, &chart(), "--reset-values"], set)
@@ -170,8 +171,8 @@ impl Cluster {
         Ok(output.text() + &output.err)
     }
 
-    /// Runs `sorcha-peer ARGS` in the network namespace of a pod's peer. On the test node it uses `nsenter`, which works while the API
-    /// server is down; otherwise it uses `kubectl exec`.
+    /// Runs `sorcha-peer ARGS` in the network namespace of a pod's peer. On the test node it uses `nsenter`,
+    /// which works while the API server is down; otherwise it uses `kubectl exec`.
     pub fn beside_peer(&self, namespace: &str, pod: &str, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         if !self.is_own() {
             return self.exec(namespace, pod, args);
@@ -214,7 +215,8 @@ impl Cluster {
         programs::run(shell.env("PATH", path).env("KUBECONFIG", &self.kubeconfig).env("KUBERC", "off"))
     }
 
-    /// The key with which the test node signs the tokens of service accounts, as PEM. `cargo xtask cluster up` has generated it.
+    /// The key with which the test node signs the tokens of service accounts, as PEM.
+    /// `cargo xtask cluster up` has generated it.
     pub fn token_signing_key(&self) -> anyhow::Result<String> {
         let state = self.state.as_deref().context("only the test node has a key for tests")?;
         Ok(std::fs::read_to_string(state.join("pki/server.key"))?)
@@ -277,7 +279,8 @@ pub fn kill_peer(pod: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Drops all packets between a pod of the test node and other peers for this long. Applications and the kubelet still reach the pod.
+/// Drops all packets between a pod of the test node and other peers for this long. Applications and the
+/// kubelet still reach the pod.
 pub fn cut_off_peer(pod: &str, length: Duration) -> anyhow::Result<()> {
     let pid = peer_process(pod).with_context(|| format!("no peer runs in {pod}"))?.to_string();
     let change_rules = |action: &str| -> anyhow::Result<()> {

@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use super::Cluster;
 use crate::wait;
 
-/// Timeout for a network to become ready on a busy machine. The test that measures startup checks the 60 s target.
+/// Timeout for a network to become ready on a busy machine. The test that measures startup checks the 60 s
+/// target.
 const READY: Duration = Duration::from_secs(240);
 
 /// Timeout for transactions to reach every peer once all peers are back.

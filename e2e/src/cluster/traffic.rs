@@ -1,8 +1,8 @@
-//! Continuous load on a network: one client per peer submits transactions in sequence and records those acknowledged. After a refusal or a
-//! timeout, the client goes on to the next transaction.
+//! Continuous load on a network: one client per peer submits transactions in sequence and records those
+//! acknowledged. After a refusal or a timeout, the client goes on to the next transaction.
 //!
-//! A control client does the same on an undisturbed network of one peer. Its waits measure the delay caused by the clients and the machine,
-//! which is not counted against the peers.
+//! A control client does the same on an undisturbed network of one peer. Its waits measure the delay caused
+//! by the clients and the machine, which is not counted against the peers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use super::{Cluster, ClusterNetwork};
 
-/// Pause between two submissions at one peer. About ten per second leave a small machine enough CPU for the system under test.
+/// Pause between two submissions at one peer. About ten per second leave a small machine enough CPU for the
+/// system under test.
 const PAUSE: Duration = Duration::from_millis(80);
 
 /// Acknowledged ids with their acknowledgement times, shared by all clients of a network.
@@ -34,7 +35,8 @@ pub struct TrafficReport {
     pub ids: Vec<String>,
     /// Duration of the run.
     pub lasted: Duration,
-    /// The longest time without an acknowledgement from any peer, including before the first and after the last.
+    /// The longest time without an acknowledgement from any peer, including before the first and after the
+    /// last.
     pub longest_gap: Duration,
     /// The longest such time at the control peer.
     pub longest_control: Duration,

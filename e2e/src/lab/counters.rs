@@ -1,4 +1,5 @@
-//! Counts the packets that a host sends. The kernel counts, so the result does not depend on what a peer reports.
+//! Counts the packets that a host sends. The kernel counts, so the result does not depend on what a peer
+//! reports.
 
 use std::net::Ipv4Addr;
 

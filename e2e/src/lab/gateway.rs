@@ -1,4 +1,5 @@
-//! Routers between two networks: NAT for IPv4, and a stateful firewall that admits replies and forwarded ports.
+//! Routers between two networks: NAT for IPv4, and a stateful firewall that admits replies and forwarded
+//! ports.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::atomic::Ordering;
@@ -29,8 +30,8 @@ pub struct Gateway {
 }
 
 impl Net {
-    /// Adds a gateway with a new network behind it: 192.168.N.0/24 behind the public network, 10.N.0.0/24 one level deeper. Only the first
-    /// level has IPv6, without NAT.
+    /// Adds a gateway with a new network behind it: 192.168.N.0/24 behind the public network, 10.N.0.0/24 one
+    /// level deeper. Only the first level has IPv6, without NAT.
     pub fn gateway(&self, ports: Ports) -> anyhow::Result<Gateway> {
         let outside = self.host()?;
         let number = self.gateways.fetch_add(1, Ordering::Relaxed);
@@ -49,7 +50,8 @@ impl Net {
 }
 
 impl Gateway {
-    /// Turns a host into the gateway of a new network without IPv6. `network` is the base of a /24, which other gateways may use too.
+    /// Turns a host into the gateway of a new network without IPv6. `network` is the base of a /24, which
+    /// other gateways may use too.
     pub fn for_network(outside: Host, ports: Ports, network: Ipv4Addr) -> anyhow::Result<Self> {
         Self::new(outside, ports, Prefix { ipv4: network, ipv6: None })
     }
@@ -87,7 +89,8 @@ impl Gateway {
         Ok(Self { outside, lan })
     }
 
-    /// Drops packets from outside that match no translation, as home routers do. Otherwise the gateway answers such a SYN with a reset.
+    /// Drops packets from outside that match no translation, as home routers do. Otherwise the gateway
+    /// answers such a SYN with a reset.
     pub fn drop_unsolicited(&self) -> anyhow::Result<()> {
         self.outside.script(&format!(
             "nft 'add chain inet firewall input {{ type filter hook input priority filter; }}
@@ -105,8 +108,8 @@ impl Gateway {
         ))
     }
 
-    /// Adds an external address and uses it for all source NAT from now on. miniupnpd rejects documentation addresses but accepts this one
-    /// as public. Inside the lab it routes to this gateway.
+    /// Adds an external address and uses it for all source NAT from now on. miniupnpd rejects documentation
+    /// addresses but accepts this one as public. Inside the lab it routes to this gateway.
     pub(super) fn take_address(&self) -> anyhow::Result<Ipv4Addr> {
         let [.., number] = self.outside.ipv4.octets();
         let address = Ipv4Addr::new(198, 97, 38, number);
@@ -117,7 +120,8 @@ impl Gateway {
         Ok(address)
     }
 
-    /// Adds a static TCP and UDP port forward to a host behind the gateway. `ports` is a port such as `7450`, or `1024-65535` for all.
+    /// Adds a static TCP and UDP port forward to a host behind the gateway. `ports` is a port such as `7450`,
+    /// or `1024-65535` for all.
     pub fn forward(&self, ports: &str, to: &Host) -> anyhow::Result<()> {
         let to = to.ipv4;
         self.outside.script(&format!(
@@ -125,7 +129,8 @@ impl Gateway {
         ))
     }
 
-    /// The kernel's connection tracking table, which shows each host's external address and port. For failure messages.
+    /// The kernel's connection tracking table, which shows each host's external address and port. For failure
+    /// messages.
     pub fn translations(&self) -> anyhow::Result<String> {
         let output = self.outside.command("cat").arg("/proc/net/nf_conntrack").output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

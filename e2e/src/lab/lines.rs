@@ -1,7 +1,7 @@
 //! Long lines between sites. Many kernels lack netem, so two threads delay the packets.
 //!
-//! Each site has an interface [`LINE`] to a namespace that forwards nothing. One thread reads every packet that arrives there, and the other
-//! sends it on when it is due. Only TCP and UDP over IPv4 pass.
+//! Each site has an interface [`LINE`] to a namespace that forwards nothing. One thread reads every packet
+//! that arrives there, and the other sends it on when it is due. Only TCP and UDP over IPv4 pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -133,7 +133,8 @@ pub fn command_in(namespace: &Path, program: impl AsRef<std::ffi::OsStr>) -> Com
     command
 }
 
-/// Sending has a thread of its own, because a socket's timeout counts the kernel's ticks, and would add several milliseconds.
+/// Sending has a thread of its own, because a socket's timeout counts the kernel's ticks, and would add
+/// several milliseconds.
 fn carry(arriving: &OwnedFd, leaving: &OwnedFd, delays: impl Fn(usize, usize) -> Duration, state: &State) {
     sockopt::set_socket_timeout(arriving, Timeout::Recv, Some(IDLE)).expect("the timeout is not zero");
     std::thread::scope(|scope| {
@@ -192,7 +193,8 @@ fn complete_checksum(packet: &mut [u8]) {
     segment[16..18].copy_from_slice(&(!(sum as u16)).to_be_bytes());
 }
 
-/// Words of 64 bits fold to the same checksum as words of 16 (RFC 1071, 2), and are much quicker in an unoptimised build.
+/// Words of 64 bits fold to the same checksum as words of 16 (RFC 1071, 2), and are much quicker in an
+/// unoptimised build.
 fn sum_words(bytes: &[u8]) -> u128 {
     let (words, rest) = bytes.as_chunks::<8>();
     let mut last = [0; 8];

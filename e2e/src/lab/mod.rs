@@ -10,8 +10,8 @@
 //! alice.command("sorcha-peer").arg("run").spawn()?;
 //! ```
 //!
-//! Dropping the lab removes its namespaces and kills their processes. The next test removes what a killed test left behind. No packet
-//! leaves the machine.
+//! Dropping the lab removes its namespaces and kills their processes. The next test removes what a killed
+//! test left behind. No packet leaves the machine.
 
 mod counters;
 mod gateway;

@@ -29,7 +29,8 @@ impl Namespace {
         let name = format!("{PREFIX}{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         ip(&["netns", "add", &name])?;
         let namespace = Self { name };
-        // Disable duplicate address detection: the addresses are unique, and it would delay forwarding by a second or two.
+        // Disable duplicate address detection: the addresses are unique, and it would delay forwarding by a
+        // second or two.
         namespace.script(
             "ip link set lo up; for all in all default; do echo 0 > /proc/sys/net/ipv6/conf/$all/accept_dad; done",
         )?;
@@ -64,7 +65,8 @@ impl Namespace {
         Ok(std::fs::write(directory.join(name), content)?)
     }
 
-    /// Runs `work` on a thread in this namespace. Sockets that it opens stay in the namespace, whichever thread uses them.
+    /// Runs `work` on a thread in this namespace. Sockets that it opens stay in the namespace, whichever
+    /// thread uses them.
     pub(super) fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
         let file = std::fs::File::open(self.file())?;
         let there = || {

@@ -168,7 +168,8 @@ impl Host {
         self.namespace.script(lines)
     }
 
-    /// Runs `work` on a thread in this host's namespace. Sockets that it opens stay in the namespace, whichever thread uses them.
+    /// Runs `work` on a thread in this host's namespace. Sockets that it opens stay in the namespace,
+    /// whichever thread uses them.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
         self.namespace.enter(work)
     }
@@ -195,7 +196,8 @@ impl Host {
         self.script("nft add table inet silent; nft 'add chain inet silent in { type filter hook input priority 0; policy drop; }'")
     }
 
-    /// Silently drops all packets on its line from now on. Loopback and the network behind a gateway keep working.
+    /// Silently drops all packets on its line from now on. Loopback and the network behind a gateway keep
+    /// working.
     pub fn cut_line(&self) -> anyhow::Result<()> {
         self.script(&format!(
             "nft 'add table inet cut

@@ -1,4 +1,5 @@
-//! Real servers on machines of a lab: coturn (STUN), miniupnpd (port mapping), dnsmasq (DNS) and squid (HTTP proxy).
+//! Real servers on machines of a lab: coturn (STUN), miniupnpd (port mapping), dnsmasq (DNS) and squid (HTTP
+//! proxy).
 
 use std::io::Read as _;
 use std::net::{IpAddr, Ipv4Addr, TcpStream, UdpSocket};
@@ -58,7 +59,8 @@ impl Drop for Running {
     }
 }
 
-/// coturn as a STUN server on port 3478 of these addresses of the host; with two of a family it does all tests of RFC 5780.
+/// coturn as a STUN server on port 3478 of these addresses of the host; with two of a family it does all
+/// tests of RFC 5780.
 pub fn turnserver(host: &Host, addresses: &[IpAddr]) -> anyhow::Result<Running> {
     let directory = tempfile::Builder::new().prefix("sorcha-lab-").tempdir()?;
     let mut command = host.command("turnserver");
@@ -82,12 +84,13 @@ pub fn turnserver(host: &Host, addresses: &[IpAddr]) -> anyhow::Result<Running> 
     })
 }
 
-/// miniupnpd on a gateway: maps ports for the hosts behind it by UPnP and, if `with_pcp`, by PCP and NAT-PMP. PCP also opens the gateway's
-/// firewall for IPv6. Returns the gateway's new external address.
+/// miniupnpd on a gateway: maps ports for the hosts behind it by UPnP and, if `with_pcp`, by PCP and NAT-PMP.
+/// PCP also opens the gateway's firewall for IPv6. Returns the gateway's new external address.
 pub fn miniupnpd(gateway: &Gateway, with_pcp: bool) -> anyhow::Result<(Running, Ipv4Addr)> {
     let address = gateway.take_address()?;
-    // miniupnpd writes its rules to these chains. The NAT chains are in `filter`, its default table for them. Its filter chain must be in
-    // the gateway's table `firewall`, because a rule can only jump to a chain of its own table.
+    // miniupnpd writes its rules to these chains. The NAT chains are in `filter`, its default table for them.
+    // Its filter chain must be in the gateway's table `firewall`, because a rule can only jump to a chain of
+    // its own table.
     gateway.outside.script(
         "nft -f - <<'END'
         table inet filter {
@@ -128,7 +131,8 @@ pub fn miniupnpd(gateway: &Gateway, with_pcp: bool) -> anyhow::Result<(Running, 
     Ok((running, address))
 }
 
-/// dnsmasq, which becomes the host's only resolver and knows only these records: arguments such as `--srv-host=...`.
+/// dnsmasq, which becomes the host's only resolver and knows only these records: arguments such as
+/// `--srv-host=...`.
 pub fn dnsmasq(host: &Host, records: &[String]) -> anyhow::Result<Running> {
     let directory = tempfile::Builder::new().prefix("sorcha-lab-").tempdir()?;
     let mut command = host.command("dnsmasq");
@@ -168,7 +172,8 @@ pub fn squid(host: &Host) -> anyhow::Result<Running> {
     })
 }
 
-/// The Traefik that `cargo xtask test --install` has installed, or that on the PATH. The error is the reason for `skip!`.
+/// The Traefik that `cargo xtask test --install` has installed, or that on the PATH. The error is the reason
+/// for `skip!`.
 pub fn find_traefik() -> Result<std::path::PathBuf, &'static str> {
     let runs = |program: &std::path::PathBuf| Command::new(program).arg("version").output().is_ok();
     let found =
@@ -176,7 +181,8 @@ pub fn find_traefik() -> Result<std::path::PathBuf, &'static str> {
     found.ok_or("Traefik is missing (`cargo xtask test --install=tools`, with micromamba)")
 }
 
-/// Traefik on port 443 of the host. It passes TLS through, for each server name of `routes` to its `host:port`.
+/// Traefik on port 443 of the host. It passes TLS through, for each server name of `routes` to its
+/// `host:port`.
 pub fn traefik(host: &Host, routes: &[(String, String)]) -> anyhow::Result<Running> {
     let directory = tempfile::Builder::new().prefix("sorcha-lab-").tempdir()?;
     let mut config = serde_json::json!({});

@@ -1,4 +1,5 @@
-//! Slow lines between shops and their head office: a rate for each direction, a router's buffer, a delay and outages.
+//! Slow lines between shops and their head office: a rate for each direction, a router's buffer, a delay and
+//! outages.
 //!
 //! ```text
 //! shop -- router (NAT, tbf in both directions) == Lines (delay, outages) == office
@@ -35,7 +36,8 @@ pub struct Shape {
     pub buffer: Duration,
 }
 
-/// The bytes of IP packets that have left a router's queues. During an outage, `up` includes what is then lost.
+/// The bytes of IP packets that have left a router's queues. During an outage, `up` includes what is then
+/// lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LineBytes {
     /// From the shop.

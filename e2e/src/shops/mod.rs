@@ -1,4 +1,5 @@
-//! A head office that can be dialled, and shops whose tills are behind NATs. Tests and `cargo xtask bench shops` build on it.
+//! A head office that can be dialled, and shops whose tills are behind NATs. Tests and
+//! `cargo xtask bench shops` build on it.
 //!
 //! ```text
 //! ShopNetwork::run(&Setup::default(), |network| {

@@ -108,7 +108,8 @@ impl Setup {
 /// The hosts with public addresses.
 struct Internet {
     lab: Lab,
-    /// `None` without a delay. The kernel then delivers a packet before its sender continues, so two SYNs hardly ever cross.
+    /// `None` without a delay. The kernel then delivers a packet before its sender continues, so two SYNs
+    /// hardly ever cross.
     lines: Option<Lines>,
     sites: usize,
 }
@@ -142,7 +143,8 @@ pub struct ShopNetwork {
 }
 
 impl ShopNetwork {
-    /// Starts the head office, and runs a scenario. If the scenario fails, the error [describes](Self::describe) the network.
+    /// Starts the head office, and runs a scenario. If the scenario fails, the error
+    /// [describes](Self::describe) the network.
     pub fn run<T>(setup: &Setup, scenario: impl FnOnce(&mut Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
         let mut internet = Internet::new(setup.delay)?;
         let host = internet.add_host()?;

@@ -1,4 +1,5 @@
-//! Observes links and orders through the peers' REST API, which is cheap enough to poll while time is measured.
+//! Observes links and orders through the peers' REST API, which is cheap enough to poll while time is
+//! measured.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -16,7 +17,8 @@ pub const OPEN_REGISTER: &str = "sales";
 /// The register that [`create_private_register`] creates.
 pub const PRIVATE_REGISTER: &str = "acme/orders";
 
-/// Bounds of the pause between two requests for an order. Between them, the pause adds at most a tenth to the measured time.
+/// Bounds of the pause between two requests for an order. Between them, the pause adds at most a tenth to the
+/// measured time.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
@@ -68,7 +70,8 @@ pub fn create_private_register(owner: &Office, member: &Office) -> anyhow::Resul
     deliver_order(owner, [member], PRIVATE_REGISTER, SOON).map(drop)
 }
 
-/// Submits an order, and returns the time from before the submission until all `receivers` serve it. Fails after `limit`.
+/// Submits an order, and returns the time from before the submission until all `receivers` serve it. Fails
+/// after `limit`.
 pub fn deliver_order<'a>(
     sender: &Office,
     receivers: impl IntoIterator<Item = &'a Office>,

@@ -1,8 +1,9 @@
-//! A clock for tests that bound elapsed time and cannot use a paused one, because real sockets, disks or processes take part.
+//! A clock for tests that bound elapsed time and cannot use a paused one, because real sockets, disks or
+//! processes take part.
 //!
-//! It runs at the rate at which a thread gets a processor: in real time on an idle machine, at a quarter of it while four threads compete
-//! for each processor, and not while this process is suspended. A bound on it fails for slow code, but not for a busy machine. With
-//! `SORCHA_MEASURE` set it is real time.
+//! It runs at the rate at which a thread gets a processor: in real time on an idle machine, at a quarter of
+//! it while four threads compete for each processor, and not while this process is suspended. A bound on it
+//! fails for slow code, but not for a busy machine. With `SORCHA_MEASURE` set it is real time.
 
 use std::io::Read as _;
 use std::sync::Once;

@@ -1,5 +1,6 @@
-//! Tells a test the size of its run. `cargo xtask test` without a name or `--all` is the *basic* run, in which seeded tests play a fifth
-//! of their seeds. Every other run, also that of plain `cargo test`, plays all.
+//! Tells a test the size of its run. `cargo xtask test` without a name or `--all` is the *basic* run, in
+//! which seeded tests play a fifth of their seeds. Every other run, also that of plain `cargo test`, plays
+//! all.
 
 /// `cargo xtask test` sets this to 1 in the basic run.
 const BASIC_VARIABLE: &str = "SORCHA_BASIC_TESTS";

@@ -1,4 +1,5 @@
-//! The CRD as a whole: it is accepted, small, documented for `kubectl explain`, has printer columns and can be scaled.
+//! The CRD as a whole: it is accepted, small, documented for `kubectl explain`, has printer columns and can
+//! be scaled.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +7,8 @@ use anyhow::Context as _;
 
 use crate::{Space, definition, manifest, on_every_server};
 
-/// Maximum size of the copy of the CRD that `kubectl apply` stores as JSON in an annotation. Kubernetes allows 256 KiB; staying
-/// below half of that leaves a margin.
+/// Maximum size of the copy of the CRD that `kubectl apply` stores as JSON in an annotation. Kubernetes
+/// allows 256 KiB; staying below half of that leaves a margin.
 const DEFINITION_BYTES_MAX: usize = 128 * 1024;
 
 #[test]

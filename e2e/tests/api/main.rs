@@ -1,5 +1,5 @@
-//! Tests the `SorchaPeerNetwork` CRD and the rendered objects against real API servers of the oldest and the newest supported Kubernetes.
-//! `cargo xtask assets` builds the servers; without them each test is skipped.
+//! Tests the `SorchaPeerNetwork` CRD and the rendered objects against real API servers of the oldest and the
+//! newest supported Kubernetes. `cargo xtask assets` builds the servers; without them each test is skipped.
 
 mod definition;
 mod fields;
@@ -15,7 +15,8 @@ use sorcha_e2e::apiserver::{self, ApiServer};
 use sorcha_e2e::programs::ProgramOutput;
 use sorcha_e2e::wait;
 
-/// Runs `check` on every available server, with the CRD installed and a namespace for the test. Skips the test if there is no server.
+/// Runs `check` on every available server, with the CRD installed and a namespace for the test. Skips the
+/// test if there is no server.
 fn on_every_server(test: &str, check: impl Fn(&Space) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let servers = match servers_with_definition()? {
         Ok(servers) => servers,
@@ -75,7 +76,8 @@ fn install(servers: &[ApiServer]) -> anyhow::Result<()> {
         server.kubectl_with(&["apply", "--server-side", "--validate=strict"], &definition)?.ok()?;
         let name = "crd/sorchapeernetworks.sorcha.org";
         server.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", name])?.ok()?;
-        // After Established, discovery and the OpenAPI schema for `kubectl explain` each become available separately.
+        // After Established, discovery and the OpenAPI schema for `kubectl explain` each become available
+        // separately.
         wait::until("a server that lists and explains the kind", Duration::from_secs(30), || {
             let output = server.kubectl(&["api-resources", "--api-group=sorcha.org", "-o=name"]).ok()?;
             let listed = output.text().contains("sorchapeernetworks");

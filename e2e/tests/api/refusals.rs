@@ -213,7 +213,8 @@ const WRONG: &[(&str, &[&str])] = &[
     ("limits: 3", &["spec.limits", "object"]),
 ];
 
-/// Sends the request of `kubectl create --validate=strict --dry-run=server` without starting that program for each case.
+/// Sends the request of `kubectl create --validate=strict --dry-run=server` without starting that program for
+/// each case.
 fn check(rest: &Rest, space: &Space, text: &str, expected: &[&str]) -> anyhow::Result<()> {
     let at = format!("{}?dryRun=All&fieldValidation=Strict", path("sorchapeernetworks", &space.name, ""));
     let answer = rest.send(&Method::POST, &at, "application/json", Some(&serde_saphyr::from_str(text)?))?;

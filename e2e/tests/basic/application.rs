@@ -22,7 +22,8 @@ fn a_submission_waits_for_holders_and_reports_their_number() -> anyhow::Result<(
     let receipt = json(&network.cli("peers-0", &submit)?.ok()?.out)?;
     assert_eq!((&receipt["holders"], &receipt["pending"]), (&2.into(), &false.into()));
 
-    // One of the two other peers is frozen, so only one can hold the transaction. The submission is still accepted.
+    // One of the two other peers is frozen, so only one can hold the transaction. The submission is still
+    // accepted.
     let frozen = network.endpoint("-2")?;
     kill(frozen.pid, Signal::STOP);
     let submit = ["submit", "--text", "half", "--ack", "2", "--wait", "10s", "-o", "json"];

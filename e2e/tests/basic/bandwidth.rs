@@ -22,7 +22,8 @@ fn body() -> Vec<u8> {
     std::iter::repeat_with(next).take(BYTES).collect()
 }
 
-/// How long a body takes to reach the other peer. `limits` is the extra configuration of the sender and of the receiver.
+/// How long a body takes to reach the other peer. `limits` is the extra configuration of the sender and of
+/// the receiver.
 fn transfer(limits: [&str; 2]) -> anyhow::Result<Duration> {
     let alice = Solo::prepare("alice")?;
     let bob = alice.beside("bob")?;

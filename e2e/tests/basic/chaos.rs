@@ -1,4 +1,5 @@
-//! Injects faults into real processes under load. No acknowledged transaction may be lost, and all stores must end up equal.
+//! Injects faults into real processes under load. No acknowledged transaction may be lost, and all stores
+//! must end up equal.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -29,7 +30,8 @@ fn peer(network: &Network, name: &str) -> anyhow::Result<Endpoint> {
         .with_context(|| format!("there is no {name}"))
 }
 
-/// Submits at these peers until `least` transactions are acknowledged, and then while `faults` runs. Returns the acknowledged ids.
+/// Submits at these peers until `least` transactions are acknowledged, and then while `faults` runs. Returns
+/// the acknowledged ids.
 fn under_load(
     origins: &[Endpoint],
     least: usize,
@@ -113,8 +115,8 @@ fn a_peer_that_was_away_catches_up_with_thousands() -> anyhow::Result<()> {
     let mut away = peer(&network, "peers-2")?;
     let origins = [peer(&network, "peers-0")?, peer(&network, "peers-1")?];
     let mut ids = Vec::new();
-    // The peer is frozen in both rounds, with its connections open. It is resumed after the first, and killed and restarted after the
-    // second.
+    // The peer is frozen in both rounds, with its connections open. It is resumed after the first, and killed
+    // and restarted after the second.
     for signal in [Signal::STOP, Signal::KILL] {
         kill(away.pid, Signal::STOP);
         let lasts = if rounds() >= 50 { 60 } else { 20 };

@@ -1,4 +1,5 @@
-//! Every verb of `sorcha-peer` as a person sees it, against real peers, and that an archive for helpers holds no secret.
+//! Every verb of `sorcha-peer` as a person sees it, against real peers, and that an archive for helpers holds
+//! no secret.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,5 @@
-//! A peer with a wrong clock reports it, and accepts the transactions that it held back once the clock is corrected.
+//! A peer with a wrong clock reports it, and accepts the transactions that it held back once the clock is
+//! corrected.
 
 use std::time::Duration;
 

@@ -32,7 +32,8 @@ struct Sent {
     frames: u64,
 }
 
-/// Submits both bodies at one peer of a network with this compression setting, and checks that the other peers read the same bytes.
+/// Submits both bodies at one peer of a network with this compression setting, and checks that the other
+/// peers read the same bytes.
 fn run(compression: &str) -> anyhow::Result<Sent> {
     let directory = tempfile::Builder::new().prefix("sorcha-e2e-").tempdir()?;
     let text = format!("{}  links:\n    compression: {compression}\n", manifest("packs", 3));

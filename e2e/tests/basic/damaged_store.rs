@@ -88,8 +88,8 @@ fn a_network_starts_by_itself_after_any_damage_to_one_store() -> anyhow::Result<
     Ok(())
 }
 
-/// Kills a peer that has 20 transactions, and damages its store. `store check` and the log must report `fault`, the log also the number
-/// that is `lost`, and all must come back from another peer.
+/// Kills a peer that has 20 transactions, and damages its store. `store check` and the log must report
+/// `fault`, the log also the number that is `lost`, and all must come back from another peer.
 fn check_damage_after_kill(damage: Damage, fault: &str, lost: &str) -> anyhow::Result<()> {
     let holder = Solo::prepare("holder")?;
     let peer = holder.beside("killed")?;

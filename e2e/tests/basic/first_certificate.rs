@@ -1,4 +1,5 @@
-//! A peer accepts transactions before its first certificate is issued, and sends them only under that certificate.
+//! A peer accepts transactions before its first certificate is issued, and sends them only under that
+//! certificate.
 
 use std::time::Duration;
 

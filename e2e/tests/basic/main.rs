@@ -1,5 +1,5 @@
-//! End-to-end tests that `cargo xtask test` runs on any machine. The few cases that need root, a release or another program are left
-//! to `cargo xtask test --all`.
+//! End-to-end tests that `cargo xtask test` runs on any machine. The few cases that need root, a release or
+//! another program are left to `cargo xtask test --all`.
 
 mod application;
 mod backup;

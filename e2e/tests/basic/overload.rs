@@ -1,4 +1,5 @@
-//! When applications submit with `ack=1` faster than the link to the other peer carries, the peer refuses the excess and delivers the rest.
+//! When applications submit with `ack=1` faster than the link to the other peer carries, the peer refuses the
+//! excess and delivers the rest.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -25,7 +26,8 @@ struct Submission {
     is_accepted: bool,
 }
 
-/// Submits an incompressible body of 1 KiB with `ack=1`. Each is different, because equal bodies compress together.
+/// Submits an incompressible body of 1 KiB with `ack=1`. Each is different, because equal bodies compress
+/// together.
 fn submit(connection: &mut Connection) -> anyhow::Result<Submission> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);

@@ -15,8 +15,8 @@ const SOON: Duration = Duration::from_secs(30);
 
 type Exports = Arc<Mutex<Vec<Value>>>;
 
-/// Starts a mock collector that answers its first request with 503. With `rejects`, it reports all spans as rejected in a partial success
-/// response.
+/// Starts a mock collector that answers its first request with 503. With `rejects`, it reports all spans as
+/// rejected in a partial success response.
 fn collector(rejects: bool) -> anyhow::Result<(u16, Exports)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let port = listener.local_addr()?.port();

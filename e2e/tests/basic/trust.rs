@@ -1,4 +1,5 @@
-//! Access control: joining with a token, manual bans, revoked certificates, and their persistence across restarts.
+//! Access control: joining with a token, manual bans, revoked certificates, and their persistence across
+//! restarts.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -115,7 +116,8 @@ fn revoked_on(rung: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Covers three certificates: expired, not valid yet (as with an unset clock), and missing while the operator is unreachable.
+/// Covers three certificates: expired, not valid yet (as with an unset clock), and missing while the operator
+/// is unreachable.
 #[test]
 fn a_peer_without_a_valid_certificate_accepts_and_brings_it_to_the_others_once_it_has_one()
 -> anyhow::Result<()> {
@@ -228,7 +230,8 @@ fn nothing_weak_is_offered() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Scans the peer port, the only one that uses TLS. The certificate is not checked, because browser rules do not apply to it.
+/// Scans the peer port, the only one that uses TLS. The certificate is not checked, because browser rules do
+/// not apply to it.
 #[test]
 fn a_scanner_for_known_weaknesses_finds_none() -> anyhow::Result<()> {
     const NAME: &str = "a_scanner_for_known_weaknesses_finds_none";
@@ -238,7 +241,8 @@ fn a_scanner_for_known_weaknesses_finds_none() -> anyhow::Result<()> {
     let alice = Solo::prepare("alice")?;
     let running = alice.start()?;
     let report = alice.path().join("testssl.json");
-    // Checks protocols, cipher categories, forward secrecy and vulnerabilities. Uses the IP address, to avoid DNS lookups.
+    // Checks protocols, cipher categories, forward secrecy and vulnerabilities. Uses the IP address, to avoid
+    // DNS lookups.
     let output = Command::new("testssl")
         .args(["--quiet", "--color", "0", "--warnings", "off", "--nodns", "none", "--openssl-timeout", "10"])
         .args(["--protocols", "--standard", "--pfs", "--vulnerable", "--jsonfile"])

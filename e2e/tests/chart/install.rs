@@ -1,4 +1,5 @@
-//! Installs, upgrades and removes the chart on real API servers. No pods run there; the cluster tests cover that.
+//! Installs, upgrades and removes the chart on real API servers. No pods run there; the cluster tests cover
+//! that.
 
 use std::sync::Mutex;
 

@@ -60,7 +60,8 @@ fn the_chart_renders_without_a_cluster() -> anyhow::Result<()> {
             let output = helm.run(&[&["template", "sorcha-operator", &*chart], more].concat())?.ok()?;
             helm::documents(&output.text())
         };
-        // Without a cluster, Helm assumes the Kubernetes version it was built for, which may be older than the chart's minimum.
+        // Without a cluster, Helm assumes the Kubernetes version it was built for, which may be older than
+        // the chart's minimum.
         let printed = objects(&[])?;
         ensure!(printed.iter().any(|object| object["kind"] == "Deployment"), "{} objects", printed.len());
         let hooks: Vec<_> =

@@ -1,5 +1,6 @@
-//! The operator's Helm chart: linted, rendered by Helm 3 and 4 with every value, validated against strict schemas, and installed, upgraded
-//! and removed on real API servers. `cargo xtask chart --prepare` fetches the tools; without them each test is skipped.
+//! The operator's Helm chart: linted, rendered by Helm 3 and 4 with every value, validated against strict
+//! schemas, and installed, upgraded and removed on real API servers. `cargo xtask chart --prepare` fetches
+//! the tools; without them each test is skipped.
 
 mod install;
 mod lint;
@@ -41,8 +42,8 @@ fn read(path: &str) -> anyhow::Result<String> {
     std::fs::read_to_string(repository(path)).with_context(|| format!("{path} cannot be read"))
 }
 
-/// Named sets of Helm arguments: the defaults, and each values file in the chart's `ci` directory. Together they set every value, which
-/// `values.rs` checks.
+/// Named sets of Helm arguments: the defaults, and each values file in the chart's `ci` directory. Together
+/// they set every value, which `values.rs` checks.
 fn matrix() -> anyhow::Result<Vec<(String, Vec<String>)>> {
     let mut all = vec![("default".to_owned(), Vec::new())];
     let mut files = Vec::new();

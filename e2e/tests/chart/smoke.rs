@@ -1,4 +1,5 @@
-//! The failure cases of `sorcha-operator smoke`: no operator and no pods run here. The cluster tests cover the successful case.
+//! The failure cases of `sorcha-operator smoke`: no operator and no pods run here. The cluster tests cover
+//! the successful case.
 
 use anyhow::ensure;
 use sorcha_e2e::apiserver::ApiServer;

@@ -1,5 +1,5 @@
-//! Validates the chart with every value, and the objects of every example, against the strict schemas of the oldest and the newest
-//! Kubernetes. Also validates the examples against our own CRD.
+//! Validates the chart with every value, and the objects of every example, against the strict schemas of the
+//! oldest and the newest Kubernetes. Also validates the examples against our own CRD.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -12,7 +12,8 @@ use sorcha_e2e::{apiserver, helm};
 
 use crate::{KUBERNETES, matrix, read, rendered, repository, with_every_helm};
 
-/// API versions that are not validated: the schemas of the Prometheus operator's kinds are not part of Kubernetes.
+/// API versions that are not validated: the schemas of the Prometheus operator's kinds are not part of
+/// Kubernetes.
 const UNKNOWN: [&str; 1] = ["monitoring.coreos.com/v1"];
 
 /// The Python environment with the schemas, made by `cargo xtask chart --prepare`.

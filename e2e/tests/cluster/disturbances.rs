@@ -1,5 +1,5 @@
-//! Disrupts pods and the control plane under continuous load. No acknowledged transaction may be lost, and some peer must always accept
-//! submissions.
+//! Disrupts pods and the control plane under continuous load. No acknowledged transaction may be lost, and
+//! some peer must always accept submissions.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,8 @@ const PEERS: u32 = 3;
 /// Timeout for each step.
 const DONE_MAX: Duration = Duration::from_secs(240);
 
-/// Runs `disturb` on a network under load, then checks that nothing was lost and that some peer always accepted.
+/// Runs `disturb` on a network under load, then checks that nothing was lost and that some peer always
+/// accepted.
 fn under_traffic(
     test: &str,
     cluster: &'static Cluster,
@@ -128,7 +129,8 @@ fn killed_and_deleted_pods_come_back_with_their_data() -> anyhow::Result<()> {
     let cluster = cluster_or_skip!(test);
     under_traffic(test, cluster, "killed", |network| {
         for (at, pod) in network.pods()?.into_iter().enumerate() {
-            // On the test node, crash the process. For the last pod, and on other clusters, delete the pod without a grace period.
+            // On the test node, crash the process. For the last pod, and on other clusters, delete the pod
+            // without a grace period.
             if cluster.is_own() && at + 1 < PEERS as usize {
                 kill_peer(&pod.name)?;
                 wait::until("the container is started again", DONE_MAX, || {

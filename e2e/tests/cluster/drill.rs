@@ -1,4 +1,5 @@
-//! A restore is rehearsed beside production, with an application. Production is then lost and restored, and shows no trace of the drill.
+//! A restore is rehearsed beside production, with an application. Production is then lost and restored, and
+//! shows no trace of the drill.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -80,7 +81,8 @@ fn spec_with(shop: &Shop<'_>, replicas: u32) -> Value {
     spec
 }
 
-/// Returns the fingerprint of the network's root. The application is stopped afterwards, and has orders waiting.
+/// Returns the fingerprint of the network's root. The application is stopped afterwards, and has orders
+/// waiting.
 fn start_production(network: &ClusterNetwork, shop: &Shop<'_>, off_site: &OffSite) -> anyhow::Result<String> {
     off_site.apply_secrets(network)?;
     network.apply(&spec_with(shop, 3))?;
@@ -122,7 +124,8 @@ fn rehearse(
     // By mistake, the test network gets production's location and credentials.
     spec["backup"] = backup_of_production;
     drill.apply(&spec)?;
-    // The initial wait for production's lease has the same reason, so only the message shows that the writer stays out.
+    // The initial wait for production's lease has the same reason, so only the message shows that the writer
+    // stays out.
     wait::until("the drill's writer finds the location in use", SOON, || {
         let object = drill.object().ok()?;
         let message = condition_message(&object, "BackedUp", "False", Some("ForeignWriter"))?;
@@ -176,7 +179,8 @@ fn lose_and_restore(
     Ok(())
 }
 
-/// Submits an order and a private transaction for each number, at one peer after another. All peers hold them afterwards.
+/// Submits an order and a private transaction for each number, at one peer after another. All peers hold them
+/// afterwards.
 fn publish(network: &ClusterNetwork, replicas: u32, numbers: Range<usize>) -> anyhow::Result<()> {
     let peers = network.peers(replicas);
     let others = (replicas - 1).to_string();

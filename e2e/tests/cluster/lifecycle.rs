@@ -99,7 +99,8 @@ fn an_application_that_ends_slowly_leaves_its_peer_time_to_end() -> anyhow::Resu
     let cluster = cluster_or_skip!(test);
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "slow")?;
-    // The preStop sleep exceeds the peer's shutdown deadline. Kubernetes signals the peer only after the application has exited.
+    // The preStop sleep exceeds the peer's shutdown deadline. Kubernetes signals the peer only after the
+    // application has exited.
     let application = json!({
         "name": "application",
         "image": concat!("sorcha-peer:", env!("CARGO_PKG_VERSION")),

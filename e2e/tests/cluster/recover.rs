@@ -1,4 +1,5 @@
-//! `kubectl sorcha recover` after a namespace was deleted, with volumes that Kubernetes really releases and binds.
+//! `kubectl sorcha recover` after a namespace was deleted, with volumes that Kubernetes really releases and
+//! binds.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,8 @@ use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
 use crate::backup::plugin;
 use crate::{cluster_or_skip, node_or_skip};
 
-/// A network of two peers with a history. The test node deletes the volumes that it provisions, so this one has a class of its own.
+/// A network of two peers with a history. The test node deletes the volumes that it provisions, so this one
+/// has a class of its own.
 struct Disaster {
     network: ClusterNetwork,
     /// Has the volumes, the manifest and the export of the CA.

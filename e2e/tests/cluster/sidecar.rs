@@ -1,4 +1,5 @@
-//! Applications in the peers' pods: the guide, broken images and their corrections, and applications that are not ready.
+//! Applications in the peers' pods: the guide, broken images and their corrections, and applications that are
+//! not ready.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Unusual manifests give one working network, and a slip is cured by correcting the manifest and following the status.
+//! Unusual manifests give one working network, and a slip is cured by correcting the manifest and following
+//! the status.
 
 use std::path::Path;
 use std::time::Duration;

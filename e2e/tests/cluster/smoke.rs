@@ -81,7 +81,8 @@ fn smoke_3_an_upgrade_of_the_chart_keeps_every_pod_of_a_network() -> anyhow::Res
     let network = ClusterNetwork::start(cluster, "upgrade", 3)?;
     let before = network.pods()?;
     let operators = operator_pods(cluster)?;
-    // The changes that a new chart version may bring: different flags, and a different image for new networks.
+    // The changes that a new chart version may bring: different flags, and a different image for new
+    // networks.
     cluster.upgrade(&["log.level=info\\,sorcha_operator=debug", "peerImage.tag=0.0.0-not-there"])?;
     let replaced = wait::until("the old operator has gone", Duration::from_secs(120), || {
         let now = operator_pods(cluster).ok()?;
@@ -177,7 +178,8 @@ fn upgrade_from_before(test: &str, cluster: &'static sorcha_e2e::cluster::Cluste
     cluster.install_before(&["replicas=2"])?;
     let network = ClusterNetwork::new(cluster, "earlier")?;
     network.apply(&json!({"replicas": 3}))?;
-    // The operator is the current one, but the earlier CRD lacks many of its status fields, so check the pods instead.
+    // The operator is the current one, but the earlier CRD lacks many of its status fields, so check the pods
+    // instead.
     let before = network.await_pods(3, &[])?;
     let peers = network.peers(3);
     let operators = operator_pods(cluster)?;

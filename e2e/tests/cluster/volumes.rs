@@ -1,4 +1,5 @@
-//! Peers' volumes: they grow in place, never shrink, are retained or deleted as the manifest says, and are repaired after damage.
+//! Peers' volumes: they grow in place, never shrink, are retained or deleted as the manifest says, and are
+//! repaired after damage.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -22,7 +22,8 @@ fn is_there(program: &str) -> bool {
     Command::new(program).arg("--version").output().is_ok()
 }
 
-/// A client that runs until it is dropped. A child that outlived it would consume the transactions that the next client waits for.
+/// A client that runs until it is dropped. A child that outlived it would consume the transactions that the
+/// next client waits for.
 struct Follower(Worker);
 
 impl Follower {
@@ -40,7 +41,8 @@ impl Follower {
     }
 }
 
-/// Clients that each send 16 MiB to the URL in their last argument, 20 times, and print each response's status.
+/// Clients that each send 16 MiB to the URL in their last argument, 20 times, and print each response's
+/// status.
 const SENDERS: [(&str, &[&str]); 4] = [
     ("python3", &["-c", "
 import sys, urllib.error, urllib.request

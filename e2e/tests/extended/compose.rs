@@ -1,7 +1,7 @@
 //! Starts ten peers from scratch with `e2e/compose.yaml`, uses them and stops them.
 //!
-//! Needs a container engine, Compose (as a plugin or as `docker-compose`), and the image from `cargo xtask image peer`. Otherwise the test
-//! is skipped.
+//! Needs a container engine, Compose (as a plugin or as `docker-compose`), and the image from
+//! `cargo xtask image peer`. Otherwise the test is skipped.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! Checks the built images. They contain only a program, CA roots and its writable directory, and the program runs there as a non-root user
-//! without any other system file.
+//! Checks the built images. They contain only a program, CA roots and its writable directory, and the program
+//! runs there as a non-root user without any other system file.
 //!
 //! Needs root for `chroot`. Without root, or without images (`cargo xtask image`), the tests are skipped.
 
@@ -51,7 +51,8 @@ impl Root {
         self.directory.path().join("root")
     }
 
-    /// A command that runs the entrypoint in this root, with the image's user and environment and no supplementary groups.
+    /// A command that runs the entrypoint in this root, with the image's user and environment and no
+    /// supplementary groups.
     fn command(&self, args: &[&str]) -> anyhow::Result<Command> {
         let config = &self.config["config"];
         let words = |name: &str| config[name].as_array().into_iter().flatten().filter_map(Value::as_str);
@@ -156,7 +157,8 @@ fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() ->
     let own = [("var/", 0, 0o755), ("var/lib/", 0, 0o755), ("var/lib/sorcha/", NOBODY, 0o750)];
     check_content(&root, "sorcha-peer", &own)?;
 
-    // The image's own program makes the certificates. They and the configuration go where a container engine would mount them.
+    // The image's own program makes the certificates. They and the configuration go where a container engine
+    // would mount them.
     let network = ["cert", "network", "--trust-domain", "image.example", "--network-id", "image"];
     root.run(&[&network[..], &["--out", "/var/lib/sorcha/tls", "peer-0"]].concat())?.ok()?;
     let [peer, api, admin] = ports::free_ports()?.map(|port| format!("127.0.0.1:{port}"));

@@ -1,7 +1,8 @@
-//! End-to-end tests that need other languages, servers, browsers, releases, packages or network namespaces. `cargo xtask test --all`
-//! installs these and runs the tests.
+//! End-to-end tests that need other languages, servers, browsers, releases, packages or network namespaces.
+//! `cargo xtask test --all` installs these and runs the tests.
 //!
-//! The tests with Kubernetes are programs of their own, because the tests of one program share its API servers.
+//! The tests with Kubernetes are programs of their own, because the tests of one program share its API
+//! servers.
 
 mod bridge;
 mod clients;

@@ -1,4 +1,5 @@
-//! Networks without an operator, as people create them: `init`, `invite` and `join` on machines behind real NATs.
+//! Networks without an operator, as people create them: `init`, `invite` and `join` on machines behind real
+//! NATs.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};

@@ -9,8 +9,8 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{programs, skip};
 use sorcha_stopwatch::Stopwatch;
 
-/// Time limit to accept a transaction, and to stop. Well below the 5 s timeout of one query to an unresponsive name server
-/// (resolv.conf(5)).
+/// Time limit to accept a transaction, and to stop. Well below the 5 s timeout of one query to an
+/// unresponsive name server (resolv.conf(5)).
 const WITHIN: Duration = Duration::from_secs(3);
 
 /// The environment variable of each configuration key, from `config reference`.

@@ -1,4 +1,5 @@
-//! Retention by age. The tests wait for it, because a peer does not expire transactions at once when its clock jumps.
+//! Retention by age. The tests wait for it, because a peer does not expire transactions at once when its
+//! clock jumps.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Peers behind real NATs link over their LAN and through the NATs, and go on without the head office. `cargo xtask bench shops` measures
-//! how quickly and how reliably.
+//! Peers behind real NATs link over their LAN and through the NATs, and go on without the head office.
+//! `cargo xtask bench shops` measures how quickly and how reliably.
 
 use std::time::Duration;
 
@@ -75,8 +75,8 @@ fn without_multicast_tills_meet_through_the_office_and_remember_each_other() -> 
     })
 }
 
-/// Paris and Rome share their provider's public address, so they take each other for neighbours. In each of the two shops, a third machine
-/// has the local address of the other shop's till.
+/// Paris and Rome share their provider's public address, so they take each other for neighbours. In each of
+/// the two shops, a third machine has the local address of the other shop's till.
 fn meet_wrong_machines(network: &mut ShopNetwork, are_members: bool) -> anyhow::Result<()> {
     let provider = Nat::Dropping.install_for_provider(network.add_public_host()?)?;
     let first = Nat::Dropping.install_for_shop(provider.lan.host()?)?;

@@ -1,4 +1,5 @@
-//! The Secrets and objects for `spec.applications`, and `kubectl sorcha application`. `tests/cluster/applications/` has real callers.
+//! The Secrets and objects for `spec.applications`, and `kubectl sorcha application`.
+//! `tests/cluster/applications/` has real callers.
 
 use std::time::Duration;
 
@@ -125,7 +126,8 @@ fn the_root_for_applications_changes_only_when_it_is_switched() -> anyhow::Resul
             "it is of the old root"
         );
 
-        // A deleted directory is written again; a deleted root is not replaced by one that no application trusts.
+        // A deleted directory is written again; a deleted root is not replaced by one that no application
+        // trusts.
         let delete = |name| space.world.rest.delete(&space.path("secrets", name), &json!({}))?.ok();
         delete("a-peers-api")?;
         space.await_held("secrets", "a-peers-api", |held| !file(held, "tls.key").is_empty())?;

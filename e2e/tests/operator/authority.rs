@@ -1,8 +1,9 @@
-//! Rotates the CA and renews all certificates of a network under load. No link closes without a replacement, a later peer can verify
-//! earlier transactions, and a certificate of the old root is refused. The operator is killed at every stage.
+//! Rotates the CA and renews all certificates of a network under load. No link closes without a replacement,
+//! a later peer can verify earlier transactions, and a certificate of the old root is refused. The operator
+//! is killed at every stage.
 //!
-//! To measure latency, run it on an otherwise idle machine:
-//! `SORCHA_MEASURE=1 SORCHA_BIN_DIR=target/release cargo test --workspace --test operator stay_linked -- --nocapture`.
+//! To measure latency, run it on an otherwise idle machine: `SORCHA_MEASURE=1 SORCHA_BIN_DIR=target/release
+//! cargo test --workspace --test operator stay_linked -- --nocapture`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -184,7 +185,8 @@ fn is_let_in(space: &Space<'_>, shown: &Path, at: &str) -> anyhow::Result<bool> 
     Ok(output.stdout == b"200")
 }
 
-/// Whether this is a measurement run. Only then do slow submissions fail the test, because concurrent tests also slow them.
+/// Whether this is a measurement run. Only then do slow submissions fail the test, because concurrent tests
+/// also slow them.
 fn is_measured() -> bool {
     std::env::var_os("SORCHA_MEASURE").is_some()
 }

@@ -1,5 +1,5 @@
-//! `spec.backup` with real peers and the real writer. No controller of Deployments runs here, so the tests start the writer themselves,
-//! with the arguments and the Secret that the operator has written.
+//! `spec.backup` with real peers and the real writer. No controller of Deployments runs here, so the tests
+//! start the writer themselves, with the arguments and the Secret that the operator has written.
 
 use std::time::Duration;
 
@@ -152,7 +152,8 @@ fn read_on(space: &Space<'_>, options: &[&str]) -> anyhow::Result<String> {
     Ok(cli(space, SOURCE, &[&["tail", "--cursor", "app", "--raw"], options].concat())?.ok()?.text())
 }
 
-/// Backs up a network with an open, a private and an erased transaction. A cursor has read the first. Returns their ids.
+/// Backs up a network with an open, a private and an erased transaction. A cursor has read the first. Returns
+/// their ids.
 fn back_up(space: &Space<'_>, spec: &Value, server: &S3Server) -> anyhow::Result<[String; 3]> {
     kubelet::start(&space.world.rest)?;
     let _operator = space.operator()?;

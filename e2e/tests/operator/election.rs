@@ -1,4 +1,5 @@
-//! Leader election with two operators: only the leader writes, the standby takes over, and a deposed leader stops writing.
+//! Leader election with two operators: only the leader writes, the standby takes over, and a deposed leader
+//! stops writing.
 
 use std::time::{Duration, Instant};
 
@@ -97,7 +98,8 @@ fn an_operator_that_was_frozen_writes_no_more() -> anyhow::Result<()> {
             let (leads, follows) = if round % 2 == 0 { (&first, &second) } else { (&second, &first) };
             leads.operator.signal(Signal::STOP);
             let frozen = Timestamp::now();
-            // When the frozen leader resumes, it receives events for work that the new leader has done or is doing.
+            // When the frozen leader resumes, it receives events for work that the new leader has done or is
+            // doing.
             work(space, level).with_context(|| follows.operator.log_tail())?;
             for name in ["a-trust", "a-peers"] {
                 space.world.rest.delete(&space.path("configmaps", name), &json!({}))?.ok()?;

@@ -1,5 +1,6 @@
-//! Which callers get a certificate from the operator, tested with real tokens of real pods. One operator watches a single namespace and
-//! verifies tokens with the issuer's keys; another, a standby for all namespaces, uses TokenReview.
+//! Which callers get a certificate from the operator, tested with real tokens of real pods. One operator
+//! watches a single namespace and verifies tokens with the issuer's keys; another, a standby for all
+//! namespaces, uses TokenReview.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -28,7 +29,8 @@ const DENIED: u8 = 7;
 const EXHAUSTED: u8 = 8;
 const UNAUTHENTICATED: u8 = 16;
 const DAY: SignedDuration = SignedDuration::from_hours(24);
-/// More requests than one connection can be allowed: 30 at once, and one every 2 s of the minute that a connection may last.
+/// More requests than one connection can be allowed: 30 at once, and one every 2 s of the minute that a
+/// connection may last.
 const TOO_MANY_REQUESTS: usize = 64;
 
 /// A service account token for an audience, optionally bound to a pod.
@@ -117,8 +119,8 @@ pub(crate) fn join_token(space: &Space<'_>, peer: &str, valid_for: &str) -> anyh
     Ok(output.text().trim().to_owned())
 }
 
-/// Gives network `a` a CA that has been valid for a year, so that tests can backdate certificates by weeks. Call it before the operator
-/// starts. The CA has the form that `sorcha-peer cert create-ca` makes.
+/// Gives network `a` a CA that has been valid for a year, so that tests can backdate certificates by weeks.
+/// Call it before the operator starts. The CA has the form that `sorcha-peer cert create-ca` makes.
 pub(crate) fn bring_authority(space: &Space<'_>) -> anyhow::Result<()> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
@@ -259,7 +261,8 @@ fn by_token(space: &Space<'_>, mut court: Court<'_>) -> anyhow::Result<()> {
     ensure!(code == UNAUTHENTICATED && has_reason, "a pod that is gone: {code} {message}");
     *court.refused += 1;
 
-    // Requests are rate-limited per source address. The operator refuses an unreadable request without waiting for the API server.
+    // Requests are rate-limited per source address. The operator refuses an unreadable request without
+    // waiting for the API server.
     let answers = send_burst("127.254.0.1", court.port, &wrong(b"hello".to_vec())?, TOO_MANY_REQUESTS)?;
     let throttled = answers.iter().find(|answer| answer.code == EXHAUSTED);
     let refusal = &throttled.with_context(|| format!("no request is throttled: {answers:?}"))?.message;

@@ -1,5 +1,5 @@
-//! Routes for a gateway, and load balancers. One test has Traefik answer the routes; the others write the status that a gateway's or a
-//! cloud's controller would.
+//! Routes for a gateway, and load balancers. One test has Traefik answer the routes; the others write the
+//! status that a gateway's or a cloud's controller would.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Faults between the operator and the API server: the operator still converges, without raising its request rate.
+//! Faults between the operator and the API server: the operator still converges, without raising its request
+//! rate.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +11,14 @@ use sorcha_e2e::proxy::{Fault, Meets, Outage, Rule};
 use crate::quiet::print_figure;
 use sorcha_e2e::space::{Space, condition_message, on_newest_server, operator_from};
 
-/// Maximum requests in one second during faults. Allows for startup (a list and a watch for each kind, twice) or for creating a network,
-/// but not for a hot loop.
+/// Maximum requests in one second during faults. Allows for startup (a list and a watch for each kind, twice)
+/// or for creating a network, but not for a hot loop.
 const PEAK_MAX: u32 = 100;
 /// Maximum mean requests per second during an outage, including those for the Lease.
 const OUTAGE_MEAN_MAX: f64 = 10.0;
 
-/// Duration of an outage: `SORCHA_E2E_OUTAGE_SECONDS`, or 20 s. The requirement is five minutes; set the variable to test that.
+/// Duration of an outage: `SORCHA_E2E_OUTAGE_SECONDS`, or 20 s. The requirement is five minutes; set the
+/// variable to test that.
 fn outage() -> Duration {
     let given = std::env::var("SORCHA_E2E_OUTAGE_SECONDS").ok().and_then(|text| text.parse().ok());
     Duration::from_secs(given.unwrap_or(20))
@@ -59,8 +61,8 @@ fn a_network_comes_up_through_every_fault() -> anyhow::Result<()> {
             let begin = Instant::now();
             let second = proxy.second();
             space.network(name, &json!({ "replicas": 1 }))?;
-            // Wait twice: the operator backs off after each failure, and with a fifth of requests failing, a long run of failures is
-            // possible.
+            // Wait twice: the operator backs off after each failure, and with a fifth of requests failing, a
+            // long run of failures is possible.
             let ready = space.await_ready(name).or_else(|_| space.await_ready(name));
             ready.with_context(|| format!("through {name}\n{}", operator.log_tail()))?;
             let (total, peak) = proxy.counts().since(second);

@@ -1,4 +1,5 @@
-//! A cert-manager issuer signs a network's CA, using cert-manager's real controllers and CRDs. Real peers trust the result.
+//! A cert-manager issuer signs a network's CA, using cert-manager's real controllers and CRDs. Real peers
+//! trust the result.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

@@ -1,5 +1,5 @@
-//! Protection against mistakes and other tools. An unreadable manifest does not affect other networks, and objects that outlive their
-//! network are annotated against pruning.
+//! Protection against mistakes and other tools. An unreadable manifest does not affect other networks, and
+//! objects that outlive their network are annotated against pruning.
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
@@ -7,8 +7,8 @@ use sorcha_e2e::wait;
 
 use sorcha_e2e::space::{SOON, Space, World, assets, define, on_every_server};
 
-/// The objects that Argo CD would prune from an Application of this name: they carry its label, have no owner, are not in Git, and have no
-/// sync option that protects them.
+/// The objects that Argo CD would prune from an Application of this name: they carry its label, have no
+/// owner, are not in Git, and have no sync option that protects them.
 fn pruned_by_argo_cd(space: &Space<'_>, application: &str) -> anyhow::Result<Vec<String>> {
     let mut pruned = Vec::new();
     for resource in ["secrets", "persistentvolumeclaims", "configmaps", "services", "statefulsets"] {

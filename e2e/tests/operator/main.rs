@@ -1,5 +1,6 @@
-//! Tests `sorcha-operator run` against real API servers of the oldest and the newest supported Kubernetes, with real controllers, a
-//! simulated node, and the chart's permissions. `cargo xtask assets` builds the servers; without them each test is skipped.
+//! Tests `sorcha-operator run` against real API servers of the oldest and the newest supported Kubernetes,
+//! with real controllers, a simulated node, and the chart's permissions. `cargo xtask assets` builds the
+//! servers; without them each test is skipped.
 
 mod applications;
 mod authority;

@@ -131,7 +131,8 @@ fn peers_that_run_alone_raise_no_alert_until_they_vanish() -> anyhow::Result<()>
         space.world.rest.create(&space.path("resourcequotas", ""), &quota)?.ok()?;
         space.await_held("resourcequotas", "none", |held| held["status"]["hard"]["pods"] == "0")?;
         space.world.rest.delete(&space.path("pods", "a-peers-0"), &json!({}))?.ok()?;
-        // Only the operator's series have a namespace here, so this alert does not rely on the peer's target, which a cluster removes.
+        // Only the operator's series have a namespace here, so this alert does not rely on the peer's target,
+        // which a cluster removes.
         let page = format!(
             r#"ALERTS{{alertname="SorchaNetworkDown", alertstate="firing", severity="critical", namespace="{}"}}"#,
             space.name

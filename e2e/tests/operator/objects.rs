@@ -1,5 +1,5 @@
-//! The operator creates a network's objects, restores them after edits and removes those no longer needed. It never changes objects that it
-//! does not own.
+//! The operator creates a network's objects, restores them after edits and removes those no longer needed. It
+//! never changes objects that it does not own.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,8 +13,8 @@ use sorcha_e2e::{helm, programs, rest, wait};
 use crate::quiet::print_figure;
 use sorcha_e2e::space::{SOON, Space, condition, create_namespace, lines, on_every_server};
 
-/// Every object of the single-pool network `a` that the operator restores, each with a patch that breaks it. The CA Secret is excluded: it
-/// is created once and never overwritten.
+/// Every object of the single-pool network `a` that the operator restores, each with a patch that breaks it.
+/// The CA Secret is excluded: it is created once and never overwritten.
 fn owned() -> Vec<(&'static str, &'static str, Value)> {
     let replace = |at: &str, value: Value| json!([{ "op": "replace", "path": at, "value": value }]);
     vec![
@@ -411,7 +411,8 @@ fn a_deleted_network_leaves_its_authority_and_its_volumes() -> anyhow::Result<()
         })?;
         anyhow::ensure!(space.held("secrets", "a-ca")?["data"] == authority);
         space.held("persistentvolumeclaims", "state-a-peers-0")?;
-        // A network of the same name reuses the CA and the volumes, so its peers keep their identities and data.
+        // A network of the same name reuses the CA and the volumes, so its peers keep their identities and
+        // data.
         space.network("a", &spec(1))?;
         let operator = space.operator()?;
         space.await_ready("a")?;

@@ -1,4 +1,5 @@
-//! A peer outside the cluster joins with a join token, and rejoins after weeks without contact with the operator.
+//! A peer outside the cluster joins with a join token, and rejoins after weeks without contact with the
+//! operator.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -89,7 +90,8 @@ fn peers_from_outside_join_and_come_back_after_weeks() -> anyhow::Result<()> {
 
         let old = authority(space, "old")?;
         for (number, days_ago) in [(1, 7), (2, 45)] {
-            // Simulate an absence of `days_ago` days: restore the certificate and roots of that time, then rotate the root.
+            // Simulate an absence of `days_ago` days: restore the certificate and roots of that time, then
+            // rotate the root.
             laptop.stop();
             let away = ended(&old, "laptop-1", days_ago - 30)?;
             for file in ["tls.crt", "tls.key", "ca.crt"] {

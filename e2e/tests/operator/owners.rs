@@ -1,4 +1,5 @@
-//! Scaling down removes the owner of a private register that a command has created, with a real `sorcha-peer` in every pod.
+//! Scaling down removes the owner of a private register that a command has created, with a real `sorcha-peer`
+//! in every pod.
 
 use anyhow::ensure;
 use serde_json::json;

@@ -48,7 +48,8 @@ fn await_partner(space: &Space<'_>, holds: impl Fn(&Value) -> bool) -> anyhow::R
     space.await_held("sorchapeernetworks", "a", |held| holds(&held["status"]["partners"][0]))
 }
 
-/// Starts a network of two peers in each cluster, one for each way to get certificates, and makes them partners.
+/// Starts a network of two peers in each cluster, one for each way to get certificates, and makes them
+/// partners.
 fn join(us: &Space<'_>, uk: &Space<'_>) -> anyhow::Result<()> {
     for (space, site, delivery) in [(us, "us", "secret"), (uk, "uk", "enrol")] {
         let tls = json!({ "trustDomain": format!("{site}.example"), "delivery": delivery });

@@ -1,5 +1,5 @@
-//! Replacing and removing peers, with a real `sorcha-peer` in every pod. The peers' reported status decides when a pod is deleted, and no
-//! acknowledged transaction is lost.
+//! Replacing and removing peers, with a real `sorcha-peer` in every pod. The peers' reported status decides
+//! when a pod is deleted, and no acknowledged transaction is lost.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -70,7 +70,8 @@ pub(crate) fn status(space: &Space<'_>, pod: &str) -> Option<Value> {
     (code == 200).then(|| serde_json::from_str(&body).ok()).flatten()
 }
 
-/// A pod's process, stopped with SIGSTOP. Dropping this resumes it, because a stopped process would outlive the test.
+/// A pod's process, stopped with SIGSTOP. Dropping this resumes it, because a stopped process would outlive
+/// the test.
 struct Frozen(i32);
 
 impl Frozen {
@@ -249,7 +250,8 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
         let deleted_pods: Vec<&str> = order.iter().map(|(_, pod)| pod.as_str()).collect();
         anyhow::ensure!(deleted_pods == ["a-peers-2", "a-peers-1", "a-peers-0"], "deleted: {deleted_pods:?}");
         for (when, pod) in &order {
-            // These samples cover the status on which the operator based its decision, and none is later than the deletion.
+            // These samples cover the status on which the operator based its decision, and none is later than
+            // the deletion.
             let samples = used.before(*when)?;
             let whole = samples.iter().any(|of| of.iter().all(|status| is_whole(status.as_ref(), 2)));
             anyhow::ensure!(whole, "{pod} was deleted while its peers were not whole: {samples:?}");

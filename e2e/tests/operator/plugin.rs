@@ -66,7 +66,8 @@ fn peers_in_a_cluster_are_seen_and_steered() -> anyhow::Result<()> {
         ensure!(refused.code == Some(4), "{}", refused.err);
         run(space, &mut transcript, &["unban", "2"])?.ok()?;
         ensure!(bans()? == json!(["192.0.2.7"]), "{}", bans()?);
-        // Peer 0 had the same bans two changes ago, so first wait until the operator has seen the last change.
+        // Peer 0 had the same bans two changes ago, so first wait until the operator has seen the last
+        // change.
         space.await_ready("a")?;
         wait::until("peer 0 has the manifest's bans", SOON, || {
             let text = programs::run(&mut command(space, &["bans", "--peer", "0"])).ok()?.text();

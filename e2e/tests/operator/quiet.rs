@@ -9,13 +9,15 @@ use sorcha_e2e::audit::{self, Rate};
 
 use sorcha_e2e::space::{Space, on_every_server, operator_from};
 
-/// How long an idle operator is observed: `SORCHA_E2E_IDLE_SECONDS`, or 20 s. The requirement is a minute; set the variable to test that.
+/// How long an idle operator is observed: `SORCHA_E2E_IDLE_SECONDS`, or 20 s. The requirement is a minute;
+/// set the variable to test that.
 pub(crate) fn idle() -> Duration {
     let given = std::env::var("SORCHA_E2E_IDLE_SECONDS").ok().and_then(|text| text.parse().ok());
     Duration::from_secs(given.unwrap_or(20))
 }
 
-/// Maximum requests in 20 s during a persistent fault. Allows for the retries of a few networks, at most two per network and second.
+/// Maximum requests in 20 s during a persistent fault. Allows for the retries of a few networks, at most two
+/// per network and second.
 const TROUBLED_REQUESTS_MAX: usize = 60;
 
 /// Fails if the operator sends more requests in 20 s than retries with backoff explain.
@@ -125,7 +127,8 @@ fn a_new_operator_changes_no_pod_template() -> anyhow::Result<()> {
         space.await_rest()?;
         operator.stop()?;
 
-        // Simulate an earlier version, which rendered a different template and configuration from the same manifest.
+        // Simulate an earlier version, which rendered a different template and configuration from the same
+        // manifest.
         let mut set = space.held("statefulsets", "a-peers")?;
         let pinned = set["metadata"]["annotations"]["sorcha.org/rendered"].as_str().unwrap_or_default();
         let mut rendered: Value = serde_json::from_str(pinned)?;

@@ -1,4 +1,5 @@
-//! `kubectl sorcha recover` after the loss of the CA, with real peers. `tests/cluster/recover.rs` has the cases that need real volumes.
+//! `kubectl sorcha recover` after the loss of the CA, with real peers. `tests/cluster/recover.rs` has the
+//! cases that need real volumes.
 
 use std::path::PathBuf;
 

@@ -18,7 +18,8 @@ type Right = (String, String, String);
 
 /// Permissions that no request of this test uses, each with its reason.
 const UNSEEN: [(&str, &str, &str); 2] = [
-    // An admission plugin requires it for owner references with `blockOwnerDeletion`; the operator never sends this request.
+    // An admission plugin requires it for owner references with `blockOwnerDeletion`; the operator never
+    // sends this request.
     ("update", "sorcha.org", "sorchapeernetworks/finalizers"),
     // The operator recreates a request that the issuer has not signed within an hour.
     ("delete", "cert-manager.io", "certificaterequests"),

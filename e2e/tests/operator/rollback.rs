@@ -1,4 +1,5 @@
-//! A rollback to a released chart drops fields from the stored manifests. Afterwards, today's operator names them.
+//! A rollback to a released chart drops fields from the stored manifests. Afterwards, today's operator names
+//! them.
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;

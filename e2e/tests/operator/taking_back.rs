@@ -1,4 +1,5 @@
-//! A change of the manifest can be taken back, and whatever keeps the operator from acting stands in the conditions.
+//! A change of the manifest can be taken back, and whatever keeps the operator from acting stands in the
+//! conditions.
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};

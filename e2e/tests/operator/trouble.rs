@@ -1,4 +1,5 @@
-//! Problems that only the operator can detect become conditions with a reason and a message. The operator neither exits nor hot-loops.
+//! Problems that only the operator can detect become conditions with a reason and a message. The operator
+//! neither exits nor hot-loops.
 
 use anyhow::Context as _;
 use serde_json::json;
@@ -6,7 +7,8 @@ use serde_json::json;
 use crate::quiet::is_bounded;
 use sorcha_e2e::space::{Space, World, assets, condition, define, on_every_server, on_newest_server};
 
-/// Waits until a condition has this status and its message contains `expected`. Checks the form of its reason and message.
+/// Waits until a condition has this status and its message contains `expected`. Checks the form of its reason
+/// and message.
 fn await_condition_message(
     space: &Space<'_>,
     network: &str,
@@ -216,7 +218,8 @@ fn a_pod_template_that_no_server_takes_is_reported() -> anyhow::Result<()> {
             .iter()
             .filter(|resource| matches!(space.get(resource, "a-peers"), Ok(Some(_))))
             .collect();
-        // Some server versions accept the StatefulSet and validate the template's ports only when its pods are created.
+        // Some server versions accept the StatefulSet and validate the template's ports only when its pods
+        // are created.
         let is_taken = space.get("statefulsets", "a-peers")?.is_some();
         anyhow::ensure!(left.is_empty() || is_taken, "nothing of it is put in place: {left:?}");
         space.change("a", &json!({ "podTemplate": beside(json!([{ "containerPort": 7000 }])) }))?;

@@ -1,6 +1,8 @@
-//! Builds and starts xtask with the features that the whole workspace turns on in its dependencies, so that `up` reuses them.
+//! Builds and starts xtask with the features that the whole workspace turns on in its dependencies, so that
+//! `up` reuses them.
 //!
-//! An alias cannot do this: `--package xtask` selects only xtask's own features, and `--bin xtask` fails in the folder of another crate.
+//! An alias cannot do this: `--package xtask` selects only xtask's own features, and `--bin xtask` fails in
+//! the folder of another crate.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -14,7 +16,8 @@ fn main() -> std::io::Result<()> {
     cargo.args(["run", "--quiet", "--profile", "light", "--bin", "xtask", "--manifest-path"]);
     cargo.arg(Path::new(&own_folder).join("../../Cargo.toml"));
     cargo.arg("--").args(std::env::args_os().skip(1));
-    // These variables describe the launcher. Cargo would build ring again, because ring's build script watches them.
+    // These variables describe the launcher. Cargo would build ring again, because ring's build script
+    // watches them.
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
             cargo.env_remove(name);

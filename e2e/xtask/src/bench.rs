@@ -1,8 +1,8 @@
-//! `cargo xtask bench`: the table of named benchmarks, and the code that starts one. Each prints its results with the conditions they were
-//! taken under; with `--check` a missed limit fails the command.
+//! `cargo xtask bench`: the table of named benchmarks, and the code that starts one. Each prints its results
+//! with the conditions they were taken under; with `--check` a missed limit fails the command.
 //!
-//! The measuring is done by other programs, see `Kind`. Limits are only ever tightened; those of the simulator
-//! are in its scenario files.
+//! The measuring is done by other programs, see `Kind`. Limits are only ever tightened; those of the
+//! simulator are in its scenario files.
 
 mod instructions;
 mod jetstream;
@@ -41,18 +41,20 @@ pub(crate) struct Args {
     /// `soak` alone: how many seeds (300 by default)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     seeds: Option<u64>,
-    /// `growth`: length of the load of 500 a second (90 by default). `jetstream`: length of a run (5 by default).
-    /// `tenfold`: length of the load (600 by default). `shops`: length of the long scenarios (600 by default)
+    /// `growth`: length of the load of 500 a second (90 by default). `jetstream`: length of a run (5 by
+    /// default). `tenfold`: length of the load (600 by default). `shops`: length of the long scenarios (600
+    /// by default)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_800))]
     seconds: Option<u32>,
-    /// `growth` alone: transactions held, in ascending order (100000,1000000,10000000 by default); the limits apply to the last
+    /// `growth` alone: transactions held, in ascending order (100000,1000000,10000000 by default); the limits
+    /// apply to the last
     #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..))]
     sizes: Vec<u64>,
     /// `jetstream`, `python` and the measurements of real peers: run the sorcha-peer of this directory
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
-    /// `jetstream`: also measure this second build of sorcha-peer. `shops`: the older sorcha-peer of `rest` and `released` (that of 0.2.0
-    /// by default)
+    /// `jetstream`: also measure this second build of sorcha-peer. `shops`: the older sorcha-peer of `rest`
+    /// and `released` (that of 0.2.0 by default)
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
     #[command(flatten)]
@@ -297,8 +299,8 @@ const BENCHES: [Bench; 26] = [
     Bench {
         name: "thousand",
         about: "1,000 real peers in 10 processes, linked and reached",
-        // A delivery takes 1.6 ms of processor time, overhead included (measured, 400 peers at rest), so two processors sustain at most one
-        // transaction a second to a thousand peers.
+        // A delivery takes 1.6 ms of processor time, overhead included (measured, 400 peers at rest), so two
+        // processors sustain at most one transaction a second to a thousand peers.
         kind: Kind::Peers(
             &["thousand", "--seconds", "60", "--rate", "0.25"],
             &[("/missing", "deliveries that did not come", 0.0..=0.0)],
@@ -361,8 +363,8 @@ const BENCHES: [Bench; 26] = [
     },
 ];
 
-/// Builds `targets` (`--bin NAME`, `--example NAME`) in release mode and returns the output directory. Selects them from the whole
-/// workspace, so that all benchmarks share the compiled dependencies.
+/// Builds `targets` (`--bin NAME`, `--example NAME`) in release mode and returns the output directory.
+/// Selects them from the whole workspace, so that all benchmarks share the compiled dependencies.
 fn build_release(workspace: &Workspace, targets: &[&str]) -> Result<PathBuf> {
     crate::build_tools::require_make()?;
     run_command(workspace.cargo(["build", "--release", "--workspace"]).args(targets))?;

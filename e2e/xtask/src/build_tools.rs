@@ -1,4 +1,5 @@
-//! Names a missing build tool before a long build starts. Rust and gcc are there already, because they have built xtask.
+//! Names a missing build tool before a long build starts. Rust and gcc are there already, because they have
+//! built xtask.
 
 use std::process::Command;
 

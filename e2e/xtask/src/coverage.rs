@@ -1,5 +1,5 @@
-//! `cargo xtask coverage`: runs the tests with LLVM's coverage counters and prints the share of executed lines of each crate, including
-//! lines executed in the programs that the tests start.
+//! `cargo xtask coverage`: runs the tests with LLVM's coverage counters and prints the share of executed
+//! lines of each crate, including lines executed in the programs that the tests start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Permissions;
@@ -27,7 +27,8 @@ Lines of tests do not count.")]
 pub(crate) struct Args {
     /// Only tests whose name contains this
     filter: Option<String>,
-    /// Also the tests of `cargo xtask test --all`, as far as an earlier call of that has installed what they need
+    /// Also the tests of `cargo xtask test --all`, as far as an earlier call of that has installed what they
+    /// need
     #[arg(long)]
     all: bool,
     /// Run no tests, but read the counters of the last run again
@@ -101,7 +102,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     tested
 }
 
-/// Writes a script through which cargo compiles the workspace's own crates. Counters in dependencies would only slow down the tests.
+/// Writes a script through which cargo compiles the workspace's own crates. Counters in dependencies would
+/// only slow down the tests.
 fn write_compiler_wrapper(directory: &Path) -> Result<PathBuf> {
     let script = directory.join("rustc-with-counters");
     std::fs::create_dir_all(directory)?;
@@ -172,7 +174,8 @@ fn by_crate(workspace: &Workspace, tracefile: &str) -> Result<BTreeMap<String, L
     Ok(crates)
 }
 
-/// The line at which a file's inline test module begins, which is taken to run to the end; `usize::MAX` if there is none.
+/// The line at which a file's inline test module begins, which is taken to run to the end; `usize::MAX` if
+/// there is none.
 fn first_line_of_tests(source: &str) -> usize {
     let lines: Vec<&str> = source.lines().collect();
     let begins =

@@ -1,7 +1,8 @@
 //! `cargo xtask docs`: builds the manual as a website with mdBook.
 //!
-//! The pages stay plain Markdown with relative links. This command copies them to the target directory in the layout of the repository,
-//! and makes the site's navigation from the headings and links of `docs/README.md`, so that the pages are listed only once.
+//! The pages stay plain Markdown with relative links. This command copies them to the target directory in the
+//! layout of the repository, and makes the site's navigation from the headings and links of `docs/README.md`,
+//! so that the pages are listed only once.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -66,7 +67,8 @@ pub(crate) fn install_mdbook() -> Result<Option<Vec<PathBuf>>> {
     Ok(is_available.then(|| installed.into_iter().chain(std::env::split_paths(&path)).collect()))
 }
 
-/// Returns mdBook's `SUMMARY.md` and its pages. Each `##` heading of the index starts a part, and each link below it is a chapter.
+/// Returns mdBook's `SUMMARY.md` and its pages. Each `##` heading of the index starts a part, and each link
+/// below it is a chapter.
 fn make_summary(index: &str) -> Result<(String, BTreeSet<PathBuf>)> {
     let mut summary = format!("# Summary\n\n[Overview]({HOME_PAGE})\n[All pages]({INDEX_PAGE})\n");
     let mut pages = BTreeSet::from([HOME_PAGE, INDEX_PAGE].map(PathBuf::from));

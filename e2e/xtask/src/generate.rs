@@ -1,5 +1,6 @@
-//! `cargo xtask generate`: writes the generated files (the custom resource definition, reference pages, protocol test vectors), or checks
-//! with `--check` that they are current. They are committed, so that people can read them without building anything.
+//! `cargo xtask generate`: writes the generated files (the custom resource definition, reference pages,
+//! protocol test vectors), or checks with `--check` that they are current. They are committed, so that people
+//! can read them without building anything.
 
 mod manifest_fields;
 
@@ -22,7 +23,8 @@ pub(crate) struct Args {
 /// Turns the output of programs into a file's text.
 type MakeText = fn(&str) -> Result<String>;
 
-/// Each generated file, the commands whose output it is made from, and the function that converts this output.
+/// Each generated file, the commands whose output it is made from, and the function that converts this
+/// output.
 const FROM_PROGRAMS: [(&str, &[&str], MakeText); 10] = [
     ("crds/generated/sorchapeernetworks.sorcha.org.yaml", &["sorcha-operator crd"], AS_PRINTED),
     ("charts/sorcha-operator/templates/crds.yaml", &["sorcha-operator crd"], template::definition),
@@ -93,7 +95,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
 
 /// The variable that makes the tests write the vectors instead of comparing them (proto/vectors/support.rs).
 const WRITE_VECTORS: &str = "SORCHA_WRITE_VECTORS";
-/// Some vectors are made of others, such as frames of signatures: the second pass reads what the first has written.
+/// Some vectors are made of others, such as frames of signatures: the second pass reads what the first has
+/// written.
 const VECTORS_PASSES: usize = 2;
 
 /// Tests write the vectors, since these come from several crates, and the same tests check them.
@@ -111,7 +114,8 @@ fn update_vectors(workspace: &Workspace, check: bool) -> Result<()> {
     ];
     if !check {
         for _ in 0..VECTORS_PASSES {
-            // Failures are ignored here: a test may read a vector before another has written it. The run below decides.
+            // Failures are ignored here: a test may read a vector before another has written it. The run
+            // below decides.
             let _incomplete = workspace.cargo(tests).env(WRITE_VECTORS, "1").output();
         }
     }

@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result};
 
 use crate::shell::output;
 
-/// The directory with `llvm-profdata` of the compiler's major version of LLVM: that of rustup, or one in `PATH`. Other versions may not
-/// read the counters.
+/// The directory with `llvm-profdata` of the compiler's major version of LLVM: that of rustup, or one in
+/// `PATH`. Other versions may not read the counters.
 pub(crate) fn find_tools() -> Result<PathBuf> {
     let rustc = |args: &[&str]| output(Command::new("rustc").args(args));
     let version =

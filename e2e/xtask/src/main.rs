@@ -1,7 +1,7 @@
 //! `cargo xtask`: the one entry point for people who work on this repository.
 //!
-//! It uses the workspace's programs only through their command lines and depends on none of its crates, so that it builds in seconds and
-//! checks them from outside.
+//! It uses the workspace's programs only through their command lines and depends on none of its crates, so
+//! that it builds in seconds and checks them from outside.
 
 mod assets;
 mod bench;
@@ -55,13 +55,15 @@ enum Verb {
     Test(test::Args),
     /// Run the tests with counters, and print the share of executed lines of each crate.
     Coverage(coverage::Args),
-    /// Check the rules of ARCHITECTURE.md and CONTRIBUTING.md: the map, layers, purity, imports, files, links.
+    /// Check the rules of ARCHITECTURE.md and CONTRIBUTING.md: the map, layers, purity, imports, files,
+    /// links.
     Tidy,
     /// Write the generated files that are committed, or check that they are current.
     Generate(generate::Args),
     /// Build the manual as a website, with navigation, search and diagrams.
     Docs(docs::Args),
-    /// Run all checks other than tests: formatting, clippy, documentation, tidy, workflows, generated files and dependencies.
+    /// Run all checks other than tests: formatting, clippy, documentation, tidy, workflows, generated files
+    /// and dependencies.
     Lint,
     /// Run a named measurement, or compare it with its limits.
     Bench(bench::Args),
@@ -97,7 +99,8 @@ fn main() -> ExitCode {
 }
 
 fn run(verb: Verb) -> Result<()> {
-    // The workspace is looked up only on demand: the processes of the test cluster's node run outside any clone.
+    // The workspace is looked up only on demand: the processes of the test cluster's node run outside any
+    // clone.
     let workspace = Workspace::find;
     match verb {
         Verb::Up(args) => up::run(&workspace()?, &args),

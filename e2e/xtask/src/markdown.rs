@@ -56,8 +56,8 @@ fn resolve(page: &Path, relative: &str) -> PathBuf {
     path
 }
 
-/// The anchors that GitHub and mdBook give to the headings of a page. A repeated heading gets `-1`, `-2` and so on.
-/// Explicit anchors, written as `<a id="name">`, are included.
+/// The anchors that GitHub and mdBook give to the headings of a page. A repeated heading gets `-1`, `-2` and
+/// so on. Explicit anchors, written as `<a id="name">`, are included.
 pub(crate) fn find_anchors(page: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
     let mut is_code = false;

@@ -1,4 +1,5 @@
-//! Makes docs/reference/metrics.md for `cargo xtask generate`, from the Prometheus metrics that each program's `metrics` command lists.
+//! Makes docs/reference/metrics.md for `cargo xtask generate`, from the Prometheus metrics that each
+//! program's `metrics` command lists.
 
 use std::fmt::Write as _;
 

@@ -1,7 +1,7 @@
 //! `cargo xtask pgo`: builds `sorcha-peer` with profile-guided optimisation (PGO).
 //!
-//! A transaction passes through thousands of functions, and none of them takes much of the time. With the counters of a training run the
-//! compiler inlines along that path and moves all other code out of it.
+//! A transaction passes through thousands of functions, and none of them takes much of the time. With the
+//! counters of a training run the compiler inlines along that path and moves all other code out of it.
 //! docs/internals/benchmarks.md explains how to measure the gain.
 
 use std::path::{Path, PathBuf};
@@ -14,7 +14,8 @@ use crate::shell::{Workspace, print_line, run, step};
 use crate::static_programs::{Platform, build_with};
 
 const PEER: &str = "sorcha-peer";
-/// The cargo profile (Cargo.toml). Both builds use it, because it is part of the symbol names by which counters are found.
+/// The cargo profile (Cargo.toml). Both builds use it, because it is part of the symbol names by which
+/// counters are found.
 const CARGO_PROFILE: &str = "pgo";
 /// Arguments of `e2e/bench/peers`: applications at five peers, then catching up over each transport.
 const TRAINING_RUNS: [&[&str]; 2] = [&["mixed"], &["rungs", "--rounds=1", "--small=10000", "--large=8"]];

@@ -1,5 +1,5 @@
-//! Finds, signals and waits for processes of this machine, so that xtask leaves none behind. It reads /proc: on other systems than Linux it
-//! finds none.
+//! Finds, signals and waits for processes of this machine, so that xtask leaves none behind. It reads /proc:
+//! on other systems than Linux it finds none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

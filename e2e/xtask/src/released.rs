@@ -1,4 +1,5 @@
-//! Builds the programs of the releases from their commits, once, and keeps them. The tests find them through `e2e/src/released.rs`.
+//! Builds the programs of the releases from their commits, once, and keeps them. The tests find them through
+//! `e2e/src/released.rs`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -101,7 +102,8 @@ mod tests {
     use super::*;
     use crate::shell::output;
 
-    /// A repository whose only commit has a program that prints `released`, and whose work tree has changed since.
+    /// A repository whose only commit has a program that prints `released`, and whose work tree has changed
+    /// since.
     fn repository() -> tempfile::TempDir {
         let repository = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(repository.path().join(name), text).unwrap();

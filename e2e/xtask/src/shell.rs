@@ -1,4 +1,5 @@
-//! Helpers that all xtask commands share: running other programs, finding the workspace, writing to the terminal.
+//! Helpers that all xtask commands share: running other programs, finding the workspace, writing to the
+//! terminal.
 
 use std::ffi::OsStr;
 use std::io::Write as _;
@@ -47,7 +48,8 @@ pub(crate) struct Workspace {
 }
 
 impl Workspace {
-    /// Finds the repository's root, searching upwards from `CARGO_MANIFEST_DIR` if that is set, else from the current directory.
+    /// Finds the repository's root, searching upwards from `CARGO_MANIFEST_DIR` if that is set, else from the
+    /// current directory.
     pub(crate) fn find() -> Result<Self> {
         let package = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
         let start =

@@ -1,5 +1,5 @@
-//! Builds the programs for container images and packages: statically linked, so that they run on any Linux, and without paths of the build
-//! machine.
+//! Builds the programs for container images and packages: statically linked, so that they run on any Linux,
+//! and without paths of the build machine.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -10,7 +10,8 @@ use crate::shell::{Workspace, human, print_line, run};
 
 /// The cargo profile of these builds (Cargo.toml).
 const PROFILE: &str = "image";
-/// Builds jemalloc for pages of 2^16 bytes (64 KiB), which some arm64 kernels have. It then also runs with smaller pages.
+/// Builds jemalloc for pages of 2^16 bytes (64 KiB), which some arm64 kernels have. It then also runs with
+/// smaller pages.
 const ARM_PAGES: (&str, &str) = ("JEMALLOC_SYS_WITH_LG_PAGE", "16");
 
 /// Processors that programs are built for.
@@ -113,7 +114,8 @@ pub(crate) fn read_static(program: &Path) -> Result<Vec<u8>> {
     Ok(binary)
 }
 
-/// Whether an ELF file of 64 bits names no program interpreter (System V ABI, "Program Header": `PT_INTERP` is 3).
+/// Whether an ELF file of 64 bits names no program interpreter (System V ABI, "Program Header": `PT_INTERP`
+/// is 3).
 fn is_static(elf: &[u8]) -> bool {
     let number = |at: usize, length: usize| -> Option<u64> {
         let bytes = elf.get(at..at.checked_add(length)?)?;

@@ -1,4 +1,5 @@
-//! `.ci/file-times` with a real cargo: a fresh clone is compiled again exactly if the kept build may not fit it.
+//! `.ci/file-times` with a real cargo: a fresh clone is compiled again exactly if the kept build may not fit
+//! it.
 
 #![cfg(target_os = "linux")]
 
@@ -19,7 +20,8 @@ struct Build {
     printed: String,
 }
 
-/// A repository `origin` with a program that prints its file `word.txt`, and a target directory that its clones share.
+/// A repository `origin` with a program that prints its file `word.txt`, and a target directory that its
+/// clones share.
 struct Project {
     directory: tempfile::TempDir,
 }

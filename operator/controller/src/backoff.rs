@@ -12,8 +12,8 @@ const CONFLICT: Duration = Duration::from_millis(50);
 const UNAVAILABLE: Duration = Duration::from_millis(500);
 /// Longest wait while the API server is unavailable, and so the longest delay after an outage.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
-/// First wait after a refusal. A person needs minutes to fix the cause, but the API server may need seconds, such as for a new
-/// namespace.
+/// First wait after a refusal. A person needs minutes to fix the cause, but the API server may need seconds,
+/// such as for a new namespace.
 const REFUSED: Duration = Duration::from_secs(5);
 /// Longest wait after a refusal. A change of the manifest ends it at once.
 const REFUSED_MAX: Duration = Duration::from_secs(300);
@@ -30,8 +30,8 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Counts a failure and returns the delay before the retry. The delay doubles each time and up to half of it is jitter, so that
-    /// networks that failed together do not retry together.
+    /// Counts a failure and returns the delay before the retry. The delay doubles each time and up to half of
+    /// it is jitter, so that networks that failed together do not retry together.
     pub(crate) fn after(&mut self, class: ErrorClass) -> Duration {
         let (first, longest) = match class {
             ErrorClass::Conflict => (CONFLICT, UNAVAILABLE_MAX),

@@ -1,5 +1,5 @@
-//! Reads the keys with which the API server signs service-account tokens. Enrolment verifies tokens with them, and peers get them for the
-//! tokens of applications.
+//! Reads the keys with which the API server signs service-account tokens. Enrolment verifies tokens with
+//! them, and peers get them for the tokens of applications.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 const PATH: &str = "/openid/v1/jwks";
-/// How long an answer serves all networks. Less than the time between two reconciles of a healthy network, so that each brings new keys.
+/// How long an answer serves all networks. Less than the time between two reconciles of a healthy network, so
+/// that each brings new keys.
 const CACHED: Duration = Duration::from_secs(30);
 
 /// Asks the API server for its keys.

@@ -1,5 +1,5 @@
-//! The dashboard's data source in a cluster: lists the `SorchaPeerNetwork` objects, and finds a network's pods and the certificate with
-//! which the dashboard calls their peers.
+//! The dashboard's data source in a cluster: lists the `SorchaPeerNetwork` objects, and finds a network's
+//! pods and the certificate with which the dashboard calls their peers.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -1,5 +1,5 @@
-//! The state behind the operator's liveness and readiness probes: whether its main loop runs, whether this replica is the leader, and
-//! whether the leader's watches have listed their objects.
+//! The state behind the operator's liveness and readiness probes: whether its main loop runs, whether this
+//! replica is the leader, and whether the leader's watches have listed their objects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use tracing::{info, warn};
 
 use crate::queue::Queue;
 
-/// How long a watch counts as forbidden after the API server refused it. It is retried within 30 s, and its success may bring no event.
+/// How long a watch counts as forbidden after the API server refused it. It is retried within 30 s, and its
+/// success may bring no event.
 const FORBIDDEN_FOR: Duration = Duration::from_secs(45);
 
 /// Identifies a watch.

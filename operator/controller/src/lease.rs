@@ -1,14 +1,15 @@
 //! Leader election: the replica that holds the Lease is the leader.
 //!
-//! Clocks of replicas are never compared. A candidate takes over a Lease whose record has not changed for the Lease's duration (15 s by
-//! default) by the candidate's own monotonic clock. The leader counts from the moment *before* it sent its last successful renewal, and
-//! stops every write two thirds of the duration later: the writing futures are dropped, which closes their connections, and the API server
-//! cancels requests of closed connections. So at least a third of the duration, 5 s, lies between the last write of one leader and the
-//! first of the next. That covers clock drift and requests in flight. A replica that finds its own name in the record takes the Lease at
-//! once, because names are unique.
+//! Clocks of replicas are never compared. A candidate takes over a Lease whose record has not changed for the
+//! Lease's duration (15 s by default) by the candidate's own monotonic clock. The leader counts from the
+//! moment *before* it sent its last successful renewal, and stops every write two thirds of the duration
+//! later: the writing futures are dropped, which closes their connections, and the API server cancels
+//! requests of closed connections. So at least a third of the duration, 5 s, lies between the last write of
+//! one leader and the first of the next. That covers clock drift and requests in flight. A replica that finds
+//! its own name in the record takes the Lease at once, because names are unique.
 //!
-//! Other replicas keep no caches. They need a few MB and one request every two seconds. A new leader first lists all objects,
-//! which takes a second for 500 networks.
+//! Other replicas keep no caches. They need a few MB and one request every two seconds. A new leader first
+//! lists all objects, which takes a second for 500 networks.
 
 use std::time::Duration;
 
@@ -33,8 +34,8 @@ pub(crate) struct LeaseSettings {
     pub name: String,
     /// Unique name of this replica.
     pub identity: String,
-    /// How long a record must be unchanged before another replica may take the Lease. With client-go's default of 15 s, the derived times
-    /// below match client-go's too.
+    /// How long a record must be unchanged before another replica may take the Lease. With client-go's
+    /// default of 15 s, the derived times below match client-go's too.
     pub duration: Duration,
 }
 
@@ -49,8 +50,8 @@ impl LeaseSettings {
         self.stop_after() / 5
     }
 
-    /// Delay before a failed renewal is retried: half a second with the default duration. Retries run one at a time for at most ten
-    /// seconds, and the leader keeps the Lease even if every second renewal fails.
+    /// Delay before a failed renewal is retried: half a second with the default duration. Retries run one at
+    /// a time for at most ten seconds, and the leader keeps the Lease even if every second renewal fails.
     fn retry_interval(&self) -> Duration {
         self.renew_interval() / 4
     }
@@ -83,7 +84,8 @@ impl LeaderElector {
         Self { leases: Api::namespaced(client, &settings.namespace), settings }
     }
 
-    /// Waits until this replica holds the Lease. `report` is called after every attempt, with the error if there is one.
+    /// Waits until this replica holds the Lease. `report` is called after every attempt, with the error if
+    /// there is one.
     pub(crate) async fn acquire(&self, report: impl Fn(Option<String>)) -> HeldLease {
         let mut seen: Option<ObservedRecord> = None;
         let mut last_message = None;
@@ -163,8 +165,9 @@ impl LeaderElector {
         }
     }
 
-    /// Writes the Lease with the current time and a change, and returns it; none if another replica holds it or it was deleted. It tries
-    /// once more after a concurrent write, which may be an earlier renewal whose answer was lost.
+    /// Writes the Lease with the current time and a change, and returns it; none if another replica holds it
+    /// or it was deleted. It tries once more after a concurrent write, which may be an earlier renewal whose
+    /// answer was lost.
     async fn update_if_held(
         &self,
         lease: &Lease,
@@ -304,7 +307,8 @@ mod tests {
         assert!(may_take(None, Duration::ZERO, &settings(15)));
     }
 
-    /// A mock API server with a Lease of this holder. It refuses three of four renewals with this status code.
+    /// A mock API server with a Lease of this holder. It refuses three of four renewals with this status
+    /// code.
     fn refusing(holder: &'static str, code: u16) -> (LeaderElector, HeldLease) {
         let lease = Lease { spec: Some(record(holder, 15)), ..Lease::default() };
         let answer = serde_json::to_vec(&lease).expect("it can be written");
@@ -343,7 +347,8 @@ mod tests {
     fn the_holder_stops_before_another_can_begin() {
         for seconds in [5, 15, 300] {
             let settings = settings(seconds);
-            // The record changes no earlier than the renewal is sent, and a candidate sees the change later still.
+            // The record changes no earlier than the renewal is sent, and a candidate sees the change later
+            // still.
             assert!(settings.stop_after() + settings.duration / 3 <= settings.duration);
             assert!(settings.renew_interval() * 3 < settings.stop_after(), "two renewals may fail");
         }

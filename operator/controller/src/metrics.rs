@@ -1,6 +1,7 @@
 //! Prometheus metrics of the operator and its networks.
 //!
-//! Per-network metrics are rendered as text at each scrape, so that a thousand networks need no stored series between scrapes.
+//! Per-network metrics are rendered as text at each scrape, so that a thousand networks need no stored series
+//! between scrapes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -17,12 +18,13 @@ use crate::reconcile::{NetworkMetrics, Outcome};
 
 /// Prefix of all metric names, except the process metrics.
 const PREFIX: &str = "sorcha_operator_";
-/// Maximum number of networks with their own metrics, up to nine series each, three for a partner and one for a problem. The totals count
-/// all networks.
+/// Maximum number of networks with their own metrics, up to nine series each, three for a partner and one for
+/// a problem. The totals count all networks.
 const NETWORKS_MAX: usize = 1000;
 /// Conditions of networks that are counted.
 const CONDITIONS: [&str; 5] = ["Ready", "Progressing", "Degraded", "CertificatesReady", "Linked"];
-/// Histogram buckets in seconds: a reconcile without requests takes microseconds, one with a drain takes seconds.
+/// Histogram buckets in seconds: a reconcile without requests takes microseconds, one with a drain takes
+/// seconds.
 const SECONDS: [f64; 10] = [0.001, 0.005, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
 
 /// A metric of each network: its name, its help text, and its value.
@@ -278,7 +280,8 @@ fn count_problems(problems: &[ProblemStatus]) -> BTreeMap<String, i64> {
     counts
 }
 
-/// Writes the series of one metric: network, further labels and value. Names in Kubernetes and trust domains need no escaping.
+/// Writes the series of one metric: network, further labels and value. Names in Kubernetes and trust domains
+/// need no escaping.
 fn write<'a>(
     text: &mut String,
     name: &str,

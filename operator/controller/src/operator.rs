@@ -24,10 +24,12 @@ use crate::options::Options;
 use crate::serve;
 use crate::term::Replica;
 
-/// If an iteration of the main loop takes longer, the liveness probe fails. The longest request takes [`sorcha_operator_kube::DEADLINE`].
+/// If an iteration of the main loop takes longer, the liveness probe fails. The longest request takes
+/// [`sorcha_operator_kube::DEADLINE`].
 const ROUND_MAX: Duration = Duration::from_secs(90);
-/// Rate limit, in API requests per second, for enrolment and the dashboard. It is separate so that they do not delay the controller. An
-/// enrolment needs six requests, so 900 peers enrol within a minute. That so many start together is a guess.
+/// Rate limit, in API requests per second, for enrolment and the dashboard. It is separate so that they do
+/// not delay the controller. An enrolment needs six requests, so 900 peers enrol within a minute. That so
+/// many start together is a guess.
 const SERVICE_REQUESTS: u16 = 100;
 
 /// Runs until a signal.
@@ -77,7 +79,8 @@ fn listen(address: SocketAddr, flag: &'static str) -> Result<TcpListener, Failur
     })
 }
 
-/// Starts the enrolment server, which issues certificates to peers. It runs on every replica, not only on the leader.
+/// Starts the enrolment server, which issues certificates to peers. It runs on every replica, not only on the
+/// leader.
 fn serve_enrolment(
     servers: &mut JoinSet<()>,
     options: &Options,

@@ -11,7 +11,8 @@ use sorcha_text::{parse_boolean, parse_listen_address};
 /// Run the operator, which manages the networks in a Kubernetes cluster.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// Namespace in which to manage networks. For several namespaces, repeat the flag or separate them with commas [default: all].
+    /// Namespace in which to manage networks. For several namespaces, repeat the flag or separate them with
+    /// commas [default: all].
     #[arg(short, long = "namespace", value_name = "NS", env = "SORCHA_WATCH_NAMESPACES")]
     namespaces: Vec<String>,
 
@@ -19,8 +20,9 @@ pub struct Options {
     #[arg(long, value_name = "IMAGE", env = "SORCHA_PEER_IMAGE", default_value = sorcha_operator_plan::observed::IMAGE_DEFAULT)]
     pub peer_image: String,
 
-    /// CPU architectures that the peer image supports, separated by commas, or `any`. Peers are scheduled only on matching nodes. A
-    /// manifest can override this by setting `kubernetes.io/arch` in `spec.placement.nodeSelector` [default: any].
+    /// CPU architectures that the peer image supports, separated by commas, or `any`. Peers are scheduled
+    /// only on matching nodes. A manifest can override this by setting `kubernetes.io/arch` in
+    /// `spec.placement.nodeSelector` [default: any].
     #[arg(long, value_name = "NAMES", env = "SORCHA_PEER_ARCHITECTURES")]
     peer_architectures: Vec<String>,
 
@@ -28,13 +30,13 @@ pub struct Options {
     #[arg(long, value_name = "ADDRESS", env = "SORCHA_METRICS_ADDRESS", default_value = "[::]:7461", value_parser = listen_address)]
     pub metrics_address: SocketAddr,
 
-    /// Address on which to accept certificate requests from peers (enrolment), or `off`. With `off`, you cannot use join tokens or
-    /// `spec.tls.delivery: enrol`.
+    /// Address on which to accept certificate requests from peers (enrolment), or `off`. With `off`, you
+    /// cannot use join tokens or `spec.tls.delivery: enrol`.
     #[arg(long, value_name = "ADDRESS", env = "SORCHA_ENROLMENT_ADDRESS", default_value = "[::]:7460")]
     pub enrolment_address: AddressOrOff,
 
-    /// Address that the peers' pods connect to for enrolment. If you omit this flag, pods cannot enrol, and new networks default to
-    /// `spec.tls.delivery: secret`.
+    /// Address that the peers' pods connect to for enrolment. If you omit this flag, pods cannot enrol, and
+    /// new networks default to `spec.tls.delivery: secret`.
     #[arg(long, value_name = "HOST:PORT", env = "SORCHA_ENROLMENT_SERVER")]
     pub enrolment_server: Option<String>,
 
@@ -42,14 +44,15 @@ pub struct Options {
     #[arg(long, value_name = "ADDRESS", env = "SORCHA_DASHBOARD_ADDRESS", default_value = "127.0.0.1:7462")]
     pub dashboard_address: AddressOrOff,
 
-    /// Whether the operator's replicas elect a leader. With `off`, this replica acts as the leader immediately. Use `off` only if you run a
-    /// single replica.
+    /// Whether the operator's replicas elect a leader. With `off`, this replica acts as the leader
+    /// immediately. Use `off` only if you run a single replica.
     #[arg(long, value_name = "on|off", env = "SORCHA_LEADER_ELECT", default_value = "on",
           value_parser = |text: &str| parse_boolean(text).map_err(|_| "write on or off"),
           action = clap::ArgAction::Set)]
     pub leader_elect: bool,
 
-    /// Namespace of the Lease for leader election [default: the pod's namespace, or the namespace of the kubeconfig context].
+    /// Namespace of the Lease for leader election [default: the pod's namespace, or the namespace of the
+    /// kubeconfig context].
     #[arg(long, value_name = "NS", env = "SORCHA_NAMESPACE")]
     pub lease_namespace: Option<String>,
 
@@ -57,13 +60,15 @@ pub struct Options {
     #[arg(long, value_name = "NAME", env = "SORCHA_LEASE", default_value = "sorcha-operator")]
     pub lease_name: String,
 
-    /// How long the Lease is valid without renewal, in seconds. If the leader crashes, another replica takes over when the Lease expires. A
-    /// leader that cannot renew the Lease for two thirds of this time steps down.
+    /// How long the Lease is valid without renewal, in seconds. If the leader crashes, another replica takes
+    /// over when the Lease expires. A leader that cannot renew the Lease for two thirds of this time steps
+    /// down.
     #[arg(long = "lease-seconds", value_name = "SECONDS", env = "SORCHA_LEASE_SECONDS", default_value = "15",
           value_parser = |text: &str| seconds(text, 5..=300))]
     pub lease_duration: Duration,
 
-    /// Name of this replica in the Lease and in Events. The operator adds a random suffix [default: the host name].
+    /// Name of this replica in the Lease and in Events. The operator adds a random suffix [default: the host
+    /// name].
     #[arg(long, value_name = "NAME", env = "SORCHA_POD_NAME")]
     pub identity: Option<String>,
 

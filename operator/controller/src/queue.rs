@@ -1,5 +1,6 @@
-//! The controller's work queue, which decides which network is reconciled next. Watches `add` a network when it changes; the leader takes
-//! it with `next` and returns it with `done`. A network is never reconciled twice at once, and only at a limited rate.
+//! The controller's work queue, which decides which network is reconciled next. Watches `add` a network when
+//! it changes; the leader takes it with `next` and returns it with `done`. A network is never reconciled
+//! twice at once, and only at a limited rate.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,9 +10,11 @@ use sorcha_rate_limit::RateLimit;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Maximum number of back-to-back reconciles of a network (a guess: the pods of a starting network change in bursts).
+/// Maximum number of back-to-back reconciles of a network (a guess: the pods of a starting network change in
+/// bursts).
 const BURST: u32 = 20;
-/// Minimum interval between reconciles after a burst. It bounds the load if another program fights over a field (a guess).
+/// Minimum interval between reconciles after a burst. It bounds the load if another program fights over a
+/// field (a guess).
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// When to reconcile again.
@@ -113,7 +116,8 @@ impl<K: Ord + Clone> State<K> {
         }
     }
 
-    /// Takes the key that has been due longest. If none is due, the error is the time at which the next one is, if any.
+    /// Takes the key that has been due longest. If none is due, the error is the time at which the next one
+    /// is, if any.
     fn take(&mut self, now: Instant) -> Result<K, Option<Instant>> {
         let due = self.entries.iter_mut().filter_map(|(key, entry)| Some((entry.due?, key, entry)));
         let Some((due, key, entry)) = due.min_by_key(|(due, ..)| *due) else { return Err(None) };
@@ -122,7 +126,8 @@ impl<K: Ord + Clone> State<K> {
         }
         entry.due = None;
         entry.running = true;
-        // A reconcile that was scheduled does not wait for the rate limit, and must not delay later ones beyond one interval.
+        // A reconcile that was scheduled does not wait for the rate limit, and must not delay later ones
+        // beyond one interval.
         let excess = entry.rate.take(INTERVAL, INTERVAL * BURST, now.into_std());
         entry.rate.refund(excess);
         Ok(key.clone())

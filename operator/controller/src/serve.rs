@@ -1,4 +1,5 @@
-//! The operator's HTTP server for Prometheus metrics and for its liveness and readiness probes (port 7461 by default).
+//! The operator's HTTP server for Prometheus metrics and for its liveness and readiness probes (port 7461 by
+//! default).
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! One term of this replica as the elected leader: watches fill the cache and the queue, and workers reconcile the networks that are due.
+//! One term of this replica as the elected leader: watches fill the cache and the queue, and workers
+//! reconcile the networks that are due.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +26,8 @@ use crate::peers::Peers;
 use crate::reconcile::{Context, Outcome, Reconciler};
 use crate::report::{Reporter, write_status};
 
-/// Time for running reconciles to finish at shutdown. Together with releasing the Lease it stays below the default grace period of a pod,
-/// 30 s.
+/// Time for running reconciles to finish at shutdown. Together with releasing the Lease it stays below the
+/// default grace period of a pod, 30 s.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// This replica of the operator.
@@ -41,8 +42,8 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// Reconciles networks as the leader until `stop`, and then finishes those that are under way. Dropping the future stops every
-    /// write.
+    /// Reconciles networks as the leader until `stop`, and then finishes those that are under way. Dropping
+    /// the future stops every write.
     pub(crate) async fn lead(&self, stop: &CancellationToken) {
         let watches = Watches::new(self.client.clone(), &self.options.namespaces());
         self.health.set_leading(Arc::clone(&watches.sources), Arc::clone(&watches.queue));
@@ -104,7 +105,8 @@ impl Replica {
         while running.join_next().await.is_some() {}
     }
 
-    /// No network is reconciled before all objects are listed. If the API server forbids a list, the status of each network says so.
+    /// No network is reconciled before all objects are listed. If the API server forbids a list, the status
+    /// of each network says so.
     async fn report_forbidden_list(&self, watches: &Watches) {
         let Some(failure) = watches.sources.forbidden() else { return };
         let objects = Objects::new(self.client.clone());

@@ -134,8 +134,8 @@ pub async fn ask<T>(
     }
 }
 
-/// Turns an error with this status code, which the caller expects, into `None`: 404 for an object that does not exist, 409 for one
-/// that another writer has changed or created first.
+/// Turns an error with this status code, which the caller expects, into `None`: 404 for an object that does
+/// not exist, 409 for one that another writer has changed or created first.
 pub fn none_if_status<T>(code: u16, answer: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     match answer {
         Err(error) if error.code() == Some(code) => Ok(None),
@@ -183,7 +183,8 @@ impl Objects {
         self.ask(if dry { "check" } else { "apply" }, kind, name, request).await
     }
 
-    /// Sends a JSON merge patch. Unlike server-side apply, it does not make the fields part of the operator's applied configuration.
+    /// Sends a JSON merge patch. Unlike server-side apply, it does not make the fields part of the operator's
+    /// applied configuration.
     pub async fn merge(
         &self,
         kind: Kind,
@@ -210,7 +211,8 @@ impl Objects {
         self.ask("change", kind, name, request).await
     }
 
-    /// Writes the status subresource, by server-side apply or by merge patch. The API server ignores unknown fields of a merge patch.
+    /// Writes the status subresource, by server-side apply or by merge patch. The API server ignores unknown
+    /// fields of a merge patch.
     pub async fn patch_status(
         &self,
         kind: Kind,

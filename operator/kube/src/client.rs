@@ -26,8 +26,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(150);
 const RETRY_DELAY_DEFAULT: Duration = Duration::from_secs(1);
 /// Shortest delay, whatever the response says (a guess: a tenth of the default avoids a hot loop).
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
-/// How long a request that gets 429 is retried. Then the caller gets the error and backs off (a guess: less than half of the request's
-/// deadline).
+/// How long a request that gets 429 is retried. Then the caller gets the error and backs off (a guess: less
+/// than half of the request's deadline).
 const RETRY_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// A request that was sent, for metrics.
@@ -67,8 +67,8 @@ pub enum ClientError {
     Unusable(String),
 }
 
-/// The given kubeconfig, else the one that kubectl would use, else the pod's own service account. Also installs the TLS provider that kube's
-/// client needs.
+/// The given kubeconfig, else the one that kubectl would use, else the pod's own service account. Also
+/// installs the TLS provider that kube's client needs.
 pub async fn config(file: Option<&PathBuf>, context: Option<&str>) -> Result<Config, ClientError> {
     // An error means that a provider is installed already, which is ring as well.
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -128,8 +128,9 @@ where
     }
 }
 
-/// Sends a request within the rate limit, and retries it after a 429, which guarantees that the API server has changed nothing. Other
-/// requests continue at a lower rate: the API server rarely throttles everything (API priority and fairness).
+/// Sends a request within the rate limit, and retries it after a 429, which guarantees that the API server
+/// has changed nothing. Other requests continue at a lower rate: the API server rarely throttles everything
+/// (API priority and fairness).
 async fn send_with_retries<S, B>(
     inner: Arc<tokio::sync::Mutex<S>>,
     RateLimitLayer { limiter, observer, retry_time_max }: RateLimitLayer,
@@ -168,7 +169,8 @@ where
     }
 }
 
-/// The delay that the API server asks for, plus up to 50% jitter, so that throttled requests do not retry together.
+/// The delay that the API server asks for, plus up to 50% jitter, so that throttled requests do not retry
+/// together.
 fn retry_delay<B>(answer: &Response<B>) -> Option<Duration> {
     if answer.status() != StatusCode::TOO_MANY_REQUESTS {
         return None;
@@ -236,7 +238,8 @@ mod tests {
 
     use super::*;
 
-    /// Sends a request to a mock that answers with these statuses, then 200. Returns the final status, the time taken and the attempts.
+    /// Sends a request to a mock that answers with these statuses, then 200. Returns the final status, the
+    /// time taken and the attempts.
     async fn sent(refusals: &[u16], retry_after: u64, uri: &str) -> (u16, Duration, usize) {
         let limiter = Arc::new(Mutex::new(AdaptiveRateLimiter::new(100, Instant::now())));
         let layer =

@@ -1,8 +1,8 @@
-//! Creates and redeems join tokens in a cluster. With a join token, a peer outside the cluster gets its certificate from the operator,
-//! once.
+//! Creates and redeems join tokens in a cluster. With a join token, a peer outside the cluster gets its
+//! certificate from the operator, once.
 //!
-//! A Secret for each token holds its digest, the peer that may join, the expiry, and whether it was used. An account that may create
-//! Secrets in a network's namespace can therefore let peers join.
+//! A Secret for each token holds its digest, the peer that may join, the expiry, and whether it was used. An
+//! account that may create Secrets in a network's namespace can therefore let peers join.
 
 use std::time::Duration;
 
@@ -20,12 +20,15 @@ use sorcha_pki::enrolment::{JoinToken, NetworkRef};
 
 use crate::{ApiError, Kind, Objects, StoredManifest, none_if_status};
 
-/// Label of these Secrets, with the network's name. They have no other label of the network, because its plan does not own them.
+/// Label of these Secrets, with the network's name. They have no other label of the network, because its plan
+/// does not own them.
 const LABEL: &str = "sorcha.org/join";
-/// How long used and expired Secrets are kept, to explain why a token is refused. Creating a token deletes older ones.
+/// How long used and expired Secrets are kept, to explain why a token is refused. Creating a token deletes
+/// older ones.
 const KEPT: SignedDuration = SignedDuration::from_hours(24);
 
-/// Makes a token with which a peer of this name can join the network once. It is not valid until [`store`] has stored it.
+/// Makes a token with which a peer of this name can join the network once. It is not valid until [`store`]
+/// has stored it.
 pub async fn draft(
     client: &Client,
     place: &NetworkRef,

@@ -1,5 +1,5 @@
-//! Access to the API server for the operator and its kubectl plugin: a rate-limited client, requests for single objects, stored
-//! manifests, and join tokens.
+//! Access to the API server for the operator and its kubectl plugin: a rate-limited client, requests for
+//! single objects, stored manifests, and join tokens.
 
 mod api;
 pub mod client;

@@ -1,7 +1,8 @@
 //! Finds the fields that an older CustomResourceDefinition has dropped from a stored manifest.
 //!
-//! `metadata.managedFields` lists each field that a client has set. When a client removes a field, the API server removes it from that
-//! list too. When the API server prunes a field that the definition lacks, the field stays in the list.
+//! `metadata.managedFields` lists each field that a client has set. When a client removes a field, the API
+//! server removes it from that list too. When the API server prunes a field that the definition lacks, the
+//! field stays in the list.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,8 @@ pub(crate) fn find_lost_fields(stored: &DynamicObject) -> Vec<String> {
     lost.into_iter().take(FIELDS_MAX).collect()
 }
 
-/// `managed` has the format `FieldsV1`, in which `f:` begins the name of a field, and `k:` the keys of a list's entry.
+/// `managed` has the format `FieldsV1`, in which `f:` begins the name of a field, and `k:` the keys of a
+/// list's entry.
 fn collect_missing(path: &str, managed: &Value, value: &Value, lost: &mut BTreeSet<String>) {
     for (key, below) in managed.as_object().into_iter().flatten() {
         if let Some((name, fields)) = key.strip_prefix("f:").zip(value.as_object()) {

@@ -7,16 +7,17 @@ use tokio::time::Instant;
 
 /// Size of a burst, as a time at the current rate.
 const BURST: Duration = Duration::from_secs(1);
-/// Several 429 responses within this time lower the rate only once, because concurrent requests are refused together (a guess: a throttling
-/// API server itself asks for a wait of 1 s).
+/// Several 429 responses within this time lower the rate only once, because concurrent requests are refused
+/// together (a guess: a throttling API server itself asks for a wait of 1 s).
 const THROTTLE_WINDOW: Duration = Duration::from_secs(1);
 /// Lowest rate, in requests a second (a guess: a network needs about 30 requests).
 const RATE_MIN: f64 = 10.0;
-/// Time in which a lowered rate would climb from zero back to the configured rate (a guess: the longest backoff).
+/// Time in which a lowered rate would climb from zero back to the configured rate (a guess: the longest
+/// backoff).
 const RECOVERY: Duration = Duration::from_secs(30);
 
-/// A token bucket. The rate halves when the API server throttles, and then increases slowly, as in TCP (AIMD: Chiu and Jain,
-/// 1989).
+/// A token bucket. The rate halves when the API server throttles, and then increases slowly, as in TCP (AIMD:
+/// Chiu and Jain, 1989).
 #[derive(Debug)]
 pub(crate) struct AdaptiveRateLimiter {
     /// The configured rate, in requests a second.

@@ -1,7 +1,8 @@
 //! Decodes the `SorchaPeerNetwork` objects (manifests) that the API server stores.
 //!
-//! Kubernetes does not validate stored objects again when their definition changes, so a manifest can have a value that this
-//! version does not know. Each is decoded separately, so that such a manifest does not affect the others.
+//! Kubernetes does not validate stored objects again when their definition changes, so a manifest can have a
+//! value that this version does not know. Each is decoded separately, so that such a manifest does not affect
+//! the others.
 
 use kube::core::DynamicObject;
 use serde_json::Value;
@@ -50,8 +51,8 @@ impl StoredManifest {
         }
     }
 
-    /// Validates the manifest for issuing certificates: roots in `spec.tls.federated` that cannot be parsed are left out. `None` if
-    /// anything else is wrong.
+    /// Validates the manifest for issuing certificates: roots in `spec.tls.federated` that cannot be parsed
+    /// are left out. `None` if anything else is wrong.
     pub fn validate_for_enrolment(&self) -> Option<Validated> {
         if self.unreadable.is_none() { validate_for_enrolment(&self.object) } else { None }
     }

@@ -1,7 +1,7 @@
 //! `ban` and `unban`: in `spec.bans` of the SorchaPeerNetwork object, or temporarily at the running peers.
 //!
-//! `spec.bans` is a set in which each field manager owns its entries. This program uses a field manager of its own, so that it and
-//! `kubectl apply` do not undo each other's changes.
+//! `spec.bans` is a set in which each field manager owns its entries. This program uses a field manager of
+//! its own, so that it and `kubectl apply` do not undo each other's changes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,15 +23,18 @@ use super::{MANAGER, PROGRAM};
 /// `ban`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct BanArgs {
-    /// Peer, IP address or CIDR range to ban. For a peer, give its pod name, the end of that name (such as peers-3 or 3), or its SPIFFE URI
+    /// Peer, IP address or CIDR range to ban. For a peer, give its pod name, the end of that name (such as
+    /// peers-3 or 3), or its SPIFFE URI
     who: String,
-    /// Ban only for this long, such as 1h. A temporary ban is sent to the peers that are running now, and is not added to the manifest
+    /// Ban only for this long, such as 1h. A temporary ban is sent to the peers that are running now, and is
+    /// not added to the manifest
     #[arg(long = "for", value_name = "TIME", value_parser = long_duration)]
     duration: Option<Duration>,
     /// Reason for the ban, which is sent to the banned peer. Requires --for
     #[arg(long, value_name = "TEXT", default_value = "", requires = "duration")]
     reason: String,
-    /// Print the lines to add to the manifest, without changing anything. Use this if you keep the manifest in Git
+    /// Print the lines to add to the manifest, without changing anything. Use this if you keep the manifest
+    /// in Git
     #[arg(long, conflicts_with = "duration")]
     print: bool,
     #[command(flatten)]
@@ -47,7 +50,8 @@ pub(super) struct UnbanArgs {
     confirm: ConfirmArgs,
 }
 
-/// Converts the argument to its form in `spec.bans`: an abbreviated peer name is completed; addresses, ranges and URIs stay as they are.
+/// Converts the argument to its form in `spec.bans`: an abbreviated peer name is completed; addresses, ranges
+/// and URIs stay as they are.
 async fn resolve_target(cluster: &Cluster, network: &str, who: &str) -> Result<String, Failure> {
     if is_network(who) || who.contains("://") {
         return Ok(who.to_owned());

@@ -1,5 +1,5 @@
-//! `bundle`: collects the state of a network and its peers in an archive, without fields in which people may store secrets, such as
-//! environment variables and annotations.
+//! `bundle`: collects the state of a network and its peers in an archive, without fields in which people may
+//! store secrets, such as environment variables and annotations.
 
 use k8s_openapi::api::core::v1::Event;
 use kube::api::ListParams;
@@ -60,7 +60,8 @@ fn without_secrets(network: &impl Serialize) -> Value {
     network
 }
 
-/// Removes values of environment variables, arguments and annotations, which may contain passwords, but keeps their names.
+/// Removes values of environment variables, arguments and annotations, which may contain passwords, but keeps
+/// their names.
 fn hide(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -81,7 +82,8 @@ fn hide(value: &mut Value) {
     }
 }
 
-/// Whether `object` is the name of one of the network's objects. Events carry no labels, and may outlive their object.
+/// Whether `object` is the name of one of the network's objects. Events carry no labels, and may outlive
+/// their object.
 fn is_object_of(network: &str, pools: &[String], object: &str) -> bool {
     let authority = names::authority_secret(network);
     let (stem, suffix) = object.rsplit_once('-').unwrap_or_default();

@@ -14,7 +14,8 @@ use sorcha_pki::{certificates_from_pem, describe};
 use super::cluster::{Cluster, Network};
 use super::{MANAGER, PROGRAM, status};
 
-/// Warn if a peer's certificate expires sooner than this: peers get a new one 10 days before expiry, or earlier.
+/// Warn if a peer's certificate expires sooner than this: peers get a new one 10 days before expiry, or
+/// earlier.
 const PEER_WARNS_MS: u64 = 9 * 24 * 3600 * 1000;
 /// The same threshold for a root, which the operator replaces when a third of its ten years is left.
 const ROOT_WARNS_MS: u64 = 3 * 365 * 24 * 3600 * 1000;
@@ -22,8 +23,8 @@ const ROOT_WARNS_MS: u64 = 3 * 365 * 24 * 3600 * 1000;
 /// `rotate`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct RotateArgs {
-    /// Skip a peer or partner that is blocking the replacement. Give the peer's name or the partner's trust domain. That peer or partner
-    /// cannot link until it gets the new root certificate
+    /// Skip a peer or partner that is blocking the replacement. Give the peer's name or the partner's trust
+    /// domain. That peer or partner cannot link until it gets the new root certificate
     #[arg(long, value_name = "PEER|PARTNER")]
     without: Option<String>,
 }
@@ -78,7 +79,8 @@ fn was_requested(network: &Network) -> bool {
     asked.is_some_and(|asked| (text::now_unix_ms() / 1000).saturating_sub(asked) < ROTATION_STARTS_WITHIN_S)
 }
 
-/// Whether peers trust two roots of the network, as they do during a rotation. False without permission to read them.
+/// Whether peers trust two roots of the network, as they do during a rotation. False without permission to
+/// read them.
 async fn is_changing(cluster: &Cluster, network: &str) -> bool {
     roots(cluster, network).await.is_ok_and(|roots| roots.len() > 1)
 }
@@ -105,8 +107,8 @@ async fn roots(cluster: &Cluster, network: &str) -> Result<Vec<Certificate>, Fai
     chain.iter().map(|der| one(der.as_ref())).collect()
 }
 
-/// Adds a peer to a comma-separated list, in place of its earlier entries. An automatic rotation ignores entries that are older than itself,
-/// so one entry has the time. Operators before 0.4.0 need the plain name.
+/// Adds a peer to a comma-separated list, in place of its earlier entries. An automatic rotation ignores
+/// entries that are older than itself, so one entry has the time. Operators before 0.4.0 need the plain name.
 fn add_peer(list: &str, peer: &str, now_unix_ms: u64) -> String {
     let dated = format!("{peer}@{}", now_unix_ms / 1000);
     let others =

@@ -1,5 +1,5 @@
-//! The plugin's access to the Kubernetes API server: lists networks (`SorchaPeerNetwork` objects) and their peers (pods), and selects the
-//! ones that `--network` and `--peer` name.
+//! The plugin's access to the Kubernetes API server: lists networks (`SorchaPeerNetwork` objects) and their
+//! peers (pods), and selects the ones that `--network` and `--peer` name.
 
 use std::time::Duration;
 
@@ -174,8 +174,9 @@ impl Cluster {
         })
     }
 
-    /// The peer that `--peer` names, else the first that answers and does not drain. A pod stays ready for a while after its peer has
-    /// failed. The peer is chosen before the command sends anything, so a transaction is never submitted twice.
+    /// The peer that `--peer` names, else the first that answers and does not drain. A pod stays ready for a
+    /// while after its peer has failed. The peer is chosen before the command sends anything, so a
+    /// transaction is never submitted twice.
     pub(super) async fn answering_peer(&self) -> Result<PeerConnection, Failure> {
         if self.global.peer.is_none() {
             let mut peers = self.peers(&self.network().await?.name_any()).await?;

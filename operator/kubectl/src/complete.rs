@@ -1,11 +1,12 @@
-//! Shell completion for kubectl, which runs `kubectl_complete-sorcha` with the words typed so far. The output has cobra's format: one
-//! candidate per line, with its description after a tab, then a directive.
+//! Shell completion for kubectl, which runs `kubectl_complete-sorcha` with the words typed so far. The output
+//! has cobra's format: one candidate per line, with its description after a tab, then a directive.
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
 use sorcha_cli::{Console, Failure};
 
-/// Cobra's ShellCompDirectiveNoFileComp, and ShellCompDirectiveDefault, which completes file names if there is no candidate.
+/// Cobra's ShellCompDirectiveNoFileComp, and ShellCompDirectiveDefault, which completes file names if there
+/// is no candidate.
 const NO_FILES: u8 = 4;
 const FILES: u8 = 0;
 

@@ -1,4 +1,5 @@
-//! `dashboard`: serves the dashboard of a network or a peer on this machine, by forwarding a port for each connection.
+//! `dashboard`: serves the dashboard of a network or a peer on this machine, by forwarding a port for each
+//! connection.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

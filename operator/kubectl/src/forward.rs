@@ -1,4 +1,5 @@
-//! Connects to a peer by a port forwarded through the API server. The peer treats this as a connection from its own machine.
+//! Connects to a peer by a port forwarded through the API server. The peer treats this as a connection from
+//! its own machine.
 
 use std::error::Error;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! `join-token`: creates and prints a single-use token, with which a peer outside the cluster gets its certificate from the operator and
-//! joins the network.
+//! `join-token`: creates and prints a single-use token, with which a peer outside the cluster gets its
+//! certificate from the operator and joins the network.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
-//! `kubectl sorcha`: shows and controls networks in a cluster, with the same commands that `sorcha-peer` has for one peer.
+//! `kubectl sorcha`: shows and controls networks in a cluster, with the same commands that `sorcha-peer` has
+//! for one peer.
 //!
-//! This crate selects a peer and connects to it through the API server. `sorcha-client` has the commands themselves.
+//! This crate selects a peer and connects to it through the API server. `sorcha-client` has the commands
+//! themselves.
 
 mod application;
 mod bans;
@@ -82,7 +84,8 @@ pub struct Global {
     /// Name of the network. Needed only if the namespace has more than one
     #[arg(long, global = true, value_name = "NAME")]
     network: Option<String>,
-    /// Peer to send the command to. Give its pod name or the end of that name, such as peers-2 or 2 [default: any ready peer]
+    /// Peer to send the command to. Give its pod name or the end of that name, such as peers-2 or 2 [default:
+    /// any ready peer]
     #[arg(long, global = true, value_name = "NAME")]
     peer: Option<String>,
     /// The kubeconfig context to use [default: the current context]
@@ -91,8 +94,8 @@ pub struct Global {
     /// The kubeconfig file to use [default: $KUBECONFIG, then ~/.kube/config]
     #[arg(long, global = true, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// How long to wait for a response, such as 10s or 500ms. The commands `tail` and `events` exit after this time [default: 10s, or no
-    /// limit for `tail` and `events`]
+    /// How long to wait for a response, such as 10s or 500ms. The commands `tail` and `events` exit after
+    /// this time [default: 10s, or no limit for `tail` and `events`]
     #[arg(long, global = true, value_name = "TIME", value_parser = duration)]
     timeout: Option<Duration>,
     /// Output format
@@ -149,20 +152,23 @@ enum Verb {
     Certificates,
     /// Replace the network's certificate authority without interrupting links
     Rotate(certificates::RotateArgs),
-    /// Bring back a network whose volumes have survived the loss of its namespace, its claims or its certificate authority. The command
-    /// shows its steps, and asks before it changes anything
+    /// Bring back a network whose volumes have survived the loss of its namespace, its claims or its
+    /// certificate authority. The command shows its steps, and asks before it changes anything
     Recover(recover::RecoverArgs),
     /// Create a single-use token that lets a peer outside the cluster join the network
     JoinToken(join::JoinArgs),
-    /// Drain the peer given by --peer. The peer stops accepting submissions and copies its transactions to other peers
+    /// Drain the peer given by --peer. The peer stops accepting submissions and copies its transactions to
+    /// other peers
     Drain(DrainArgs),
     /// Cancel the drain of the peer given by --peer
     Resume,
     /// Check whether the cluster meets the requirements for running a network
     Preflight,
-    /// Write a troubleshooting archive with the manifest, the status and every peer's diagnostics. The archive contains no secrets
+    /// Write a troubleshooting archive with the manifest, the status and every peer's diagnostics. The
+    /// archive contains no secrets
     Bundle(BundleArgs),
-    /// Forward the network's dashboard to this machine until you press Ctrl-C. With --peer, forward that peer's dashboard instead
+    /// Forward the network's dashboard to this machine until you press Ctrl-C. With --peer, forward that
+    /// peer's dashboard instead
     Dashboard(dashboard::DashboardArgs),
     /// Print the reference of all verbs, as Markdown
     #[command(hide = true)]
@@ -173,8 +179,8 @@ enum Verb {
         /// Directory to write the pages to
         directory: PathBuf,
     },
-    /// Print a shell completion script. To get completion when you type `kubectl sorcha`, create a symbolic link named
-    /// `kubectl_complete-sorcha` on your PATH, and point it to `kubectl-sorcha`
+    /// Print a shell completion script. To get completion when you type `kubectl sorcha`, create a symbolic
+    /// link named `kubectl_complete-sorcha` on your PATH, and point it to `kubectl-sorcha`
     #[command(visible_alias = "completions")]
     Completion {
         /// Shell to print the script for

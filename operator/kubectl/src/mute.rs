@@ -1,5 +1,5 @@
-//! `status mute` and `status unmute`. They call every peer of the network, so that the mute also applies to each peer's own metric, and
-//! stays in force while one peer is down.
+//! `status mute` and `status unmute`. They call every peer of the network, so that the mute also applies to
+//! each peer's own metric, and stays in force while one peer is down.
 
 use futures::stream::{self, StreamExt as _};
 use sorcha_cli::{Console, Failure};

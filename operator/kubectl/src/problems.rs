@@ -1,5 +1,6 @@
-//! Gets the problems of a network for `status`: the operator's from the network's status, and the peers' from the peers themselves. Also
-//! checks that the status is current, which an operator that is gone cannot say itself.
+//! Gets the problems of a network for `status`: the operator's from the network's status, and the peers' from
+//! the peers themselves. Also checks that the status is current, which an operator that is gone cannot say
+//! itself.
 
 use std::time::Duration;
 
@@ -17,14 +18,16 @@ use sorcha_problems::{Code, Command, Problem, Program};
 
 use super::cluster::{CALLS_MAX, Cluster, Network, status_of};
 
-/// A Lease that looks expired is read again after this time. The leader renews it every 2 s by default, and a standby takes a released Lease
-/// as quickly, so neither a wrong clock on this machine nor a hand-over looks like a missing operator.
+/// A Lease that looks expired is read again after this time. The leader renews it every 2 s by default, and a
+/// standby takes a released Lease as quickly, so neither a wrong clock on this machine nor a hand-over looks
+/// like a missing operator.
 const LEASE_RECHECK: Duration = Duration::from_secs(4);
 
 /// Lists the problems of the networks of one namespace.
 pub(super) struct ProblemReader<'a> {
     cluster: &'a Cluster,
-    /// The Lease that was checked last, and whether its operator is away. Networks usually share one operator.
+    /// The Lease that was checked last, and whether its operator is away. Networks usually share one
+    /// operator.
     last_lease: Option<(String, bool)>,
 }
 

@@ -1,4 +1,5 @@
-//! `register`: shows, leaves and rejoins private registers, and erases bodies in those that the operator declares.
+//! `register`: shows, leaves and rejoins private registers, and erases bodies in those that the operator
+//! declares.
 
 use clap::Subcommand;
 use k8s_openapi::api::core::v1::Secret;
@@ -20,8 +21,8 @@ pub(super) enum RegisterVerb {
     /// The subcommands that change nothing.
     #[command(flatten)]
     Read(RegisterReadVerb),
-    /// Permanently erase the bodies of transactions at all members of a private register. You need permission to read the Secret
-    /// `NETWORK-ca`, where NETWORK is the name of your network
+    /// Permanently erase the bodies of transactions at all members of a private register. You need permission
+    /// to read the Secret `NETWORK-ca`, where NETWORK is the name of your network
     Erase(EraseArgs),
     /// Leaving and rejoining.
     #[command(flatten)]
@@ -57,7 +58,8 @@ pub(super) async fn run(
     explain_refusal(&peer, name, result, console).await
 }
 
-/// The root that signs now, with its key. The operator holds that key also if an issuer of cert-manager has signed the root.
+/// The root that signs now, with its key. The operator holds that key also if an issuer of cert-manager has
+/// signed the root.
 async fn read_authority(cluster: &Cluster) -> Result<Authority, Failure> {
     let name = names::authority_secret(&cluster.network().await?.name_any());
     let secrets: Api<Secret> = Api::namespaced(cluster.client.clone(), &cluster.namespace);

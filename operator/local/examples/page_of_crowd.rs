@@ -1,7 +1,8 @@
 //! Serves the dashboard for peers that another program runs: `bench thousand --hold | page_of_crowd`.
 //!
-//! Reads the peers and their ports from a line of JSON, prints the address of the dashboard, and exits when standard input closes. This
-//! shows the dashboard with more peers than local mode could run with one process each.
+//! Reads the peers and their ports from a line of JSON, prints the address of the dashboard, and exits when
+//! standard input closes. This shows the dashboard with more peers than local mode could run with one process
+//! each.
 
 use std::io::{BufRead as _, Write as _};
 use std::path::PathBuf;

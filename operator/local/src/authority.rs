@@ -1,6 +1,7 @@
 //! The folder with the certificate authority (CA) of a local network, and the steps of its rotation.
 //!
-//! Each step replaces all files of the folder atomically, so the next run continues a rotation that was interrupted.
+//! Each step replaces all files of the folder atomically, so the next run continues a rotation that was
+//! interrupted.
 
 use std::path::Path;
 
@@ -21,7 +22,8 @@ const NEXT_FILE: &str = "next.crt";
 const NEXT_KEY_FILE: &str = "next.key";
 /// The root that no longer signs, while peers still trust it.
 const PREVIOUS_FILE: &str = "previous.crt";
-/// The signing root, signed by earlier roots. With these, a peer that joined with a token and was offline can still trust the operator.
+/// The signing root, signed by earlier roots. With these, a peer that joined with a token and was offline can
+/// still trust the operator.
 const CROSS_CERTIFICATES_FILE: &str = "cross.crt";
 /// The last value of the manifest's annotation that led to a rotation.
 const ANSWERED_REQUEST_FILE: &str = "rotated-for";

@@ -1,7 +1,7 @@
 //! The network's certificate authority and its peers' certificates, which stay on disk between runs.
 //!
-//! Only a rotation replaces an authority. A certificate is replaced when it no longer fits the peer, or when a third of its
-//! validity is left.
+//! Only a rotation replaces an authority. A certificate is replaced when it no longer fits the peer, or when
+//! a third of its validity is left.
 
 use std::path::Path;
 
@@ -53,11 +53,13 @@ pub(super) fn load_or_create_authority(
 pub(super) struct PeerTrust<'a> {
     /// The content of the file `denied`.
     pub(super) denied: &'a str,
-    /// Trusted roots besides the signing one, as PEM: the next or previous root of a rotation, then those of other organisations.
+    /// Trusted roots besides the signing one, as PEM: the next or previous root of a rotation, then those of
+    /// other organisations.
     pub(super) other_roots: &'a str,
 }
 
-/// Issues a certificate into this folder unless it has one that is usable and not revoked. True if it issued one.
+/// Issues a certificate into this folder unless it has one that is usable and not revoked. True if it issued
+/// one.
 pub(super) fn ensure_certificate(
     directory: &Path,
     authority: &Authority,
@@ -125,7 +127,8 @@ pub(super) fn write_retired_roots(directory: &Path, roots: &str, replaced: &str)
     Ok(())
 }
 
-/// The peer's certificates issued before this time are revoked. None if all are revoked: a new one would not help.
+/// The peer's certificates issued before this time are revoked. None if all are revoked: a new one would not
+/// help.
 fn revoked_before(denied: &str, uri: &SpiffeId, now: Timestamp) -> Option<Timestamp> {
     let before = Denied::parse(denied.as_bytes(), uri).ok()?.revoked.get(uri).copied()??;
     (before <= now).then_some(before)

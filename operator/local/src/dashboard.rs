@@ -1,5 +1,6 @@
-//! Tells the operator's dashboard server about the network that runs on this machine: its peers, and the operator's TLS identity for
-//! calling them. The supervisor updates the list of peers; the identity is issued on demand by the network's certificate authority.
+//! Tells the operator's dashboard server about the network that runs on this machine: its peers, and the
+//! operator's TLS identity for calling them. The supervisor updates the list of peers; the identity is issued
+//! on demand by the network's certificate authority.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! Writes `endpoints.json`, in which other programs on this machine find a network's peers by name, and `prometheus.json` for
-//! Prometheus (`file_sd_configs`).
+//! Writes `endpoints.json`, in which other programs on this machine find a network's peers by name, and
+//! `prometheus.json` for Prometheus (`file_sd_configs`).
 
 use std::path::{Path, PathBuf};
 

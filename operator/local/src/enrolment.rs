@@ -1,8 +1,8 @@
-//! Enrolment in local mode: lets a further peer get a certificate with a single-use join token. The network's folder holds its certificate
-//! authority, and a file for each join token.
+//! Enrolment in local mode: lets a further peer get a certificate with a single-use join token. The network's
+//! folder holds its certificate authority, and a file for each join token.
 //!
-//! The file holds the URI of the peer that may join, the token's digest and its expiry. Using the token renames the file, which
-//! succeeds only once.
+//! The file holds the URI of the peer that may join, the token's digest and its expiry. Using the token
+//! renames the file, which succeeds only once.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! The events that local mode (`sorcha-operator local`, a network as processes on this machine) reports to its user. The module `report`
-//! writes them as text, JSON or YAML.
+//! The events that local mode (`sorcha-operator local`, a network as processes on this machine) reports to
+//! its user. The module `report` writes them as text, JSON or YAML.
 //!
 //! A peer is "linked" when it has all the connections to other peers that it needs.
 
@@ -133,7 +133,8 @@ pub(super) enum Event {
     Declared {
         message: String,
     },
-    /// The state of the private registers has changed; reason and message as in the condition `RegistersDeclared`.
+    /// The state of the private registers has changed; reason and message as in the condition
+    /// `RegistersDeclared`.
     Registers {
         reason: String,
         message: String,

@@ -1,5 +1,6 @@
-//! Writes the files that the planned peer processes need: a folder per peer with its configuration, its bans and revocations, and its
-//! certificate. The supervisor calls this for each new plan, after each step of a CA rotation, and periodically to renew certificates.
+//! Writes the files that the planned peer processes need: a folder per peer with its configuration, its bans
+//! and revocations, and its certificate. The supervisor calls this for each new plan, after each step of a CA
+//! rotation, and periodically to renew certificates.
 
 use jiff::Timestamp;
 use sorcha_cli::Failure;
@@ -47,7 +48,8 @@ pub(super) fn write_plan(
     Ok(warnings.chain(renewed.into_iter().map(|peer| Event::Renewed { peer })).collect())
 }
 
-/// Writes what partners add to their `spec.partners`, as `kubectl sorcha partner show` prints it in a cluster.
+/// Writes what partners add to their `spec.partners`, as `kubectl sorcha partner show` prints it in a
+/// cluster.
 fn write_partner_file(
     state: &StateDirectory,
     plan: &ProcessPlan,

@@ -1,8 +1,9 @@
-//! All peers of a network on this machine: compares the plan (the processes that the manifest asks for) with what runs, and tells each
-//! peer's task to start, restart or stop its process.
+//! All peers of a network on this machine: compares the plan (the processes that the manifest asks for) with
+//! what runs, and tells each peer's task to start, restart or stop its process.
 //!
-//! The supervisor passes the updates of these tasks in; no method waits. A peer is "linked" when it has all the connections to other peers
-//! that it needs. A peer that is scaled down first "hands over": it copies its transactions to the remaining peers.
+//! The supervisor passes the updates of these tasks in; no method waits. A peer is "linked" when it has all
+//! the connections to other peers that it needs. A peer that is scaled down first "hands over": it copies its
+//! transactions to the remaining peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -21,8 +22,8 @@ use super::status::PeerStatus;
 /// Log lines shown of a failing peer. A guess: the cause is usually in the last few.
 const LOG_LINES: usize = 10;
 
-/// Maximum number of peers that start at the same time; more would compete for the CPU and time out. A guess: a peer needs 100 ms of CPU
-/// time until it answers.
+/// Maximum number of peers that start at the same time; more would compete for the CPU and time out. A guess:
+/// a peer needs 100 ms of CPU time until it answers.
 const STARTING_MAX: usize = 16;
 
 pub(super) struct Fleet {
@@ -127,7 +128,8 @@ impl Fleet {
         difference
     }
 
-    /// Replaces the plan by one that only gives new ports to a peer that is down. This starts no new transition.
+    /// Replaces the plan by one that only gives new ports to a peer that is down. This starts no new
+    /// transition.
     pub(super) fn reassign_ports(&mut self, plan: ProcessPlan, shutdown_deadline: Duration) {
         let transition = self.transition.take();
         self.set_plan(plan, shutdown_deadline);
@@ -280,12 +282,14 @@ impl Fleet {
         (event, Some(Completion { is_first: first, seconds: since.elapsed().as_secs_f64() }))
     }
 
-    /// The time at which the current transition becomes overdue; `None` without a transition, or once it was reported as overdue.
+    /// The time at which the current transition becomes overdue; `None` without a transition, or once it was
+    /// reported as overdue.
     pub(super) fn deadline(&self, after: Duration) -> Option<Instant> {
         self.transition.as_ref().filter(|it| !it.overdue).map(|it| it.last_start + after)
     }
 
-    /// Marks the transition as overdue. Returns the peers that are not linked, and whether this is the first start.
+    /// Marks the transition as overdue. Returns the peers that are not linked, and whether this is the first
+    /// start.
     pub(super) fn mark_overdue(&mut self) -> (Event, bool) {
         let size = self.planned.len();
         let unlinked = |process: &PeerProcess, how: String| {
@@ -321,7 +325,8 @@ impl Fleet {
         (Event::NotLinked { seconds: since.elapsed().as_secs_f64(), peers }, first)
     }
 
-    /// Stops every peer, and returns those that had not finished their handover. [`Self::is_empty`] is true once all have stopped.
+    /// Stops every peer, and returns those that had not finished their handover. [`Self::is_empty`] is true
+    /// once all have stopped.
     pub(super) fn stop_all(&mut self) -> Vec<String> {
         self.transition = None;
         self.planned.clear();
@@ -365,13 +370,15 @@ impl Fleet {
         self.members.is_empty()
     }
 
-    /// The network's own ports, except those of one peer that is down. Any other peer may have just started and hold its ports.
+    /// The network's own ports, except those of one peer that is down. Any other peer may have just started
+    /// and hold its ports.
     pub(super) fn ports_except(&self, down: Option<&str>) -> BTreeSet<u16> {
         let others = self.members.iter().filter(|(name, _)| Some(name.as_str()) != down);
         others.flat_map(|(_, member)| member.process.ports.all()).collect()
     }
 
-    /// Whether the message reports that a peer's current process has ended, and another program held one of its ports.
+    /// Whether the message reports that a peer's current process has ended, and another program held one of
+    /// its ports.
     pub(super) fn reports_lost_port(&self, message: &PeerMessage) -> bool {
         let current = self.members.get(&message.peer).is_some_and(|it| it.generation == message.generation);
         current && matches!(message.update, PeerUpdate::Exited { has_lost_port: true, .. })
@@ -435,7 +442,8 @@ impl Member {
         }
     }
 
-    /// Whether the peer has not answered yet. A peer that waits for a restart does not count, so that it delays no other start.
+    /// Whether the peer has not answered yet. A peer that waits for a restart does not count, so that it
+    /// delays no other start.
     fn is_starting(&self) -> bool {
         self.status.state.is_empty() && self.ended.is_none() && self.removal.is_none()
     }
@@ -444,8 +452,9 @@ impl Member {
         self.pid.is_some() && !self.status.state.is_empty() && self.status.is_linked(peers)
     }
 
-    /// Whether the process has to restart to follow its plan. New addresses of the network's own peers need no restart: a running peer
-    /// discovers them itself. Those that no longer exist need one if the peer is not linked yet.
+    /// Whether the process has to restart to follow its plan. New addresses of the network's own peers need
+    /// no restart: a running peer discovers them itself. Those that no longer exist need one if the peer is
+    /// not linked yet.
     fn is_outdated(&self, planned: &PeerProcess, peers: usize) -> bool {
         let addresses = |process: &PeerProcess| process.config.texts("bootstrap.addresses");
         let config = self.process.config.clone().with("bootstrap.addresses", addresses(planned));
@@ -459,8 +468,8 @@ impl Member {
         !self.is_linked(peers) && addresses(&self.process).iter().any(|address| !now.contains(address))
     }
 
-    /// Sends a command. If the queue is full or the task has ended, this drops the sender, which stops the task. A later
-    /// [`Fleet::reconcile`] then starts the peer again, so a restart is not lost.
+    /// Sends a command. If the queue is full or the task has ended, this drops the sender, which stops the
+    /// task. A later [`Fleet::reconcile`] then starts the peer again, so a restart is not lost.
     fn send(&mut self, command: PeerCommand) {
         if self.commands.try_send(command).is_err() {
             self.commands = mpsc::channel(1).0;

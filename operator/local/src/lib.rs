@@ -1,9 +1,10 @@
 //! Runs a network as supervised processes on this machine, from the same manifest and plan as in a cluster.
 //!
-//! Each step has a file: `load` the manifest, `observe` the machine, plan and check (in `sorcha-operator-plan`), write
-//! `files` and `certificates`, then `supervise` the `fleet`, which has a task per `peer`. `report` writes each `event`. The
-//! plan alone decides names, ports and configuration. `poll` collects the peers' reports, from which the `monitor` lists the network's
-//! problems and rotates its `authority`.
+//! Each step has a file: `load` the manifest, `observe` the machine, plan and check (in
+//! `sorcha-operator-plan`), write `files` and `certificates`, then `supervise` the `fleet`, which has a task
+//! per `peer`. `report` writes each `event`. The plan alone decides names, ports and configuration. `poll`
+//! collects the peers' reports, from which the `monitor` lists the network's problems and rotates its
+//! `authority`.
 
 mod authority;
 mod binary;
@@ -48,7 +49,8 @@ pub use supervise::run;
 /// The namespace of every network on a machine.
 const NAMESPACE: &str = "local";
 
-/// Makes a join token for a network that runs on this machine from this manifest. `namespace` must not contradict the manifest.
+/// Makes a join token for a network that runs on this machine from this manifest. `namespace` must not
+/// contradict the manifest.
 pub fn join_token(
     manifest: &Path,
     namespace: Option<&str>,

@@ -17,7 +17,8 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }
 
-/// Copies a long log and truncates it, as the process keeps the file open. Lines written between these steps are lost.
+/// Copies a long log and truncates it, as the process keeps the file open. Lines written between these steps
+/// are lost.
 pub(super) fn rotate(path: &Path) -> io::Result<bool> {
     if fs::metadata(path).map_or(0, |it| it.len()) < LENGTH_MAX {
         return Ok(false);

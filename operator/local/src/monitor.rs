@@ -1,5 +1,5 @@
-//! Evaluates each round of the peers' reports, as a reconcile does in a cluster: judges the partners, advances a rotation of the certificate
-//! authority (CA), and lists the network's problems.
+//! Evaluates each round of the peers' reports, as a reconcile does in a cluster: judges the partners,
+//! advances a rotation of the certificate authority (CA), and lists the network's problems.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,7 +59,8 @@ pub(super) struct Monitor {
     status: SorchaPeerNetworkStatus,
     /// The reason of the last warning about a shared identity.
     shared_identity: Option<Reason>,
-    /// When each of local mode's own problems began, by code and subject, in milliseconds since the Unix epoch.
+    /// When each of local mode's own problems began, by code and subject, in milliseconds since the Unix
+    /// epoch.
     first_seen: BTreeMap<(String, String), u64>,
 }
 
@@ -75,7 +76,8 @@ impl Monitor {
         }
     }
 
-    /// Returns the events for the user. After [`Event::Authority`], the caller must write the peers' files again.
+    /// Returns the events for the user. After [`Event::Authority`], the caller must write the peers' files
+    /// again.
     pub(super) fn evaluate(&mut self, seen: &Observation<'_>) -> Vec<Event> {
         let mut results = RoundResults::default();
         let root = read_signer(&self.directory.ca()).map(|signer| signer.seen);

@@ -1,5 +1,6 @@
-//! Collects what the planner needs to know of this machine to assign ports to peers: the ports that peers got earlier, and those that other
-//! programs use or have reserved. Also finds removed peers that still have to hand over their transactions.
+//! Collects what the planner needs to know of this machine to assign ports to peers: the ports that peers got
+//! earlier, and those that other programs use or have reserved. Also finds removed peers that still have to
+//! hand over their transactions.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,7 +21,8 @@ const SPARE_PLACES: u16 = 64;
 /// Maximum size of a configuration file to read. A peer's file has a few KiB.
 const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Reads the state directory, and tries to bind every port that a network of this size may get, except its `own` and those of other networks.
+/// Reads the state directory, and tries to bind every port that a network of this size may get, except its
+/// `own` and those of other networks.
 pub(super) fn observe(
     state: &StateDirectory,
     peers: usize,

@@ -12,11 +12,13 @@ use super::report::Format;
 #[derive(Debug, Clone, Args)]
 #[command(after_long_help = EVENTS)]
 pub struct Options {
-    /// The SorchaPeerNetwork manifest. When you save changes to this file, they are applied to the running network.
+    /// The SorchaPeerNetwork manifest. When you save changes to this file, they are applied to the running
+    /// network.
     #[arg(short = 'f', long = "file", value_name = "FILE")]
     pub manifest: PathBuf,
 
-    /// Directory for the state of networks, with one subdirectory per network [default: $XDG_STATE_HOME/sorcha, or ~/.local/state/sorcha].
+    /// Directory for the state of networks, with one subdirectory per network [default:
+    /// $XDG_STATE_HOME/sorcha, or ~/.local/state/sorcha].
     #[arg(long = "state-dir", value_name = "DIR")]
     pub state_directory: Option<PathBuf>,
 
@@ -24,12 +26,14 @@ pub struct Options {
     #[arg(long, value_name = "PATH")]
     pub peer_binary: Option<PathBuf>,
 
-    /// How long to wait for all peers to connect (link) to each other, such as 90s or 5m. The time counts from the start of the last peer.
-    /// When the time is up, the command reports any peers that are not connected.
+    /// How long to wait for all peers to connect (link) to each other, such as 90s or 5m. The time counts
+    /// from the start of the last peer. When the time is up, the command reports any peers that are not
+    /// connected.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = join_deadline)]
     pub join_deadline: Duration,
 
-    /// Exit with code 5 if the peers do not link within --join-deadline at startup. Without this flag, the network keeps running.
+    /// Exit with code 5 if the peers do not link within --join-deadline at startup. Without this flag, the
+    /// network keeps running.
     #[arg(long)]
     pub exit_unless_linked: bool,
 

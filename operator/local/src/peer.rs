@@ -1,9 +1,10 @@
 //! Supervises one peer: starts its process, polls it, restarts it after an exit, and stops it on command.
 //!
-//! Each peer has a task, which receives [`PeerCommand`]s and sends [`PeerUpdate`]s. It knows nothing of the other peers.
+//! Each peer has a task, which receives [`PeerCommand`]s and sends [`PeerUpdate`]s. It knows nothing of the
+//! other peers.
 //!
-//! A peer is "linked" when it has all the connections to other peers that it needs. A peer that is told to leave first "hands over": it
-//! copies its transactions to the remaining peers.
+//! A peer is "linked" when it has all the connections to other peers that it needs. A peer that is told to
+//! leave first "hands over": it copies its transactions to the remaining peers.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
@@ -27,7 +28,8 @@ use super::status::{self, PeerStatus};
 const JOINING_INTERVAL: Duration = Duration::from_millis(60);
 /// Poll interval once the peer is linked. An exit of its process is noticed at once anyway.
 const LINKED_INTERVAL: Duration = Duration::from_secs(1);
-/// Minimum poll interval per peer in the network, so that all answering peers together are polled at most 200 times a second.
+/// Minimum poll interval per peer in the network, so that all answering peers together are polled at most 200
+/// times a second.
 const INTERVAL_PER_PEER: Duration = Duration::from_millis(5);
 /// Pause between two handover requests. Each request also waits for progress.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(100);
@@ -64,7 +66,8 @@ pub(super) enum PeerUpdate {
         restart_in: Duration,
         /// The number of consecutive failures, if it should be reported to the user.
         crash_loop: Option<u32>,
-        /// Another program held one of its ports. Only the task can tell: when this is read, the next process may hold them.
+        /// Another program held one of its ports. Only the task can tell: when this is read, the next process
+        /// may hold them.
         has_lost_port: bool,
     },
     /// The handover is slow.
@@ -239,7 +242,8 @@ impl Peer {
         }
     }
 
-    /// Makes the peer hand over until the remaining peers hold everything. None if the command to leave was cancelled.
+    /// Makes the peer hand over until the remaining peers hold everything. None if the command to leave was
+    /// cancelled.
     async fn hand_over(&mut self, running: &mut ChildProcess) -> Option<Interruption> {
         let api = self.process.ports.api;
         let began = Instant::now();
@@ -275,7 +279,8 @@ impl Peer {
                 reason: "the peer does not answer".to_owned(),
             });
             if handover.drained {
-                // Finish only if the set of leaving peers is unchanged: a peer that received the data may now be leaving too.
+                // Finish only if the set of leaving peers is unchanged: a peer that received the data may now
+                // be leaving too.
                 if *self.context.network.borrow().leaving == *leaving {
                     return Some(Interruption::HandedOver);
                 }

@@ -1,4 +1,5 @@
-//! The background task that asks all peers of a local network for their reports, and hands each round to the supervisor.
+//! The background task that asks all peers of a local network for their reports, and hands each round to the
+//! supervisor.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
-//! Reserves the ports of a network's peers, so that no other network on this machine takes those of a peer that restarts.
+//! Reserves the ports of a network's peers, so that no other network on this machine takes those of a peer
+//! that restarts.
 //!
-//! A reservation is an abstract Unix socket with the port in its name (unix(7)). The kernel removes it with the process.
+//! A reservation is an abstract Unix socket with the port in its name (unix(7)). The kernel removes it with
+//! the process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,7 +13,8 @@ use std::os::unix::net::UnixListener;
 pub(super) struct PortReservations(BTreeMap<u16, UnixListener>);
 
 impl PortReservations {
-    /// Reserves exactly these ports, and releases all others. False if another network has reserved one of them.
+    /// Reserves exactly these ports, and releases all others. False if another network has reserved one of
+    /// them.
     pub(super) fn replace(&mut self, ports: &BTreeSet<u16>) -> bool {
         self.0.retain(|port, _| ports.contains(port));
         for port in ports {
@@ -28,8 +31,9 @@ impl PortReservations {
         true
     }
 
-    /// Whether another network has reserved this port, or `probe` finds it in use. A probe binds the port, which would crash a peer that
-    /// starts at that moment. So it runs only while no other network can have the reservation.
+    /// Whether another network has reserved this port, or `probe` finds it in use. A probe binds the port,
+    /// which would crash a peer that starts at that moment. So it runs only while no other network can have
+    /// the reservation.
     pub(super) fn is_unavailable(&self, port: u16, probe: impl FnOnce(u16) -> bool) -> bool {
         let reservation = (!self.0.contains_key(&port)).then(|| reserve(port));
         matches!(&reservation, Some(Err(error)) if error.kind() == io::ErrorKind::AddrInUse) || probe(port)
@@ -44,7 +48,8 @@ fn reserve(port: u16) -> io::Result<UnixListener> {
     UnixListener::bind_addr(&SocketAddr::from_abstract_name(format!("sorcha-port-{port}"))?)
 }
 
-/// Only Linux has abstract sockets. This crate must compile on macOS too, because the package of `kubectl-sorcha` depends on it.
+/// Only Linux has abstract sockets. This crate must compile on macOS too, because the package of
+/// `kubectl-sorcha` depends on it.
 #[cfg(not(target_os = "linux"))]
 fn reserve(_port: u16) -> io::Result<UnixListener> {
     Err(io::ErrorKind::Unsupported.into())

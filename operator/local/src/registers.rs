@@ -1,7 +1,8 @@
-//! The background task that makes the private registers of a local network match `spec.registers`, and reports their state as events.
+//! The background task that makes the private registers of a local network match `spec.registers`, and
+//! reports their state as events.
 //!
-//! A private register is a series of transactions that only its member peers get. The operator sets the members by signing a declaration
-//! and sending it to the peers; `Declarer` does that in each pass.
+//! A private register is a series of transactions that only its member peers get. The operator sets the
+//! members by signing a declaration and sending it to the peers; `Declarer` does that in each pass.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,8 @@ use tokio::sync::{mpsc, watch};
 use crate::dashboard::LocalNetwork;
 use crate::event::Event;
 
-/// Time to the next pass: `RETRY_AFTER` while a declaration waits for peers, otherwise `REFRESH_AFTER` (guesses).
+/// Time to the next pass: `RETRY_AFTER` while a declaration waits for peers, otherwise `REFRESH_AFTER`
+/// (guesses).
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 const REFRESH_AFTER: Duration = Duration::from_secs(5);
 /// A pending declaration is reported after this time, because peers that start need a moment (a guess).

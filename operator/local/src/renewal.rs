@@ -1,4 +1,5 @@
-//! Says when to check the peers' certificates. It goes by the wall clock, as certificates do: timers stand still while a machine sleeps.
+//! Says when to check the peers' certificates. It goes by the wall clock, as certificates do: timers stand
+//! still while a machine sleeps.
 
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ impl RenewalTimer {
         Self { checked, polls }
     }
 
-    /// Waits until the clock is an interval away from the last check, in either direction. It is safe to cancel.
+    /// Waits until the clock is an interval away from the last check, in either direction. It is safe to
+    /// cancel.
     pub(super) async fn tick(&mut self) {
         while Timestamp::now().duration_since(self.checked).abs() < CHECK_INTERVAL {
             self.polls.tick().await;

@@ -1,5 +1,6 @@
-//! Keeps a root that a new one of its trust domain has replaced, as after the loss of a site. The peers get it as a retired root, because
-//! a new peer would otherwise refuse all earlier transactions of that site. In a cluster, `kubectl sorcha partner add` does this.
+//! Keeps a root that a new one of its trust domain has replaced, as after the loss of a site. The peers get
+//! it as a retired root, because a new peer would otherwise refuse all earlier transactions of that site. In
+//! a cluster, `kubectl sorcha partner add` does this.
 
 use std::path::Path;
 
@@ -34,8 +35,9 @@ pub(super) fn parse_roots(pem: &[u8]) -> Vec<DomainRoot> {
         .collect()
 }
 
-/// Adds the roots that a plan replaces to `file`, and drops those that the manifest lists, or whose trust domain has left it. Must run
-/// before the peers get the plan's roots. Returns the file's roots as PEM, and a warning for each new one.
+/// Adds the roots that a plan replaces to `file`, and drops those that the manifest lists, or whose trust
+/// domain has left it. Must run before the peers get the plan's roots. Returns the file's roots as PEM, and a
+/// warning for each new one.
 pub(super) fn update(
     file: &Path,
     plan: &ProcessPlan,

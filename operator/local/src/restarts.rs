@@ -40,7 +40,8 @@ impl Restarts {
         self.delays.next().unwrap_or(DELAY_MAX)
     }
 
-    /// The number of failures, if a crash loop is to be reported: at the third, then each time the count doubles.
+    /// The number of failures, if a crash loop is to be reported: at the third, then each time the count
+    /// doubles.
     pub(super) fn crash_loop(&self) -> Option<u32> {
         (self.failures.is_multiple_of(3) && (self.failures / 3).is_power_of_two()).then_some(self.failures)
     }

@@ -10,7 +10,8 @@ use sorcha_cli::Failure;
 const NO_HOME: &str =
     "neither XDG_STATE_HOME nor HOME is set; choose a directory for the network's state with --state-dir";
 
-/// The directory of one network: `ca/`, `endpoints.json`, `partner.yaml`, `prometheus.json`, `supervisor.lock` and a folder per peer.
+/// The directory of one network: `ca/`, `endpoints.json`, `partner.yaml`, `prometheus.json`,
+/// `supervisor.lock` and a folder per peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StateDirectory {
     root: PathBuf,
@@ -99,8 +100,8 @@ impl PeerFolder<'_> {
         self.0.join("peer.log")
     }
 
-    /// A marker file that exists while a removed peer has not handed over its transactions to the remaining peers. A later run of the
-    /// network then continues the handover.
+    /// A marker file that exists while a removed peer has not handed over its transactions to the remaining
+    /// peers. A later run of the network then continues the handover.
     fn leaving(self) -> PathBuf {
         self.0.join("leaving")
     }

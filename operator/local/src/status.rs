@@ -32,8 +32,9 @@ pub(super) struct PeerStatus {
 }
 
 impl PeerStatus {
-    /// Whether the peer has the links (connections) that it needs in a network of this size. Below `GRID_PEERS_MIN` it needs one to every
-    /// other peer; in a larger network it must be online and know all the others. False while it drains.
+    /// Whether the peer has the links (connections) that it needs in a network of this size. Below
+    /// `GRID_PEERS_MIN` it needs one to every other peer; in a larger network it must be online and know all
+    /// the others. False while it drains.
     pub(super) fn is_linked(&self, peers: usize) -> bool {
         let others = peers.saturating_sub(1);
         let state = PeerState::parse(self.state.trim_start_matches("STATE_"));
@@ -53,8 +54,8 @@ pub(super) async fn read_status(api: u16) -> Option<PeerStatus> {
     serde_json::from_slice(&body).ok()
 }
 
-/// Makes the peer drain: it accepts no submissions and copies what it holds to the remaining peers, which are all but
-/// `leaving` (SPIFFE URIs). None if it does not answer.
+/// Makes the peer drain: it accepts no submissions and copies what it holds to the remaining peers, which are
+/// all but `leaving` (SPIFFE URIs). None if it does not answer.
 pub(super) async fn hand_over(api: u16, leaving: Vec<String>) -> Option<DrainResponse> {
     let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{api}")).ok()?;
     let endpoint = endpoint.connect_timeout(DEADLINE).timeout(DEADLINE + DRAIN_WAIT);
@@ -111,7 +112,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_free_port_gives_no_status() {
-        // A socket that does not listen refuses connections, and keeps the port from the peers of other tests.
+        // A socket that does not listen refuses connections, and keeps the port from the peers of other
+        // tests.
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
         let port = socket.local_addr().expect("an address").port();

@@ -1,8 +1,9 @@
-//! Supervises a network on this machine: starts the peers, then handles their updates, changes of the manifest, signals and
-//! deadlines until all processes have ended.
+//! Supervises a network on this machine: starts the peers, then handles their updates, changes of the
+//! manifest, signals and deadlines until all processes have ended.
 //!
-//! This is the main loop of `sorcha-operator local`. Each valid manifest becomes a plan (names, ports and configuration of the processes),
-//! which `Fleet` carries out. The supervisor also serves the dashboard and enrolment (certificates for peers with a join token).
+//! This is the main loop of `sorcha-operator local`. Each valid manifest becomes a plan (names, ports and
+//! configuration of the processes), which `Fleet` carries out. The supervisor also serves the dashboard and
+//! enrolment (certificates for peers with a join token).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -44,7 +45,8 @@ use crate::signals::Signals;
 /// Capacity of the queue of peer updates. When it is full, the peers' tasks wait.
 const UPDATES_MAX: usize = 256;
 
-/// Ports of 127.0.0.1 for the enrolment server. The first free one is used. They lie between the ports of peers.
+/// Ports of 127.0.0.1 for the enrolment server. The first free one is used. They lie between the ports of
+/// peers.
 const ENROLMENT_PORTS: [u16; 4] = [7460, 7480, 7500, 7520];
 
 /// Ports of 127.0.0.1 for the dashboard.
@@ -207,7 +209,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Observes the machine, plans, checks the plan, and reserves its ports. `down`: a peer whose ports other programs may have taken.
+    /// Observes the machine, plans, checks the plan, and reserves its ports. `down`: a peer whose ports other
+    /// programs may have taken.
     fn plan(&mut self, manifest: &LocalManifest, down: Option<&str>) -> Result<ProcessPlan, Failure> {
         loop {
             let own = self.fleet.ports_except(down);
@@ -287,14 +290,16 @@ impl Supervisor {
         self.enrolment.update(self.manifest.network.clone());
         let from = self.fleet.peer_count();
         let to = plan.peers.len();
-        // Removed peers are marked on disk first: if this process dies, the next run still lets them hand over their transactions.
+        // Removed peers are marked on disk first: if this process dies, the next run still lets them hand
+        // over their transactions.
         let stays: BTreeSet<&str> = plan.peers.iter().map(|peer| peer.name.as_str()).collect();
         for peer in self.fleet.planned().iter().filter(|peer| !stays.contains(peer.name.as_str())) {
             PeerFolder(&peer.directory).set_leaving(true)?;
         }
         let pools: BTreeSet<&str> = plan.peers.iter().map(|peer| peer.pool.as_str()).collect();
         if self.fleet.planned().iter().any(|peer| !pools.contains(peer.pool.as_str())) {
-            // The peers of a removed pool may know no peer that stays. Now that they are marked, a plan has files with new seeds for them.
+            // The peers of a removed pool may know no peer that stays. Now that they are marked, a plan has
+            // files with new seeds for them.
             let with_leaving = self.plan(&self.manifest.clone(), None)?;
             self.prepare(&with_leaving)?;
         }

@@ -22,7 +22,8 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
     sorcha_text::decode_text(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// `content` is what the file holds now. A half-written manifest could remove peers, so a change must last for a whole interval.
+/// `content` is what the file holds now. A half-written manifest could remove peers, so a change must last
+/// for a whole interval.
 pub(super) fn watch_manifest(path: PathBuf, content: String) -> FileWatcher<Result<String, String>> {
     let read = move || read(&path).map_err(|error| error.to_string());
     FileWatcher::new(INTERVAL, read).with_settle_time(INTERVAL).starting_from(Ok(content))

@@ -1,4 +1,5 @@
-//! Says which pools serve the applications of `spec.applications`, and under which names. A pool is a group of peers with one StatefulSet.
+//! Says which pools serve the applications of `spec.applications`, and under which names. A pool is a group
+//! of peers with one StatefulSet.
 
 use core::net::IpAddr;
 use std::collections::BTreeSet;
@@ -60,8 +61,8 @@ pub(crate) fn is_served_by(rendered: &RenderedPool) -> bool {
     rendered.config.contains("applicationsDirectory:")
 }
 
-/// The pools that need a directory: those with applications, and those whose pods may still mount one. The directory of a pool without
-/// applications lists none, so that its peers refuse the former ones.
+/// The pools that need a directory: those with applications, and those whose pods may still mount one. The
+/// directory of a pool without applications lists none, so that its peers refuse the former ones.
 pub fn serving_pools<'a>(network: &'a Validated, observed: &'a ObservedNetwork) -> Vec<&'a str> {
     let is_mounted = |name: &str, pool: &ObservedPool| {
         let secret = names::application_service(&network.name, name);
@@ -78,8 +79,8 @@ pub fn serving_pools<'a>(network: &'a Validated, observed: &'a ObservedNetwork) 
         .collect()
 }
 
-/// The names in the certificate of a pool's peers: those of its Service, of each peer, and for callers outside the cluster. `localhost`
-/// is for `kubectl port-forward`.
+/// The names in the certificate of a pool's peers: those of its Service, of each peer, and for callers
+/// outside the cluster. `localhost` is for `kubectl port-forward`.
 pub(crate) fn server_names(network: &Validated, namespace: &str, pool: &str) -> BTreeSet<String> {
     let service = names::application_service(&network.name, pool);
     let full = [format!("{service}.{namespace}.svc"), names::host("*", &network.name, pool, namespace)];

@@ -1,7 +1,8 @@
-//! Renders and validates the file `denied`, which tells peers the bans (`spec.bans`) and revoked certificates (`spec.revoked`) of their
-//! network, one per line.
+//! Renders and validates the file `denied`, which tells peers the bans (`spec.bans`) and revoked certificates
+//! (`spec.revoked`) of their network, one per line.
 //!
-//! It is separate from the configuration file, so that a change replaces no pod: peers reload it while they run.
+//! It is separate from the configuration file, so that a change replaces no pod: peers reload it while they
+//! run.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -31,7 +32,8 @@ pub fn text(network: &Validated) -> String {
     text
 }
 
-/// Whether an entry of `spec.bans` is read as an address or network. A mistyped one that is valid as the name of a peer is that name.
+/// Whether an entry of `spec.bans` is read as an address or network. A mistyped one that is valid as the name
+/// of a peer is that name.
 fn is_network(target: &str) -> bool {
     looks_like_address(target) && banned_name_warning(target).is_none()
 }
@@ -47,15 +49,17 @@ pub(crate) fn peers(network: &Validated) -> BTreeSet<String> {
     banned.chain(revoked.map(|revoked| &revoked.peer)).map(|peer| uri_of(network, peer)).collect()
 }
 
-/// The latest `issuedBefore` among the revocations of a peer, in milliseconds since the Unix epoch: earlier certificates are revoked.
-/// An entry may give the peer's name or its URI. `None` if no entry of the peer has such a time.
+/// The latest `issuedBefore` among the revocations of a peer, in milliseconds since the Unix epoch: earlier
+/// certificates are revoked. An entry may give the peer's name or its URI. `None` if no entry of the peer has
+/// such a time.
 pub(crate) fn revoked_before(network: &Validated, peer: &str) -> Option<i64> {
     let uri = uri_of(network, peer);
     let entries = network.spec.revoked.iter().filter(|revoked| uri_of(network, &revoked.peer) == uri);
     entries.filter_map(|revoked| parse_time(revoked.issued_before.as_deref()?).ok()).max()
 }
 
-/// Reports entries of `spec.bans` and `spec.revoked` that peers could not parse. One such entry would make them refuse the whole file.
+/// Reports entries of `spec.bans` and `spec.revoked` that peers could not parse. One such entry would make
+/// them refuse the whole file.
 pub(crate) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut check = |path: String, message: Option<String>| {

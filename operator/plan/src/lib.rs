@@ -1,8 +1,10 @@
-//! Plans a network of peers. The inputs are its manifest (the `SorchaPeerNetwork` object) and its observed state. The outputs are
-//! Kubernetes objects and a status for a cluster, or peer processes for one machine (local mode).
+//! Plans a network of peers. The inputs are its manifest (the `SorchaPeerNetwork` object) and its observed
+//! state. The outputs are Kubernetes objects and a status for a cluster, or peer processes for one machine
+//! (local mode).
 //!
-//! This crate is pure: it calls no Kubernetes API, starts no process and reads no clock. `sorcha-operator render`, `local` and `run`
-//! make no decisions of their own. [`reconcile`] says in which order a plan is executed in a cluster, and what follows a failure.
+//! This crate is pure: it calls no Kubernetes API, starts no process and reads no clock.
+//! `sorcha-operator render`, `local` and `run` make no decisions of their own. [`reconcile`] says in which
+//! order a plan is executed in a cluster, and what follows a failure.
 
 pub mod applications;
 pub mod backup;

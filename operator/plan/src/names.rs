@@ -1,6 +1,7 @@
 //! Names, identities, labels and ports of everything that belongs to a network.
 //!
-//! A pool is a group of peers with the same settings, run by one StatefulSet. A peer's ordinal is its number within its pool.
+//! A pool is a group of peers with the same settings, run by one StatefulSet. A peer's ordinal is its number
+//! within its pool.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +18,8 @@ pub const LABEL_POOL: &str = "sorcha.org/pool";
 /// Label of a pod whose peer is ready, whatever the state of the application beside it.
 pub const LABEL_PEER_READY: &str = "sorcha.org/peer-ready";
 
-/// Label in the selector of a backup's Deployment that has had a key. A selector is immutable, so an operator of version 0.2, which knows
-/// no keys, cannot replace the writer by one that does not encrypt.
+/// Label in the selector of a backup's Deployment that has had a key. A selector is immutable, so an operator
+/// of version 0.2, which knows no keys, cannot replace the writer by one that does not encrypt.
 pub const LABEL_ENCRYPTED: &str = "sorcha.org/encrypted";
 /// Annotation of Secrets and volume claims: the [`crate::CommonMetadata`] that they were given, as JSON.
 pub const ANNOTATION_COMMON_METADATA: &str = "sorcha.org/common-metadata";
@@ -27,21 +28,25 @@ pub const ANNOTATION_COMMON_METADATA: &str = "sorcha.org/common-metadata";
 pub const ANNOTATION_CONFIG: &str = "sorcha.org/config-hash";
 /// Annotation of StatefulSets: [`crate::model::observed::RenderedPool`] as JSON.
 pub const ANNOTATION_RENDERED: &str = "sorcha.org/rendered";
-/// Annotation of StatefulSets: number of peers that the pool had when it was stopped. It is removed once all of them have returned or
-/// handed over their transactions.
+/// Annotation of StatefulSets: number of peers that the pool had when it was stopped. It is removed once all
+/// of them have returned or handed over their transactions.
 pub const ANNOTATION_STOPPED: &str = "sorcha.org/stopped-peers";
 /// Annotation of volume claims whose peer has left: other peers hold all transactions on the volume.
 pub const ANNOTATION_HANDED_OVER: &str = "sorcha.org/handed-over";
-/// Annotation of volume claims whose peer cannot start: no peer had used the volume while its StatefulSet had this resource version.
+/// Annotation of volume claims whose peer cannot start: no peer had used the volume while its StatefulSet had
+/// this resource version.
 pub const ANNOTATION_UNUSED: &str = "sorcha.org/unused-at-version";
 /// Annotation of a manifest: a new value requests a rotation of the certificate authority.
 pub const ANNOTATION_ROTATE: &str = "sorcha.org/rotate-authority";
-/// Annotation of a manifest: names of peers and trust domains of partners, separated by commas, that a rotation does not wait for.
-/// An entry may end with `@` and any text, which tells it from an entry of an earlier rotation.
+/// Annotation of a manifest: names of peers and trust domains of partners, separated by commas, that a
+/// rotation does not wait for. An entry may end with `@` and any text, which tells it from an entry of an
+/// earlier rotation.
 pub const ANNOTATION_ROTATE_WITHOUT: &str = "sorcha.org/rotate-authority-without";
-/// Annotation of pods: digest of their directory for applications. Changing it makes the kubelet write that directory at once.
+/// Annotation of pods: digest of their directory for applications. Changing it makes the kubelet write that
+/// directory at once.
 pub const ANNOTATION_APPLICATIONS: &str = "sorcha.org/applications-digest";
-/// Annotation of pods: digest of root certificates. A change replaces the backup's writer, and makes the kubelet write a peer's roots at once.
+/// Annotation of pods: digest of root certificates. A change replaces the backup's writer, and makes the
+/// kubelet write a peer's roots at once.
 pub const ANNOTATION_ROOTS: &str = "sorcha.org/roots-digest";
 /// Annotation of the Deployment of the backup's writer: [`crate::backup::SourceRecord`] as JSON.
 pub(crate) const ANNOTATION_BACKUP_SOURCE: &str = "sorcha.org/backup-source";
@@ -73,40 +78,44 @@ pub fn peer(network: &str, pool: &str, ordinal: u32) -> String {
     format!("{network}-{pool}-{ordinal}")
 }
 
-/// The ordinal in a name of the form `<pool>-<ordinal>`, where `pool` is the name of the pool's objects; `None` for other names.
+/// The ordinal in a name of the form `<pool>-<ordinal>`, where `pool` is the name of the pool's objects;
+/// `None` for other names.
 pub(crate) fn ordinal(peer: &str, pool: &str) -> Option<u32> {
     peer.strip_prefix(pool)?.strip_prefix('-')?.parse().ok()
 }
 
-/// Name of the Secret with every certificate of a pool's peers: `<network>-<pool>-tls`. Keys: `ca.crt`, perhaps `retired.crt`, and for
-/// each peer `<peer>.crt` and `<peer>.key`.
+/// Name of the Secret with every certificate of a pool's peers: `<network>-<pool>-tls`. Keys: `ca.crt`,
+/// perhaps `retired.crt`, and for each peer `<peer>.crt` and `<peer>.key`.
 pub fn tls_secret(network: &str, pool: &str) -> String {
     format!("{network}-{pool}-tls")
 }
 
-/// Name of the Secret with the root's certificate and key: `<network>-ca`. Keys: `tls.crt`, `tls.key`; while the root is changed
-/// `next.crt` with `next.key`, then `previous.crt`; after it `retired.crt`.
+/// Name of the Secret with the root's certificate and key: `<network>-ca`. Keys: `tls.crt`, `tls.key`; while
+/// the root is changed `next.crt` with `next.key`, then `previous.crt`; after it `retired.crt`.
 pub fn authority_secret(network: &str) -> String {
     format!("{network}-ca")
 }
 
-/// Name of the ConfigMap with the roots that peers trust: `<network>-trust`. Keys: `ca.crt`, and more if peers enrol.
+/// Name of the ConfigMap with the roots that peers trust: `<network>-trust`. Keys: `ca.crt`, and more if
+/// peers enrol.
 pub fn trust_bundle(network: &str) -> String {
     format!("{network}-trust")
 }
 
-/// Name of a pool's Service for applications, of its NetworkPolicy, and of the Secret with its peers' directory: `<network>-<pool>-api`.
+/// Name of a pool's Service for applications, of its NetworkPolicy, and of the Secret with its peers'
+/// directory: `<network>-<pool>-api`.
 pub fn application_service(network: &str, pool: &str) -> String {
     format!("{network}-{pool}-api")
 }
 
-/// Name of the Secret with the root for applications: `<network>-applications-root`. Keys: `tls.crt`, `tls.key`; while the root is being
-/// replaced also `next.crt` and `next.key`.
+/// Name of the Secret with the root for applications: `<network>-applications-root`. Keys: `tls.crt`,
+/// `tls.key`; while the root is being replaced also `next.crt` and `next.key`.
 pub fn application_root_secret(network: &str) -> String {
     format!("{network}-applications-root")
 }
 
-/// Name of the ConfigMap with the roots that applications trust: `<network>-applications`. No pool has a name that long.
+/// Name of the ConfigMap with the roots that applications trust: `<network>-applications`. No pool has a name
+/// that long.
 pub fn application_trust(network: &str) -> String {
     format!("{network}-applications")
 }
@@ -116,12 +125,14 @@ pub fn backup(network: &str) -> String {
     format!("{network}-backup")
 }
 
-/// Name of the Secret with the certificate of the backup's writer: `<network>-backup-identity`. Keys: `tls.crt`, `tls.key`, `ca.crt`.
+/// Name of the Secret with the certificate of the backup's writer: `<network>-backup-identity`. Keys:
+/// `tls.crt`, `tls.key`, `ca.crt`.
 pub fn backup_secret(network: &str) -> String {
     format!("{network}-backup-identity")
 }
 
-/// The audience of the service-account tokens that a network's peers accept, so that they cannot use them elsewhere.
+/// The audience of the service-account tokens that a network's peers accept, so that they cannot use them
+/// elsewhere.
 pub fn audience(namespace: &str, network: &str) -> String {
     format!("sorcha.org/{namespace}/{network}")
 }
@@ -156,24 +167,26 @@ pub fn selector(network: &str) -> BTreeMap<String, String> {
     text_map([("app.kubernetes.io/name", "sorcha-peer"), (LABEL_NETWORK, network)])
 }
 
-/// Labels that select the pods of one pool. They must never change, because a StatefulSet's selector is immutable.
+/// Labels that select the pods of one pool. They must never change, because a StatefulSet's selector is
+/// immutable.
 pub fn pool_selector(network: &str, pool: &str) -> BTreeMap<String, String> {
     let mut labels = selector(network);
     labels.insert(LABEL_POOL.to_owned(), pool.to_owned());
     labels
 }
 
-/// The selector of the default pool as text, `key=value` joined by commas: what `status.selector` holds, since
-/// `spec.replicas` counts that pool.
+/// The selector of the default pool as text, `key=value` joined by commas: what `status.selector` holds,
+/// since `spec.replicas` counts that pool.
 pub fn selector_text(network: &str) -> String {
     let selector = pool_selector(network, POOL);
     let pairs: Vec<String> = selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
     pairs.join(",")
 }
 
-/// Annotations of objects that stay when their network is deleted: the authority's Secret and volume claims. Argo CD takes an
-/// object with [`LABEL_NETWORK`] for a part of the Application of that name. These annotations keep Argo CD and Flux from pruning
-/// the object, from deleting it with the Application, and from reporting the Application as out of sync.
+/// Annotations of objects that stay when their network is deleted: the authority's Secret and volume claims.
+/// Argo CD takes an object with [`LABEL_NETWORK`] for a part of the Application of that name. These
+/// annotations keep Argo CD and Flux from pruning the object, from deleting it with the Application, and from
+/// reporting the Application as out of sync.
 pub fn keep_annotations() -> BTreeMap<String, String> {
     text_map([
         ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),

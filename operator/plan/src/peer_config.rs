@@ -1,5 +1,5 @@
-//! Builds the parts of a peer's configuration file that follow from the manifest and are the same in a cluster and in local mode. The
-//! callers add name, addresses and directories.
+//! Builds the parts of a peer's configuration file that follow from the manifest and are the same in a
+//! cluster and in local mode. The callers add name, addresses and directories.
 //!
 //! A pool is a group of peers with the same settings. A register is a named series of transactions.
 
@@ -11,17 +11,19 @@ use sorcha_settings::{NONE, SETTINGS, ValueKind};
 use crate::model::network::Validated;
 use crate::names;
 
-/// Number of seeds per pool: its lowest ordinals, which other peers contact first. Three, so that one may be down and one may be slow (a
-/// guess); independent of `spec.replicas`, so that scaling changes no file.
+/// Number of seeds per pool: its lowest ordinals, which other peers contact first. Three, so that one may be
+/// down and one may be slow (a guess); independent of `spec.replicas`, so that scaling changes no file.
 pub(crate) const SEEDS: u32 = 3;
 
-/// The setting that keeps peers from founding registers in the operator's trust domain. Earlier versions ignore it with a warning.
+/// The setting that keeps peers from founding registers in the operator's trust domain. Earlier versions
+/// ignore it with a warning.
 pub(crate) const DECLARED_BY: &str = "registers.declaredBy";
 /// The register of test transactions, which every peer must hold for a test to succeed.
 const TEST_REGISTER: &str = "sorcha.test";
 
-/// Pool and ordinal of the seeds for a pool's peers: the first peers of the default pool, then the first of their own pool. The seeds
-/// of other pools come and go with those pools, so they are in the file `partners`, whose changes restart no peer.
+/// Pool and ordinal of the seeds for a pool's peers: the first peers of the default pool, then the first of
+/// their own pool. The seeds of other pools come and go with those pools, so they are in the file `partners`,
+/// whose changes restart no peer.
 pub(crate) fn seeds(pool: &str) -> Vec<(&str, u32)> {
     let mut seeds: Vec<(&str, u32)> = (0..SEEDS).map(|ordinal| (names::POOL, ordinal)).collect();
     if pool != names::POOL {
@@ -53,8 +55,8 @@ pub(crate) fn shared(network: &Validated) -> ConfigFile {
     with_proxy(file, &network.spec.proxy)
 }
 
-/// Adds which open registers the pool's peers store (`hold`) and, if `is_declaring`, that the operator declares the private registers.
-/// Private registers are never named in the file.
+/// Adds which open registers the pool's peers store (`hold`) and, if `is_declaring`, that the operator
+/// declares the private registers. Private registers are never named in the file.
 pub(crate) fn with_registers(mut file: ConfigFile, pool: Option<&Pool>, is_declaring: bool) -> ConfigFile {
     if let Some(labels) = pool.and_then(|pool| pool.hold.as_ref()) {
         let labels = labels.iter().map(String::as_str).filter(|label| *label != TEST_REGISTER);
@@ -63,7 +65,8 @@ pub(crate) fn with_registers(mut file: ConfigFile, pool: Option<&Pool>, is_decla
     if is_declaring { file.with(DECLARED_BY, "operator") } else { file }
 }
 
-/// Adds the proxy settings, except the credentials, whose directory depends on where the peer runs. Adds nothing without a proxy.
+/// Adds the proxy settings, except the credentials, whose directory depends on where the peer runs. Adds
+/// nothing without a proxy.
 fn with_proxy(file: ConfigFile, proxy: &Proxy) -> ConfigFile {
     if *proxy == Proxy::default() {
         return file;

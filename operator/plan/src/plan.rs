@@ -1,5 +1,6 @@
-//! `plan` computes what one reconcile must do for a network in a cluster. It runs the decisions (certificates, scaling, rollout, volumes
-//! and so on) on the manifest and the observed state, and combines their results into one `NetworkPlan`.
+//! `plan` computes what one reconcile must do for a network in a cluster. It runs the decisions
+//! (certificates, scaling, rollout, volumes and so on) on the manifest and the observed state, and combines
+//! their results into one `NetworkPlan`.
 
 use std::time::Duration;
 
@@ -45,14 +46,15 @@ pub struct NetworkPlan {
 const REQUEUE_STARTING: Duration = Duration::from_secs(3);
 const REQUEUE_UNHEALTHY: Duration = Duration::from_secs(30);
 const REQUEUE_HEALTHY: Duration = Duration::from_secs(60);
-/// Time to the next reconcile of a network with partners, whose state no watch reports: while one is awaited, and otherwise (guesses).
+/// Time to the next reconcile of a network with partners, whose state no watch reports: while one is awaited,
+/// and otherwise (guesses).
 const REQUEUE_PARTNER_AWAITED: Duration = Duration::from_secs(10);
 const REQUEUE_PARTNERS: Duration = Duration::from_secs(20);
 /// A pod younger than this is starting, in milliseconds (a guess).
 const STARTING_MS: i64 = 2 * 60 * 1000;
 
-/// Plans everything for a network. The same input gives the same plan. A manifest that runs without Kubernetes may be refused here, if it
-/// asks for more than a cluster can hold.
+/// Plans everything for a network. The same input gives the same plan. A manifest that runs without
+/// Kubernetes may be refused here, if it asks for more than a cluster can hold.
 pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPlan, Invalid> {
     let problems = certificates::find_oversized_pools(network, observed);
     if !problems.is_empty() {
@@ -102,8 +104,8 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     plan.objects = Objects::build(network, observed, &Sizes { replicas, stopped });
     let resume = refresh::resume(&members, &rollout.steps);
     let prune = prune::decide(network, observed, &plan.objects);
-    // A step that fails ends the reconcile, so the hand-over comes first: it records which volumes may hold the only copy of a transaction.
-    // The steps for applications cannot end it.
+    // A step that fails ends the reconcile, so the hand-over comes first: it records which volumes may hold
+    // the only copy of a transaction. The steps for applications cannot end it.
     let unused = handover::mark_unused(observed, &members);
     plan.steps = [
         serving.steps,
@@ -158,8 +160,8 @@ fn requeue_after(members: &Members<'_>, observed: &ObservedNetwork) -> Duration 
         .wanted()
         .filter(|member| members.health_problem(member).is_some() || member.has_unready_application())
         .collect();
-    // A pod cannot be created while another owner has an object's name, or the API server refuses an object. That needs no quick polls:
-    // a watch reports the pod when it appears.
+    // A pod cannot be created while another owner has an object's name, or the API server refuses an object.
+    // That needs no quick polls: a watch reports the pod when it appears.
     let is_blocked = |pool: &str| {
         let has_obstacle = !observed.foreign.is_empty() || !observed.refused.is_empty();
         has_obstacle || observed.pools.get(pool).is_some_and(|pool| pool.trouble.is_some())

@@ -1,7 +1,8 @@
-//! Plans a network for local mode, in which the peers are processes of one machine: their ports, folders and configuration files.
+//! Plans a network for local mode, in which the peers are processes of one machine: their ports, folders and
+//! configuration files.
 //!
-//! A peer's file does not depend on the number of peers (beyond the first three of a pool), so that scaling restarts no other
-//! peer.
+//! A peer's file does not depend on the number of peers (beyond the first three of a pool), so that scaling
+//! restarts no other peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -43,8 +44,8 @@ pub struct ObservedMachine {
     pub ports_taken: Vec<u16>,
     /// Names of removed peers that have not yet passed their transactions to the peers that stay.
     pub leaving: Vec<String>,
-    /// An earlier plan had private registers. The setting `registers.declaredBy` then stays, so that removing the last register restarts no
-    /// peer.
+    /// An earlier plan had private registers. The setting `registers.declaredBy` then stays, so that removing
+    /// the last register restarts no peer.
     pub has_declared_registers: bool,
 }
 
@@ -91,7 +92,8 @@ pub struct PeerProcess {
     pub ports: Ports,
     /// Its configuration file, complete.
     pub config: ConfigFile,
-    /// `spec.bootstrap.addresses`. The configuration has them after the addresses of the network's own first peers.
+    /// `spec.bootstrap.addresses`. The configuration has them after the addresses of the network's own first
+    /// peers.
     pub bootstrap: Vec<String>,
     /// The file `denied` beside it.
     pub denied: String,

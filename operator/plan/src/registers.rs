@@ -1,9 +1,11 @@
-//! Decides which declarations of private registers the operator signs, and which peers get them (docs/internals/operator.md). A private
-//! register is a named series of transactions that only its member peers get. Its declaration is the signed history of its members and
-//! writers. The caller reads the peers' reports, calls `plan_registers`, then signs and sends.
+//! Decides which declarations of private registers the operator signs, and which peers get them
+//! (docs/internals/operator.md). A private register is a named series of transactions that only its member
+//! peers get. Its declaration is the signed history of its members and writers. The caller reads the peers'
+//! reports, calls `plan_registers`, then signs and sends.
 //!
-//! The operator stores no history: each declaration continues the merged history that its peers report. If that history was incomplete, the
-//! peers keep both declarations, and the next reconcile merges them and signs again.
+//! The operator stores no history: each declaration continues the merged history that its peers report. If
+//! that history was incomplete, the peers keep both declarations, and the next reconcile merges them and
+//! signs again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -66,7 +68,8 @@ pub enum RestoreStage {
 }
 
 impl RestoreStage {
-    /// For a network in a cluster. The peers' registers must be read after `observed`, so that they are no older than its reports.
+    /// For a network in a cluster. The peers' registers must be read after `observed`, so that they are no
+    /// older than its reports.
     pub fn of(network: &Validated, observed: &ObservedNetwork) -> Self {
         match BackupState::of(network, observed) {
             Some(backup) if backup.awaits_declarations() => Self::AwaitsDeclarations,
@@ -99,7 +102,8 @@ pub struct NextDeclaration {
     pub change: String,
 }
 
-/// The peers of a network in a cluster; `None` if the manifest has no register and no peer reports one of the operator.
+/// The peers of a network in a cluster; `None` if the manifest has no register and no peer reports one of the
+/// operator.
 pub fn cluster_peers(network: &Validated, observed: &ObservedNetwork) -> Option<Vec<PoolPeer>> {
     let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
     let mut reports = pods.filter_map(|pod| pod.peer.as_ref()?.as_ref().ok());
@@ -290,7 +294,8 @@ impl<'a> Planner<'a> {
         edit
     }
 
-    /// Keeps the writers that would be removed only because this network has fewer peers than the one in the backup.
+    /// Keeps the writers that would be removed only because this network has fewer peers than the one in the
+    /// backup.
     fn keep_absent_writers(&self, register: &WantedRegister, merged: &Declaration, edit: &mut Edit) {
         for uri in merged.with_role(Role::Writer) {
             let is_absent =
@@ -301,7 +306,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Merges what the members have reported of removed writers, and warns of the members that a removal waits for.
+    /// Merges what the members have reported of removed writers, and warns of the members that a removal
+    /// waits for.
     fn collect_removals(&mut self, merged: &Declaration, holders: &Holders<'_>) -> PendingRemovals {
         let mut removals = PendingRemovals::default().carried_over(merged);
         for (uri, held) in holders.iter().filter(|(uri, _)| !self.denied.contains(*uri)) {
@@ -320,8 +326,8 @@ impl<'a> Planner<'a> {
         removals
     }
 
-    /// Leaves a register alone that was created with a command. Its members would replace it by the operator's register of the same name,
-    /// and could no longer read its transactions.
+    /// Leaves a register alone that was created with a command. Its members would replace it by the
+    /// operator's register of the same name, and could no longer read its transactions.
     fn spare_namesakes(&mut self, merged: &Declaration, edit: &mut Edit) {
         let name = &merged.name;
         let founders: BTreeMap<&str, &String> = self
@@ -348,8 +354,8 @@ impl<'a> Planner<'a> {
         self.report(RegisterProblem::Conflict, message);
     }
 
-    /// Keeps the present retention for a while if the new one is probably a mistake and would delete transactions. Members apply a signed
-    /// retention at once.
+    /// Keeps the present retention for a while if the new one is probably a mistake and would delete
+    /// transactions. Members apply a signed retention at once.
     fn delay_retention(&mut self, merged: &Declaration, holders: &Holders<'_>, edit: &mut Edit) {
         let name = &merged.name;
         let present_ms = merged.retention.age_ms;
@@ -388,7 +394,8 @@ impl<'a> Planner<'a> {
         self.report(RegisterProblem::RetentionWaits, message);
     }
 
-    /// Reports problems that a new declaration cannot fix: members with too old a version, and declarations under an unknown authority.
+    /// Reports problems that a new declaration cannot fix: members with too old a version, and declarations
+    /// under an unknown authority.
     fn report_obstacles(&mut self, name: &str, edit: &Edit, holders: &Holders<'_>) {
         let old = self.answers.iter().filter(|(_, answer)| *answer == RegistersAnswer::Unsupported);
         let old = old.map(|(peer, _)| peer.uri.as_str()).filter(|uri| edit.members.contains_key(*uri));
@@ -420,7 +427,8 @@ impl<'a> Planner<'a> {
         let removes_writer = merged
             .with_role(Role::Writer)
             .any(|uri| !edit.members.get(uri).is_some_and(|roles| roles.is_writer));
-        // Members before 0.3.0 keep a removed writer's transactions only up to the signed number, so that must be up to date.
+        // Members before 0.3.0 keep a removed writer's transactions only up to the signed number, so that
+        // must be up to date.
         let is_informed =
             members.iter().any(|held| held.removal_reports.is_some() || held.is_caught_up || !removes_writer);
         let is_removed =

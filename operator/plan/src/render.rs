@@ -1,4 +1,5 @@
-//! Formats the Kubernetes objects of a plan as YAML or JSON, for `sorcha-operator render`. The same plan gives the same bytes.
+//! Formats the Kubernetes objects of a plan as YAML or JSON, for `sorcha-operator render`. The same plan
+//! gives the same bytes.
 
 use serde_json::{Value, json};
 

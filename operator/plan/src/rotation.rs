@@ -1,8 +1,9 @@
 //! Plans the rotation of a network's root certificate without breaking the connections between its peers.
 //!
-//! There are three steps. `Announce` adds the next root to the trust bundle. `Switch` makes it sign, once all peers trust it. `Retire` ends
-//! the trust in the previous root, once all peers use certificates of the new root. Steps wait for the peers' reports, not for a time.
-//! `Switch` also waits for the peers of partners, which would otherwise quarantine everything that is signed from then on.
+//! There are three steps. `Announce` adds the next root to the trust bundle. `Switch` makes it sign, once all
+//! peers trust it. `Retire` ends the trust in the previous root, once all peers use certificates of the new
+//! root. Steps wait for the peers' reports, not for a time. `Switch` also waits for the peers of partners,
+//! which would otherwise quarantine everything that is signed from then on.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ use crate::model::observed::{ObservedPeer, RootChange, SigningRoot};
 use crate::model::step::RotationStep;
 use crate::sha256;
 
-/// A root is rotated once less than a third of its life is left, the same share at which certificates are renewed.
+/// A root is rotated once less than a third of its life is left, the same share at which certificates are
+/// renewed.
 const ROTATED_AT_SHARE: i64 = 3;
 
 /// A peer that a rotation has to wait for.
@@ -136,7 +138,8 @@ fn start_if_due(network: &Validated, authority: &SigningRoot, now_unix_ms: i64) 
     }
 }
 
-/// A trust domain of `spec.tls.federated` may have no peers at all, so it is awaited only if its peers say that they lack the root.
+/// A trust domain of `spec.tls.federated` may have no peers at all, so it is awaited only if its peers say
+/// that they lack the root.
 fn find_awaited_partners(
     network: &Validated,
     authority: &SigningRoot,

@@ -1,5 +1,6 @@
-//! Finds values of a valid manifest that probably do not do what their author meant. They keep their effect, because a released operator
-//! accepted them. `render` prints the warnings, and the operator reports them in the condition `Warnings` and as an Event.
+//! Finds values of a valid manifest that probably do not do what their author meant. They keep their effect,
+//! because a released operator accepted them. `render` prints the warnings, and the operator reports them in
+//! the condition `Warnings` and as an Event.
 
 use std::collections::BTreeSet;
 
@@ -64,7 +65,8 @@ fn backup_to_restored_location(network: &Validated) -> Option<Problem> {
         .then(|| Problem::new("spec.backup.restore.from", message))
 }
 
-/// The AWS Load Balancer Controller and EKS Auto Mode create an internal balancer unless an annotation says otherwise.
+/// The AWS Load Balancer Controller and EKS Auto Mode create an internal balancer unless an annotation says
+/// otherwise.
 fn aws_balancer_without_scheme(path: &str, pool: &Pool) -> Option<Problem> {
     const PREFIX: &str = "service.beta.kubernetes.io/aws-load-balancer";
     let expose = pool.expose.as_ref().filter(|expose| expose.service_type == ServiceType::LoadBalancer)?;
@@ -137,7 +139,8 @@ fn doubtful_right(
     })
 }
 
-/// Why a name is not that of a private register. The registers of partners are not in this manifest, so their names pass.
+/// Why a name is not that of a private register. The registers of partners are not in this manifest, so their
+/// names pass.
 fn unknown_private_register(network: &Validated, private: &[WantedRegister], name: &str) -> Option<String> {
     let is_own = name.split_once('/').is_some_and(|(domain, _)| domain == network.spec.tls.trust_domain);
     if is_own && !name.contains('*') && private.iter().all(|register| register.name != name) {

@@ -1,9 +1,9 @@
-//! Services of the operator that both of its modes use: the Kubernetes controller, and local mode, which runs peers as processes of one
-//! machine.
+//! Services of the operator that both of its modes use: the Kubernetes controller, and local mode, which runs
+//! peers as processes of one machine.
 //!
-//! [`enrolment`] issues certificates to peers, [`dashboard`] shows networks to people, [`peers`] calls peers, and
-//! [`registers`] declares private registers. The controller and
-//! local mode implement [`enrolment::IdentitySource`] and [`dashboard::NetworkSource`], which find networks and their keys.
+//! [`enrolment`] issues certificates to peers, [`dashboard`] shows networks to people, [`peers`] calls peers,
+//! and [`registers`] declares private registers. The controller and local mode implement
+//! [`enrolment::IdentitySource`] and [`dashboard::NetworkSource`], which find networks and their keys.
 
 pub mod dashboard;
 pub mod enrolment;

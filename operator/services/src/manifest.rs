@@ -1,5 +1,6 @@
-//! Validates a `SorchaPeerNetwork` manifest completely. It applies the rules of the planner crate, and adds a check that the planner cannot
-//! make: the root certificates of other organisations in `spec.tls.federated` and `spec.partners` must parse.
+//! Validates a `SorchaPeerNetwork` manifest completely. It applies the rules of the planner crate, and adds a
+//! check that the planner cannot make: the root certificates of other organisations in `spec.tls.federated`
+//! and `spec.partners` must parse.
 
 use sorcha_crds::{Partner, Problem, SorchaPeerNetwork};
 use sorcha_operator_plan::{Invalid, Validated};
@@ -24,8 +25,8 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     }
 }
 
-/// Validates a manifest, but leaves out invalid roots of other trust domains, so that peers still get certificates. None if
-/// anything else is wrong.
+/// Validates a manifest, but leaves out invalid roots of other trust domains, so that peers still get
+/// certificates. None if anything else is wrong.
 pub fn validate_for_enrolment(manifest: &SorchaPeerNetwork) -> Option<Validated> {
     let mut network = sorcha_operator_plan::validate(manifest).ok()?;
     network.spec.tls.federated.retain(|pem| TrustBundle::from_pem(pem.as_bytes()).is_ok());
@@ -33,8 +34,8 @@ pub fn validate_for_enrolment(manifest: &SorchaPeerNetwork) -> Option<Validated>
     Some(network)
 }
 
-/// Writes each root of these partners anew, and takes those out that are wrong. Text beside a certificate comes from the partner, and
-/// could become a further root once all are joined into one file.
+/// Writes each root of these partners anew, and takes those out that are wrong. Text beside a certificate
+/// comes from the partner, and could become a further root once all are joined into one file.
 pub fn clean_partner_roots(partners: &mut [Partner]) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (index, Partner { trust_domain, roots, retired_roots, .. }) in partners.iter_mut().enumerate() {
@@ -77,7 +78,8 @@ pub fn check_namespace(flag: Option<&str>, of_manifest: Option<&str>) -> Result<
     }
 }
 
-/// Reports each root that cannot be parsed. Peers parse all roots together, so a single bad one would prevent every renewal.
+/// Reports each root that cannot be parsed. Peers parse all roots together, so a single bad one would prevent
+/// every renewal.
 fn federated_problems(roots: &[String]) -> Vec<Problem> {
     let problem = |(index, pem): (usize, &String)| {
         let error = TrustBundle::from_pem(pem.as_bytes()).err()?;

@@ -1,5 +1,5 @@
-//! A network's certificate authority with its private key loaded. It signs the peers' certificates, and the certificate with which the
-//! operator calls the peers.
+//! A network's certificate authority with its private key loaded. It signs the peers' certificates, and the
+//! certificate with which the operator calls the peers.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -13,10 +13,11 @@ use sorcha_registers::operator_uri;
 use crate::peers::Identity;
 use crate::tls;
 
-/// Validity of the operator's own certificate, which is renewed after half of it. A guess: short enough to limit the use of a
-/// stolen one, and the authority is read from the API server only once an hour.
+/// Validity of the operator's own certificate, which is renewed after half of it. A guess: short enough to
+/// limit the use of a stolen one, and the authority is read from the API server only once an hour.
 const OPERATOR_VALIDITY: SignedDuration = SignedDuration::from_hours(2);
-/// Maximum number of cross-certificates: a chain allows three certificates between leaf and root, and the root itself is sent too.
+/// Maximum number of cross-certificates: a chain allows three certificates between leaf and root, and the
+/// root itself is sent too.
 pub const CROSS_CERTIFICATES_MAX: usize = 2;
 /// Maximum number of retired roots to keep (a guess: 16 years of yearly rotations).
 pub const RETIRED_MAX: usize = 16;

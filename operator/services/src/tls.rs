@@ -9,7 +9,8 @@ use sorcha_tls::{CertificateVerifier, HTTP2, Identity};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// For calls to peers whose certificates these roots have issued. The caller compares the peer's identity afterwards.
+/// For calls to peers whose certificates these roots have issued. The caller compares the peer's identity
+/// afterwards.
 pub(crate) fn client_config(issued: &IssuedCertificate, roots_pem: &str) -> Result<ClientConfig, Failure> {
     let roots = TrustBundle::from_pem(roots_pem.as_bytes())?;
     let verifier = CertificateVerifier::new(Arc::new(move |leaf, intermediates, now| {
@@ -18,8 +19,8 @@ pub(crate) fn client_config(issued: &IssuedCertificate, roots_pem: &str) -> Resu
     Ok(sorcha_tls::client_config(verifier, Some(identity(issued, Vec::new())?), &[HTTP2])?)
 }
 
-/// For the enrolment server. It accepts any client certificate, or none: `CertificateIssuer` checks it, so that the peer gets a
-/// reason. `chain`: the certificates (DER) that follow the server's own.
+/// For the enrolment server. It accepts any client certificate, or none: `CertificateIssuer` checks it, so
+/// that the peer gets a reason. `chain`: the certificates (DER) that follow the server's own.
 pub(crate) fn server_config(
     issued: &IssuedCertificate,
     chain: Vec<Vec<u8>>,

@@ -1,7 +1,8 @@
 //! Decides by the CRD whether the simulated API server accepts a change of the manifest.
 //!
-//! The simulator has no interpreter for CEL. The planner's validation repeats the rules about values, and this file treats every field that
-//! a rule compares with `oldSelf` as immutable. That refuses at least as much as an API server does.
+//! The simulator has no interpreter for CEL. The planner's validation repeats the rules about values, and
+//! this file treats every field that a rule compares with `oldSelf` as immutable. That refuses at least as
+//! much as an API server does.
 
 use std::sync::LazyLock;
 

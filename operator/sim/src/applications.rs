@@ -1,4 +1,5 @@
-//! Simulates the Secrets behind `spec.applications`, without cryptography: their root, and the directory that each serving pool mounts.
+//! Simulates the Secrets behind `spec.applications`, without cryptography: their root, and the directory that
+//! each serving pool mounts.
 
 use sorcha_operator_plan::applications::{
     ApplicationRootSecret, ApplicationsPlan, ObservedApplications, ObservedServerCertificate, serving_pools,

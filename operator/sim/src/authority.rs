@@ -1,5 +1,6 @@
-//! Simulates how the operator writes the network's certificate authority (its root) and the peers' certificates into Secrets, as
-//! `operator/controller/src/ca` does. There is no cryptography: a root is a number, and a trust bundle is a list of numbers.
+//! Simulates how the operator writes the network's certificate authority (its root) and the peers'
+//! certificates into Secrets, as `operator/controller/src/ca` does. There is no cryptography: a root is a
+//! number, and a trust bundle is a list of numbers.
 
 use sorcha_operator_plan::observed::{ObjectName, ObservedCertificate, RootChange, SigningRoot};
 use sorcha_operator_plan::step::{CertificatePlan, RotationStep};
@@ -10,7 +11,8 @@ use crate::objects::{Manifest, Other, secret_named};
 use crate::world::World;
 use crate::write::{RequestFailed, send_write};
 
-/// Writes the planned root and certificates. Returns true if anything was written, so that the network is planned again.
+/// Writes the planned root and certificates. Returns true if anything was written, so that the network is
+/// planned again.
 pub(crate) fn ensure_certificates(
     world: &mut World,
     manifest: &Manifest,

@@ -1,4 +1,5 @@
-//! Simulates the objects behind `spec.backup`: the Secret with the writer's certificate, and its Deployment. The writer always succeeds.
+//! Simulates the objects behind `spec.backup`: the Secret with the writer's certificate, and its Deployment.
+//! The writer always succeeds.
 
 use serde_json::Value;
 use sorcha_operator_plan::backup::{

@@ -1,4 +1,5 @@
-//! The command line of `operator-sim`: runs a range of seeds in parallel and prints those that violate a property.
+//! The command line of `operator-sim`: runs a range of seeds in parallel and prints those that violate a
+//! property.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -11,7 +12,8 @@ use clap::Parser;
 use crate::inject::InjectedBug;
 use crate::run::{Outcome, run};
 
-/// Runs the operator's plan against a model of Kubernetes, under random disturbances, and checks what must hold.
+/// Runs the operator's plan against a model of Kubernetes, under random disturbances, and checks what must
+/// hold.
 #[derive(Debug, Parser)]
 #[command(name = "operator-sim")]
 pub struct Cli {
@@ -35,8 +37,8 @@ pub struct Cli {
     events: usize,
 }
 
-/// The seeds that violate a property, in order and with their outcomes; only the first if `first_is_enough`. Uses all CPUs; the result does
-/// not depend on their number.
+/// The seeds that violate a property, in order and with their outcomes; only the first if `first_is_enough`.
+/// Uses all CPUs; the result does not depend on their number.
 pub fn failures(
     start: u64,
     seeds: u64,

@@ -1,5 +1,5 @@
-//! The state of the simulated Kubernetes cluster: the objects in its API server, and its nodes. The modelled controllers and the operator
-//! change it.
+//! The state of the simulated Kubernetes cluster: the objects in its API server, and its nodes. The modelled
+//! controllers and the operator change it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,7 +59,8 @@ pub(crate) struct Cluster {
     pub(crate) authority: Option<SigningRoot>,
     /// By peer: certificates in the Secrets of the pools.
     pub(crate) certificates: BTreeMap<String, ObservedCertificate>,
-    /// What the Secrets for applications held when they were last written. `others` says whether they still exist.
+    /// What the Secrets for applications held when they were last written. `others` says whether they still
+    /// exist.
     pub(crate) applications: ObservedApplications,
     /// The same for the Secret of the backup's writer.
     pub(crate) backup_certificate: Option<WriterCertificate>,
@@ -68,7 +69,8 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     /// Volumes are local disks of nodes.
     pub(crate) has_local_disks: bool,
-    /// A claim gets its volume when it is created, not when its first pod is scheduled (`volumeBindingMode: Immediate`).
+    /// A claim gets its volume when it is created, not when its first pod is scheduled
+    /// (`volumeBindingMode: Immediate`).
     pub(crate) binds_at_once: bool,
     /// The pods whose first container has started, in that order, as a watch reports them.
     pub(crate) started: Vec<String>,
@@ -131,8 +133,8 @@ impl Cluster {
         self.claims.get(&names::claim(NETWORK, &pod.pool, pod.ordinal))
     }
 
-    /// The volumes that count as copies of their transactions. Excludes those being deleted, and those of removed peers that have handed
-    /// their transactions over to other peers.
+    /// The volumes that count as copies of their transactions. Excludes those being deleted, and those of
+    /// removed peers that have handed their transactions over to other peers.
     fn live_volumes(&self) -> impl Iterator<Item = VolumeId> {
         let is_live = |claim: &&Claim| {
             let pod = self.pods.get(&names::peer(NETWORK, &claim.pool, claim.ordinal));

@@ -1,4 +1,5 @@
-//! What simulated peers can find: the addresses in the ConfigMaps that the operator has applied, resolved through its headless Services.
+//! What simulated peers can find: the addresses in the ConfigMaps that the operator has applied, resolved
+//! through its headless Services.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Known bugs of the operator's planning, injected to test the simulator, which must find each. A bug alters what the planner observes,
-//! what it writes, or which peers get a certificate.
+//! Known bugs of the operator's planning, injected to test the simulator, which must find each. A bug alters
+//! what the planner observes, what it writes, or which peers get a certificate.
 
 use serde_json::Value;
 use sorcha_crds::{Delivery, SorchaPeerNetworkSpec};
@@ -9,7 +9,8 @@ use sorcha_operator_plan::observed::ObservedNetwork;
 /// A former bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum InjectedBug {
-    /// A missing StatefulSet is created again with the manifest's replicas, regardless of existing pods and volumes.
+    /// A missing StatefulSet is created again with the manifest's replicas, regardless of existing pods and
+    /// volumes.
     SmallSet,
     /// A leaving peer that never got a certificate gets none, and the operator waits for it.
     NoCertificate,

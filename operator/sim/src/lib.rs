@@ -1,9 +1,11 @@
-//! Runs the operator's real planner and executor (`sorcha-operator-plan`) against a model of Kubernetes and of the peers, with a virtual
-//! clock.
+//! Runs the operator's real planner and executor (`sorcha-operator-plan`) against a model of Kubernetes and
+//! of the peers, with a virtual clock.
 //!
-//! The model has the controllers of StatefulSets, nodes and garbage collection, kubelets, delayed watches, and peers that hold
-//! transactions. A seed chooses a network and its disturbances. The checks find lost transactions, deadlocks and wrong conditions.
-//! [docs/internals/operator-simulator.md](../../../docs/internals/operator-simulator.md) explains how to use it.
+//! The model has the controllers of StatefulSets, nodes and garbage collection, kubelets, delayed watches,
+//! and peers that hold transactions. A seed chooses a network and its disturbances. The checks find lost
+//! transactions, deadlocks and wrong conditions.
+//! [docs/internals/operator-simulator.md](../../../docs/internals/operator-simulator.md) explains how to use
+//! it.
 
 mod admission;
 mod applications;

@@ -25,7 +25,8 @@ pub(crate) const MISSING_CLASS: &str = "standrad";
 const MODELLED: [&str; 8] =
     ["replicas", "pools", "storage", "podTemplate", "paused", "applications", "backup", "partners"];
 
-/// All other fields, with their values in the examples of the reference. A test of the CRD checks that the examples lack no field.
+/// All other fields, with their values in the examples of the reference. A test of the CRD checks that the
+/// examples lack no field.
 static OTHER_FIELDS: LazyLock<Vec<(String, Value)>> = LazyLock::new(|| {
     let fields = REFERENCE_EXAMPLES.into_iter().flat_map(|text| {
         let example: Value = serde_saphyr::from_str(text).expect("the examples are YAML");

@@ -1,4 +1,5 @@
-//! The Kubernetes objects of the simulated cluster, reduced to the fields that the operator or a modelled controller reads.
+//! The Kubernetes objects of the simulated cluster, reduced to the fields that the operator or a modelled
+//! controller reads.
 
 use std::sync::Arc;
 
@@ -126,7 +127,8 @@ pub(crate) struct Claim {
     pub(crate) name: String,
     pub(crate) pool: String,
     pub(crate) ordinal: u32,
-    /// The owners of the claim: its StatefulSet and its pod. It is deleted once all its owners are gone, and kept if it has none.
+    /// The owners of the claim: its StatefulSet and its pod. It is deleted once all its owners are gone, and
+    /// kept if it has none.
     pub(crate) set_owner: Option<Uid>,
     pub(crate) pod_owner: Option<Uid>,
     pub(crate) created_ms: i64,

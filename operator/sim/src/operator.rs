@@ -1,5 +1,5 @@
-//! Simulates the operator's process: it runs the real reconcile on changes and timers. It can crash between any two writes, and then
-//! restarts without its memory.
+//! Simulates the operator's process: it runs the real reconcile on changes and timers. It can crash between
+//! any two writes, and then restarts without its memory.
 
 use futures::executor::block_on;
 use sha2::{Digest as _, Sha256};

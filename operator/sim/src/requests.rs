@@ -1,4 +1,5 @@
-//! Answers the requests of the real executor (`sorcha_operator_plan::reconcile`) as the API server and the peers would.
+//! Answers the requests of the real executor (`sorcha_operator_plan::reconcile`) as the API server and the
+//! peers would.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

@@ -1,5 +1,5 @@
-//! One simulated run: a network of peers starts, is disturbed by random faults and edits, and then has to recover while a simulated user
-//! follows the advice in its status conditions.
+//! One simulated run: a network of peers starts, is disturbed by random faults and edits, and then has to
+//! recover while a simulated user follows the advice in its status conditions.
 
 use crate::cluster::{Cluster, NodeState};
 use crate::inject::{BugInjection, InjectedBug};
@@ -16,8 +16,9 @@ use crate::world::{Violation, World};
 
 /// A new network is ready within this time, in seconds.
 const COMES_UP_S: u32 = 300;
-/// A network recovers within this time after the last disturbance, in seconds, if a person follows its conditions. A drain counts
-/// as stuck only after ten minutes, and several steps may have to follow one another.
+/// A network recovers within this time after the last disturbance, in seconds, if a person follows its
+/// conditions. A drain counts as stuck only after ten minutes, and several steps may have to follow one
+/// another.
 const CONVERGES_S: u32 = 45 * 60;
 /// After the recovery, all peers have all transactions within this time, in seconds.
 const COMPLETE_S: u32 = 120;
@@ -109,7 +110,8 @@ impl Run {
         }
     }
 
-    /// Ends all faults, and makes the manifest feasible. Dead nodes may stay dead, and a quota stays until a condition names it.
+    /// Ends all faults, and makes the manifest feasible. Dead nodes may stay dead, and a quota stays until a
+    /// condition names it.
     fn heal(&mut self) {
         let world = &mut self.world;
         world.note("nothing disturbs the network any more");

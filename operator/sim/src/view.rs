@@ -1,5 +1,5 @@
-//! The simulated operator's cache of the cluster, filled by watches that lag separately for each kind of object. `View::observed` turns it
-//! into the planner's input.
+//! The simulated operator's cache of the cluster, filled by watches that lag separately for each kind of
+//! object. `View::observed` turns it into the planner's input.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,8 @@ use crate::objects::{Claim, Manifest, Other, Pod, StatefulSet, Uid};
 use crate::random::RandomSource;
 use crate::world::nodes::FAILED_MOUNT;
 
-/// A failure that lasts this long is looked up in Events, as `operator/controller/src/observe/diagnostics.rs` does.
+/// A failure that lasts this long is looked up in Events, as `operator/controller/src/observe/diagnostics.rs`
+/// does.
 const LASTING_MS: i64 = 5_000;
 const STARTING_MS: i64 = 30_000;
 
@@ -30,7 +31,8 @@ pub(crate) struct View {
     pub(crate) others: BTreeMap<ObjectName, Other>,
     /// By object: the digest that was last applied or verified.
     pub(crate) verified: BTreeMap<ObjectName, u64>,
-    /// How many entries of `Cluster::started` the watch of pods has reported, and how many of them a reconcile has taken.
+    /// How many entries of `Cluster::started` the watch of pods has reported, and how many of them a
+    /// reconcile has taken.
     started_seen: usize,
     started_taken: Option<usize>,
 }
@@ -90,7 +92,8 @@ impl View {
         has_changed
     }
 
-    /// The same as `operator/controller/src/observe`, without the peers' reports. Authorities are read, not watched.
+    /// The same as `operator/controller/src/observe`, without the peers' reports. Authorities are read, not
+    /// watched.
     pub(crate) fn observed(&self, manifest: &Manifest, cluster: &Cluster) -> ObservedNetwork {
         let mut observed = ObservedNetwork::empty(&manifest.validated);
         observed.now_unix_ms = cluster.now_ms;

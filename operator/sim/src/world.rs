@@ -1,5 +1,5 @@
-//! The state of one simulated run: the cluster, the peers' processes, their transactions and the active faults. The child modules advance,
-//! disturb and check it.
+//! The state of one simulated run: the cluster, the peers' processes, their transactions and the active
+//! faults. The child modules advance, disturb and check it.
 
 pub(crate) mod check;
 pub(crate) mod controllers;
@@ -40,7 +40,8 @@ pub(crate) struct World {
     pub(crate) ledger: Ledger,
     /// By uid of their pods.
     pub(crate) peers: BTreeMap<Uid, Process>,
-    /// How peers get their certificates (from a Secret or by enrolment) in the pod template that was applied last.
+    /// How peers get their certificates (from a Secret or by enrolment) in the pod template that was applied
+    /// last.
     pub(crate) delivery: Option<Delivery>,
     pub(crate) random: RandomSource,
     pub(crate) faults: Faults,

@@ -1,5 +1,5 @@
-//! Sends a write request of the operator to the simulated API server. The request can fail, and the operator can crash, before or after the
-//! request has taken effect.
+//! Sends a write request of the operator to the simulated API server. The request can fail, and the operator
+//! can crash, before or after the request has taken effect.
 
 use crate::world::World;
 use crate::world::controllers::run_controllers;

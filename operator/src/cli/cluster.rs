@@ -1,4 +1,5 @@
-//! The subcommands of `sorcha-operator` that are built with the feature `cluster`, and the flags with which they find a Kubernetes cluster.
+//! The subcommands of `sorcha-operator` that are built with the feature `cluster`, and the flags with which
+//! they find a Kubernetes cluster.
 
 mod log;
 mod metrics;

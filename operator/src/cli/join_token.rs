@@ -1,4 +1,5 @@
-//! `sorcha-operator join-token`: creates a token with which a peer outside the cluster can join a network once.
+//! `sorcha-operator join-token`: creates a token with which a peer outside the cluster can join a network
+//! once.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -20,8 +21,8 @@ pub(super) struct JoinTokenArgs {
     #[arg(required_unless_present = "file", conflicts_with = "file")]
     network: Option<String>,
 
-    /// Manifest of a network that runs under `sorcha-operator local` on this machine, or `-` for standard input. Use this option instead of
-    /// NETWORK.
+    /// Manifest of a network that runs under `sorcha-operator local` on this machine, or `-` for standard
+    /// input. Use this option instead of NETWORK.
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
 
@@ -33,8 +34,8 @@ pub(super) struct JoinTokenArgs {
     #[arg(long, value_name = "NAME")]
     peer: String,
 
-    /// Namespace of the network. If the manifest in `--file` also sets a namespace, the two must match [default: the namespace of the
-    /// kubeconfig context].
+    /// Namespace of the network. If the manifest in `--file` also sets a namespace, the two must match
+    /// [default: the namespace of the kubeconfig context].
     #[arg(short, long, value_name = "NS")]
     namespace: Option<String>,
 

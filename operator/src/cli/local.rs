@@ -1,5 +1,5 @@
-//! `sorcha-operator local`: runs the peers of a manifest as processes on this machine. This file checks the arguments and starts the
-//! runtime; the crate `sorcha_operator_local` does the work.
+//! `sorcha-operator local`: runs the peers of a manifest as processes on this machine. This file checks the
+//! arguments and starts the runtime; the crate `sorcha_operator_local` does the work.
 
 use sorcha_operator_local::Options;
 

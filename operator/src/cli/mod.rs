@@ -1,4 +1,5 @@
-//! The command line: parses arguments, runs a command, and converts its failure into a message and an exit code.
+//! The command line: parses arguments, runs a command, and converts its failure into a message and an exit
+//! code.
 
 #[cfg(feature = "cluster")]
 mod cluster;
@@ -33,7 +34,8 @@ enum Verb {
     Cluster(cluster::Verb),
     /// Create a single-use token that lets a peer outside the cluster join a network.
     JoinToken(join_token::JoinTokenArgs),
-    /// Check a manifest and print the Kubernetes objects that the operator would create for it. This command does not need a cluster.
+    /// Check a manifest and print the Kubernetes objects that the operator would create for it. This command
+    /// does not need a cluster.
     Render(render::RenderArgs),
     /// Print the CustomResourceDefinition of SorchaPeerNetwork.
     Crd,

@@ -19,7 +19,8 @@ pub(super) struct RenderArgs {
     /// Namespace to use if the manifest does not set one [default: the `default` namespace].
     #[arg(short = 'n', long, value_name = "NS")]
     pub namespace: Option<String>,
-    /// Peer image to use if the manifest does not set one [default: the peer image with the same version as this program].
+    /// Peer image to use if the manifest does not set one [default: the peer image with the same version as
+    /// this program].
     #[arg(long, value_name = "IMAGE")]
     pub image: Option<String>,
     /// Output format.

@@ -19,8 +19,9 @@ const EVENTS_MAX: usize = 10_000;
 /// A temporary directory with a manifest and the network's state.
 pub(crate) struct Place {
     directory: tempfile::TempDir,
-    /// Lock that allows one network at a time on this machine. Otherwise another test's network could take a port that a peer frees
-    /// briefly. It locks the temporary directory itself, so that it leaves no file behind.
+    /// Lock that allows one network at a time on this machine. Otherwise another test's network could take a
+    /// port that a peer frees briefly. It locks the temporary directory itself, so that it leaves no file
+    /// behind.
     _alone: fs::File,
 }
 

@@ -36,8 +36,8 @@ impl RequestContext {
         self.origin.to_actor(&self.access)
     }
 
-    /// Adds an action of the caller to the log of administrative actions. Only an administrator's request waits for the disk, so that
-    /// applications cannot occupy the peer's threads with syncs.
+    /// Adds an action of the caller to the log of administrative actions. Only an administrator's request
+    /// waits for the disk, so that applications cannot occupy the peer's threads with syncs.
     pub(crate) async fn record(&self, kind: &'static str, message: String) {
         let log = self.node.admin_log();
         let entry = Entry::new(self.actor(), kind, message);
@@ -49,7 +49,8 @@ impl RequestContext {
     }
 }
 
-/// The identity of this peer. A peer name in a request is expanded to a URI with this identity's trust domain and network.
+/// The identity of this peer. A peer name in a request is expanded to a URI with this identity's trust domain
+/// and network.
 pub(crate) fn own_identity(node: &NodeHandle) -> Result<SpiffeId, ApiError> {
     let uri = &node.identity().uri;
     uri.parse().map_err(|_| ApiError::new(ErrorKind::Unavailable, "this peer has no URI"))

@@ -67,7 +67,8 @@ const METHODS: [&str; 42] = [
 ];
 /// A body that the test peer refuses as busy: accepted transactions would fill the store.
 const REFUSED_BODY: &[u8] = b"busy";
-/// A request that waits, such as a subscription, is dropped after this time. Guess: the others take about a millisecond.
+/// A request that waits, such as a subscription, is dropped after this time. Guess: the others take about a
+/// millisecond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(50);
 /// Frames that are read of a response, because some are endless.
 const PARTS_MAX: usize = 8;

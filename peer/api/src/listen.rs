@@ -22,8 +22,8 @@ use tokio_util::either::Either;
 
 use crate::shares::{HeldShare, Shares};
 
-/// Connections to one API at a time; more wait in the kernel's backlog. Guess: far more than the applications of one
-/// machine need.
+/// Connections to one API at a time; more wait in the kernel's backlog. Guess: far more than the applications
+/// of one machine need.
 pub const CONNECTIONS_MAX: usize = 1_024;
 /// Read and write for owner and group.
 const SOCKET_MODE: u32 = 0o660;

@@ -1,4 +1,5 @@
-//! Keeps the mutes, with which an administrator marks problems as expected, in `mutes.json` in the state directory.
+//! Keeps the mutes, with which an administrator marks problems as expected, in `mutes.json` in the state
+//! directory.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,8 @@ pub(crate) const DURATION_MS_MAX: u64 = 365 * 24 * 3_600_000;
 pub(crate) const SUBJECT_CHARS_MAX: usize = 1_024;
 /// Mutes in force; a further one is refused. Guess.
 const MUTES_MAX: usize = 256;
-/// Mutes in a report (`report.proto`, `operate.proto`), and the bytes of their subjects, so that a report fits in a frame.
+/// Mutes in a report (`report.proto`, `operate.proto`), and the bytes of their subjects, so that a report
+/// fits in a frame.
 const SHARED_MAX: usize = 32;
 const SHARED_SUBJECT_BYTES_MAX: usize = 256;
 /// A mute of such a code may reveal a private register.
@@ -99,7 +101,8 @@ impl Mutes {
         Ok(())
     }
 
-    /// Ends the mute of a subject, or with an empty subject all mutes of the code. Returns whether any was in force.
+    /// Ends the mute of a subject, or with an empty subject all mutes of the code. Returns whether any was in
+    /// force.
     pub(crate) fn remove(&self, code: &str, subject: &str, now_unix_ms: u64) -> bool {
         let mut mutes = self.mutes.lock();
         mutes.retain(|mute| mute.until_unix_ms > now_unix_ms);

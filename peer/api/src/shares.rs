@@ -1,10 +1,12 @@
-//! Divides the limits of the whole peer between its callers, so that one application of the local API cannot starve the others.
+//! Divides the limits of the whole peer between its callers, so that one application of the local API cannot
+//! starve the others.
 //!
 //! A caller that is alone may use all of a limit. The others still find room, in one of two ways:
 //!
 //! - What is held for long, such as subscriptions, has a reserve of the limit's size. See [`has_room`].
-//! - What submissions hold for a moment has a configured limit that must not be exceeded. Once a caller was refused at that limit, the
-//!   other applications are kept to their shares for a while. See [`HeldShare::grow_to`].
+//! - What submissions hold for a moment has a configured limit that must not be exceeded. Once a caller was
+//!   refused at that limit, the other applications are kept to their shares for a while. See
+//!   [`HeldShare::grow_to`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +42,8 @@ struct Counts {
     /// Has only the callers that hold something.
     held: BTreeMap<ShareOwner, usize>,
     total: usize,
-    /// The last two callers that were refused at the limit, the latest first. One of them differs from any caller that asks.
+    /// The last two callers that were refused at the limit, the latest first. One of them differs from any
+    /// caller that asks.
     refused: [Option<(ShareOwner, Instant)>; 2],
 }
 
@@ -65,7 +68,8 @@ impl Shares {
         Self { limit, counts: Arc::default() }
     }
 
-    /// Takes one item of a resource that has a reserve. The error is the number of items that the caller holds.
+    /// Takes one item of a resource that has a reserve. The error is the number of items that the caller
+    /// holds.
     pub(crate) fn take(&self, owner: ShareOwner) -> Result<HeldShare, usize> {
         let mut counts = self.counts.lock();
         let own = counts.held_by(&owner);
@@ -91,8 +95,8 @@ pub(crate) struct HeldShare {
 }
 
 impl HeldShare {
-    /// While another caller needs room, fails for an application of the local API that would hold more than is free. An application's
-    /// only submission is never refused here.
+    /// While another caller needs room, fails for an application of the local API that would hold more than
+    /// is free. An application's only submission is never refused here.
     pub(crate) fn grow_to(&mut self, amount: usize) -> Result<(), ApiError> {
         let mut counts = self.shares.counts.lock();
         let own = counts.held_by(&self.owner);

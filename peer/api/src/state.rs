@@ -86,7 +86,8 @@ impl LocalApi {
         Self { roster, ..self }
     }
 
-    /// Sets the configuration file that advised commands name with `--config`. `None`: they need no such option.
+    /// Sets the configuration file that advised commands name with `--config`. `None`: they need no such
+    /// option.
     #[must_use]
     pub fn with_custom_config(self, custom_config: Option<PathBuf>) -> Self {
         Self { custom_config, ..self }
@@ -117,12 +118,14 @@ impl LocalApi {
         Self { metrics, ..self }
     }
 
-    /// Keeps the cursors of the port for applications together with the other serving peers, until the peer stops.
+    /// Keeps the cursors of the port for applications together with the other serving peers, until the peer
+    /// stops.
     pub async fn keep_cursors(self, transport: Transport) {
         self.shutdown.run_until_cancelled(keepers::connect(&self.cursors, transport)).await;
     }
 
-    /// The context of the request with these extensions, in which authentication has left the caller's rights.
+    /// The context of the request with these extensions, in which authentication has left the caller's
+    /// rights.
     pub(crate) fn context(&self, extensions: &Extensions) -> RequestContext {
         RequestContext {
             node: self.node.clone(),

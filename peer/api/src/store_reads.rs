@@ -95,8 +95,8 @@ impl BodyReader {
     }
 }
 
-/// The last position before transactions that were received at this time or later. Positions are in the order of time, except
-/// where the clock was set back.
+/// The last position before transactions that were received at this time or later. Positions are in the order
+/// of time, except where the clock was set back.
 pub(crate) fn position_before_time(store: &Store, from_unix_ms: u64, head: u64) -> Result<u64, StoreFault> {
     // Positions up to `low` are earlier than the time; those after `high` are not.
     let mut low = 0;

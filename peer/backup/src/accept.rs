@@ -1,4 +1,5 @@
-//! The command `backup accept-loss`: records that an administrator gives up what a backup has lost. It deletes nothing.
+//! The command `backup accept-loss`: records that an administrator gives up what a backup has lost. It
+//! deletes nothing.
 
 use serde::Serialize;
 use sorcha_cli::text::now_unix_ms;
@@ -57,7 +58,8 @@ pub(crate) async fn accept_loss(
 
 /// Accepts every loss in the verdict on this evidence.
 ///
-/// It writes no checkpoint. A restore takes a checkpoint's time as a sign of life of its peer, to choose cursors and to recognise copies.
+/// It writes no checkpoint. A restore takes a checkpoint's time as a sign of life of its peer, to choose
+/// cursors and to recognise copies.
 pub(crate) async fn accept_losses(
     repository: &Repository,
     evidence: &mut Evidence,
@@ -104,8 +106,9 @@ pub(crate) async fn accept_losses(
     Ok(())
 }
 
-/// Covers a stretch with ordinary packs: copies of its partial packs, and empty packs for the rest. If one of these packs is lost
-/// later, that is a new problem. Returns the marks of the transactions that no longer await signatures.
+/// Covers a stretch with ordinary packs: copies of its partial packs, and empty packs for the rest. If one of
+/// these packs is lost later, that is a new problem. Returns the marks of the transactions that no longer
+/// await signatures.
 async fn close_gap(
     repository: &Repository,
     series: &mut Series,

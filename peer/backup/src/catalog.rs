@@ -1,4 +1,5 @@
-//! The names of the objects in one series, which every write and deletion keeps current. Each takes about 100 bytes of memory.
+//! The names of the objects in one series, which every write and deletion keeps current. Each takes about 100
+//! bytes of memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,7 +135,8 @@ impl Series {
         self.packs.iter().filter(|pack| !pack.is_partial)
     }
 
-    /// The parts of a stretch in which transactions may be missing: the gaps, and what only partial packs cover.
+    /// The parts of a stretch in which transactions may be missing: the gaps, and what only partial packs
+    /// cover.
     pub(crate) fn incomplete(&self, stretch: Stretch) -> Vec<Stretch> {
         find_gaps(stretch, self.complete_packs().map(|pack| (pack.after, pack.until)))
     }
@@ -162,8 +164,8 @@ impl Series {
         self.incomplete((0, until)).into_iter().flat_map(|gap| find_gaps(gap, damaged())).collect()
     }
 
-    /// The most transactions in packs that do not overlap. Packs overlap if a locked one was replaced, or if an upload has ended after
-    /// its writer was killed.
+    /// The most transactions in packs that do not overlap. Packs overlap if a locked one was replaced, or if
+    /// an upload has ended after its writer was killed.
     pub(crate) fn count_transactions(&self) -> u64 {
         let mut packs: Vec<&PackName> = self.packs.iter().collect();
         packs.sort_by_key(|pack| pack.until);
@@ -249,7 +251,8 @@ impl Series {
         self.write(repository, ObjectName::Pack(name), stored).await
     }
 
-    /// Writes an object's content again under the current key, and returns the new name. `None`: it is gone or damaged, which is noted.
+    /// Writes an object's content again under the current key, and returns the new name. `None`: it is gone
+    /// or damaged, which is noted.
     pub(crate) async fn rewrite(
         &mut self,
         repository: &Repository,
@@ -265,7 +268,8 @@ impl Series {
         Ok(Some(new))
     }
 
-    /// Writes an object unless it is there. The caller may then delete what the object replaces, so the listing is not proof enough.
+    /// Writes an object unless it is there. The caller may then delete what the object replaces, so the
+    /// listing is not proof enough.
     async fn write(
         &mut self,
         repository: &Repository,

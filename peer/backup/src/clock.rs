@@ -24,14 +24,16 @@ impl Clock {
         Duration::from_millis(self.now_unix_ms().saturating_sub(unix_ms))
     }
 
-    /// Sets the time of a past event to 0, for unknown, if it is in the future. The clock was set back, so it says nothing about an age.
+    /// Sets the time of a past event to 0, for unknown, if it is in the future. The clock was set back, so it
+    /// says nothing about an age.
     pub(crate) fn forget_if_future(&self, unix_ms: &mut u64) {
         if *unix_ms > self.now_unix_ms() {
             *unix_ms = 0;
         }
     }
 
-    /// Whether a time is less than `span` away. A pause that uses this also ends if the clock is set far back.
+    /// Whether a time is less than `span` away. A pause that uses this also ends if the clock is set far
+    /// back.
     pub(crate) fn is_near(&self, unix_ms: u64, span: Duration) -> bool {
         Duration::from_millis(self.now_unix_ms().abs_diff(unix_ms)) < span
     }

@@ -20,21 +20,23 @@ use crate::verify::verify;
 /// The subcommands of `backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Print a new encryption key for --key-file. Keep a copy in a safe place: without the key, the backup cannot be restored
+    /// Print a new encryption key for --key-file. Keep a copy in a safe place: without the key, the backup
+    /// cannot be restored
     Key,
-    /// Copy the peer's new transactions to a backup. Without --key-file, anyone with access to the backup can read all transaction
-    /// bodies, including those in private registers. For a backup that continues after a reboot, set backup.to in the peer's
-    /// configuration instead
+    /// Copy the peer's new transactions to a backup. Without --key-file, anyone with access to the backup can
+    /// read all transaction bodies, including those in private registers. For a backup that continues after a
+    /// reboot, set backup.to in the peer's configuration instead
     Write(Box<WriteArgs>),
-    /// Tell the peer that a backup location is no longer used, so that it stops reporting the location as overdue. Deletes nothing
+    /// Tell the peer that a backup location is no longer used, so that it stops reporting the location as
+    /// overdue. Deletes nothing
     Retire {
         /// The location, as `status` shows it
         location: String,
     },
     /// Check every hash and signature in a backup, and report missing data. Does not need a running peer
     Verify(LocationArgs),
-    /// List what a backup has lost, and with --yes accept it, so that the backup counts as whole again. Run `backup write` first, which
-    /// copies what the peer still holds. Does not need a running peer
+    /// List what a backup has lost, and with --yes accept it, so that the backup counts as whole again. Run
+    /// `backup write` first, which copies what the peer still holds. Does not need a running peer
     AcceptLoss {
         /// Where the backup lies.
         #[command(flatten)]
@@ -43,8 +45,8 @@ pub enum BackupCommand {
         #[arg(long)]
         yes: bool,
     },
-    /// Restore a backup into a running peer. The other peers then fetch the transactions from that peer. If a restore is interrupted, run it
-    /// again, and it resumes
+    /// Restore a backup into a running peer. The other peers then fetch the transactions from that peer. If a
+    /// restore is interrupted, run it again, and it resumes
     Restore {
         /// Where the backup lies.
         #[command(flatten)]
@@ -56,8 +58,8 @@ pub enum BackupCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Rehearse a restore in a temporary peer without links, and report the result. Only reads the backup, and does not need a running
-    /// peer. Needs room for all transactions in TMPDIR
+    /// Rehearse a restore in a temporary peer without links, and report the result. Only reads the backup,
+    /// and does not need a running peer. Needs room for all transactions in TMPDIR
     Drill {
         /// Where the backup lies.
         #[command(flatten)]
@@ -66,21 +68,21 @@ pub enum BackupCommand {
         #[command(flatten)]
         args: RestoreArgs,
     },
-    /// Allow this peer to fetch transactions that were deleted by retention. Run this command after `backup restore --include-expired` on
-    /// another peer
+    /// Allow this peer to fetch transactions that were deleted by retention. Run this command after
+    /// `backup restore --include-expired` on another peer
     AcceptExpired,
     /// List the root certificates in a backup. Does not need a running peer
     Roots {
         /// Where the backup lies.
         #[command(flatten)]
         location: LocationArgs,
-        /// Print the root certificate with this fingerprint as PEM; can be repeated. Append the output to a peer's retired.crt file, so
-        /// that the peer can verify the backup's transactions
+        /// Print the root certificate with this fingerprint as PEM; can be repeated. Append the output to a
+        /// peer's retired.crt file, so that the peer can verify the backup's transactions
         #[arg(long, value_name = "FINGERPRINT")]
         confirm: Vec<String>,
     },
-    /// Recover erased transaction bodies that are still in a backup, after an accidental or malicious erasure. Does not need a running
-    /// peer
+    /// Recover erased transaction bodies that are still in a backup, after an accidental or malicious
+    /// erasure. Does not need a running peer
     ExtractErased {
         /// Where the backup lies.
         #[command(flatten)]

@@ -1,4 +1,5 @@
-//! The backup that the settings `backup.*` ask for. The peer runs the writer of `backup write --follow` in its own process.
+//! The backup that the settings `backup.*` ask for. The peer runs the writer of `backup write --follow` in
+//! its own process.
 
 use std::path::PathBuf;
 
@@ -59,7 +60,8 @@ impl ConfiguredBackup {
     }
 }
 
-/// Writes the backup until the future is dropped, or the console is closed. Every other failure is reported to the peer.
+/// Writes the backup until the future is dropped, or the console is closed. Every other failure is reported
+/// to the peer.
 ///
 /// It needs a thread of its own, because it blocks while it reads keys and credentials.
 pub async fn write_configured(

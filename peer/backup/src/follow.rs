@@ -1,5 +1,5 @@
-//! The command `backup write`: one run, or with `--follow` one after another. It tells the peer how each has ended.
-//! Between two runs, it verifies a part of the backup.
+//! The command `backup write`: one run, or with `--follow` one after another. It tells the peer how each has
+//! ended. Between two runs, it verifies a part of the backup.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -50,14 +50,16 @@ pub struct WriteArgs {
     deletion: DeletionArgs,
     #[command(flatten)]
     confirm: ConfirmArgs,
-    /// Connect to the peer's TLS port instead of its local API. To restore expired or revoked transactions, repeat this option for the
-    /// other peers, so that they accept those transactions. Only the first peer is backed up
+    /// Connect to the peer's TLS port instead of its local API. To restore expired or revoked transactions,
+    /// repeat this option for the other peers, so that they accept those transactions. Only the first peer is
+    /// backed up
     #[arg(long, value_name = "NAME=HOST:PORT", requires = "certificates", help_heading = OPERATOR_OPTIONS)]
     peer_port: Vec<PeerPort>,
     /// Directory with tls.crt, tls.key and ca.crt for --peer-port
     #[arg(long, value_name = "DIR", requires = "peer_port", help_heading = OPERATOR_OPTIONS)]
     certificates: Option<PathBuf>,
-    /// Any text that tells this network from a copy with the same names and certificate authority. The operator uses the manifest's UID
+    /// Any text that tells this network from a copy with the same names and certificate authority. The
+    /// operator uses the manifest's UID
     #[arg(long, value_name = "ID", env = "SORCHA_BACKUP_NETWORK_INSTANCE", help_heading = OPERATOR_OPTIONS)]
     network_instance: Option<String>,
     #[command(flatten, next_help_heading = OPERATOR_OPTIONS)]
@@ -165,7 +167,8 @@ impl<'a, A: Ask> Session<'a, A> {
         }
     }
 
-    /// Asks the peer only once. There are none if the peer does not know the location, or is older than 0.4.0.
+    /// Asks the peer only once. There are none if the peer does not know the location, or is older than
+    /// 0.4.0.
     async fn read_earlier_problems(&self, client: &Client) -> &[BackupFinding] {
         let read = || async {
             let request = BackupLocationRequest { location: self.args.location.address.to_string() };
@@ -295,7 +298,8 @@ impl<'a, A: Ask> Session<'a, A> {
         compute(move || Volume::find(&directory)).await.ok()?
     }
 
-    /// Verifies and renews the lease until the next run. Returns early if either finds something that a run must repair or report.
+    /// Verifies and renews the lease until the next run. Returns early if either finds something that a run
+    /// must repair or report.
     async fn wait_for_run(
         &self,
         next_run: Instant,
@@ -349,7 +353,8 @@ impl<'a, A: Ask> Session<'a, A> {
         outcome
     }
 
-    /// Reveals a mistyped location. A command prints this only on a terminal, because cron mails what a job prints.
+    /// Reveals a mistyped location. A command prints this only on a terminal, because cron mails what a job
+    /// prints.
     fn announce_new_backup(&self, writer: &mut Writer, console: &mut Console<'_>) -> Result<(), Failure> {
         if writer.take_new_backup() && (console.progress || self.args.is_configured) {
             let mut address = self.args.location.address.clone();
@@ -397,7 +402,8 @@ impl<'a, A: Ask> Session<'a, A> {
         Ok(console.out.flush()?)
     }
 
-    /// Prints the warnings and problems that are not among those `shown` last time. Other formats have them in the report.
+    /// Prints the warnings and problems that are not among those `shown` last time. Other formats have them
+    /// in the report.
     fn print_findings(&self, shown: &mut Vec<String>, console: &mut Console<'_>) -> Result<(), Failure> {
         let mut report = self.report.borrow().clone();
         // A machine that is off at night is no fault, and cron mails what a job prints.
@@ -413,7 +419,8 @@ impl<'a, A: Ask> Session<'a, A> {
     }
 }
 
-/// The report to send. It never repeats a time from a clock that was ahead, so the peer keeps the time that it has corrected.
+/// The report to send. It never repeats a time from a clock that was ahead, so the peer keeps the time that
+/// it has corrected.
 fn prepare_report(report: &watch::Sender<BackupReport>, clock: &Clock) -> BackupReport {
     report.send_if_modified(|report| {
         clock.forget_if_future(&mut report.completed_unix_ms);

@@ -1,7 +1,8 @@
-//! What the journal of a series adds up to: roots, the roster, the latest declarations of each register, and erasures.
+//! What the journal of a series adds up to: roots, the roster, the latest declarations of each register, and
+//! erasures.
 //!
-//! Each entry has an id, and a checkpoint lists the ids that it needs. The id is a hash of the entry's content, so the loss of an entry
-//! ends if the writer copies the same content from the peer again.
+//! Each entry has an id, and a checkpoint lists the ids that it needs. The id is a hash of the entry's
+//! content, so the loss of an entry ends if the writer copies the same content from the peer again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +54,8 @@ pub(crate) struct Journal {
     pub(crate) lost_series: BTreeSet<String>,
     pub(crate) accepted_losses: BTreeSet<String>,
     pub(crate) accepted_items: BTreeSet<u64>,
-    /// Whether the loss of entries was accepted. Any definition of a register may then be missing or outdated.
+    /// Whether the loss of entries was accepted. Any definition of a register may then be missing or
+    /// outdated.
     pub(crate) has_given_up_entries: bool,
     /// When each entry was written, by its id.
     written_unix_ms: BTreeMap<u64, u64>,
@@ -66,7 +68,8 @@ fn hash_entry(entry: &BackupJournalEntry) -> u64 {
 }
 
 impl Journal {
-    /// Reads the entries of a series, except those that were merged into a later one. Damaged entries are noted in the series.
+    /// Reads the entries of a series, except those that were merged into a later one. Damaged entries are
+    /// noted in the series.
     pub(crate) async fn read(repository: &Repository, series: &mut Series) -> Result<Self, Failure> {
         let mut journal = Self::default();
         let mut newest_first = Vec::new();
@@ -121,7 +124,8 @@ impl Journal {
         self.written_unix_ms.values().filter(|written| **written > unix_ms).count()
     }
 
-    /// Chooses the id of a new entry. An entry that repeats an earlier one gets an id of its own, because their order matters.
+    /// Chooses the id of a new entry. An entry that repeats an earlier one gets an id of its own, because
+    /// their order matters.
     pub(crate) fn choose_id(&self, entry: &BackupJournalEntry) -> u64 {
         let mut id = hash_entry(entry);
         while self.has_entry(id) {
@@ -153,7 +157,8 @@ impl Journal {
         }
     }
 
-    /// Returns an entry that restarts the delay of each pending erasure that was seen by a clock that was ahead.
+    /// Returns an entry that restarts the delay of each pending erasure that was seen by a clock that was
+    /// ahead.
     pub(crate) fn redate_erasures(&self, now_unix_ms: u64) -> BackupJournalEntry {
         let mut entry = BackupJournalEntry::default();
         for (mark, known) in &self.erasures {

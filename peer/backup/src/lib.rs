@@ -1,7 +1,9 @@
-//! The command `sorcha-peer backup` (docs/internals/backup.md). It reads and restores a running peer through the gRPC service `Backup`.
+//! The command `sorcha-peer backup` (docs/internals/backup.md). It reads and restores a running peer through
+//! the gRPC service `Backup`.
 //!
-//! A backup is a set of objects that never change. Those of one peer's store form a *series*: *packs* hold its transactions, the *journal*
-//! its roots, declarations and erasures, and a *checkpoint* acknowledges what was written before it. A restore is the union of all series.
+//! A backup is a set of objects that never change. Those of one peer's store form a *series*: *packs* hold
+//! its transactions, the *journal* its roots, declarations and erasures, and a *checkpoint* acknowledges what
+//! was written before it. A restore is the union of all series.
 //!
 //! | module | job |
 //! |---|---|

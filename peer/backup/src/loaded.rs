@@ -1,4 +1,5 @@
-//! A series with its journal and its latest checkpoint. It knows what the writer has acknowledged, and which of those records are lost.
+//! A series with its journal and its latest checkpoint. It knows what the writer has acknowledged, and which
+//! of those records are lost.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +55,8 @@ impl LoadedSeries {
         }
         let checkpoint = checkpoints.into_iter().next().unwrap_or_default();
         if checkpoint.journal_ids.is_empty() {
-            // Version 0.2.0 only counts the entries. If some are lost, the checkpoint's time stands in for their ids.
+            // Version 0.2.0 only counts the entries. If some are lost, the checkpoint's time stands in for
+            // their ids.
             let later = journal.count_written_after(checkpoint.written_unix_ms);
             let present = series.records(RecordKind::Journal).len().saturating_sub(later) as u64;
             acknowledged
@@ -101,13 +103,15 @@ impl LoadedSeries {
         self.acknowledged.journal_ids.iter().copied().filter(|id| !self.journal.has_entry(*id)).collect()
     }
 
-    /// The acknowledged positions whose packs are missing. Without a checkpoint, any pack may have been acknowledged.
+    /// The acknowledged positions whose packs are missing. Without a checkpoint, any pack may have been
+    /// acknowledged.
     pub(crate) fn lost_positions(&self) -> Vec<Stretch> {
         let assumed = if self.has_checkpoint() { 0 } else { self.series.last_position() };
         self.series.missing(self.acknowledged.position.max(assumed))
     }
 
-    /// Whether the series is complete without these objects, and none of them is newer than the objects that it has.
+    /// Whether the series is complete without these objects, and none of them is newer than the objects that
+    /// it has.
     pub(crate) fn supersedes(&self, objects: &[ObjectName]) -> bool {
         let kinds = [RecordKind::Checkpoint, RecordKind::Journal, RecordKind::Expiry, RecordKind::Admission];
         let last_number = kinds.into_iter().filter_map(|kind| self.latest_number(kind)).max();
@@ -136,7 +140,8 @@ impl LoadedSeries {
         if entry == BackupJournalEntry::default() {
             return Ok(());
         }
-        // A merged entry sorts directly after its parts, so that it does not override what a second writer has added since.
+        // A merged entry sorts directly after its parts, so that it does not override what a second writer
+        // has added since.
         let number_min = if entry.merged_objects.is_empty() { now_unix_ms } else { 0 };
         let entry =
             BackupJournalEntry { id: self.journal.choose_id(&entry), written_unix_ms: now_unix_ms, ..entry };
@@ -158,19 +163,22 @@ impl LoadedSeries {
         self.append(repository, merged, now_unix_ms).await
     }
 
-    /// The entries that the next checkpoint lists. Lost entries stay in the list, so that no later run hides their loss.
+    /// The entries that the next checkpoint lists. Lost entries stay in the list, so that no later run hides
+    /// their loss.
     fn list_journal_ids(&self) -> Vec<u64> {
         self.journal.needed_ids().chain(self.lost_entries()).collect()
     }
 
-    /// Whether the journal has changed since the latest checkpoint, or that checkpoint or its receipt is missing.
+    /// Whether the journal has changed since the latest checkpoint, or that checkpoint or its receipt is
+    /// missing.
     pub(crate) fn needs_checkpoint(&self) -> bool {
         self.checkpoint.journal_ids != self.list_journal_ids()
             || self.lost_checkpoint().is_some()
             || self.latest_number(RecordKind::Receipt) != self.latest_number(RecordKind::Checkpoint)
     }
 
-    /// Adds the time and the journal's entries to a checkpoint, and writes the checkpoint and then its receipt.
+    /// Adds the time and the journal's entries to a checkpoint, and writes the checkpoint and then its
+    /// receipt.
     pub(crate) async fn write_checkpoint(
         &mut self,
         repository: &Repository,
@@ -195,7 +203,8 @@ impl LoadedSeries {
         Ok(())
     }
 
-    /// Whether a restore lacks nothing without this damaged object, or an administrator has accepted its loss.
+    /// Whether a restore lacks nothing without this damaged object, or an administrator has accepted its
+    /// loss.
     pub(crate) fn can_spare(&self, damaged: &ObjectName) -> bool {
         match damaged {
             ObjectName::Pack(pack) => {
@@ -238,7 +247,8 @@ impl LoadedSeries {
         replaced.chain(series.damaged.keys().copied().filter(|object| self.can_spare(object))).collect()
     }
 
-    /// All objects, in an order of deletion in which an interruption leaves no gap, and no body without its erasure.
+    /// All objects, in an order of deletion in which an interruption leaves no gap, and no body without its
+    /// erasure.
     pub(crate) fn deletion_order(&self) -> Vec<ObjectName> {
         let mut objects: Vec<ObjectName> = self.series.all_objects().collect();
         objects.sort_by_key(|object| match object {

@@ -1,7 +1,8 @@
-//! The first step of a restore in a network that `init` created: gives the peer the backed-up roster, the signed list of members.
+//! The first step of a restore in a network that `init` created: gives the peer the backed-up roster, the
+//! signed list of members.
 //!
-//! The peer may run on an old copy of its files. The roster brings the roots that verify later transactions, and shuts out the machines
-//! that were removed since, before they can read anything that is restored.
+//! The peer may run on an old copy of its files. The roster brings the roots that verify later transactions,
+//! and shuts out the machines that were removed since, before they can read anything that is restored.
 
 use bytes::Bytes;
 use sorcha_cli::{Failure, escape};
@@ -25,7 +26,8 @@ pub(crate) struct MembersOutcome {
     pub(crate) notes: Vec<String>,
 }
 
-/// Merges the encoded rosters of the peer's network into the peer's own. Returns once the peer applies their roots and removals.
+/// Merges the encoded rosters of the peer's network into the peer's own. Returns once the peer applies their
+/// roots and removals.
 pub(crate) async fn restore_members(client: &Client, rosters: &[Bytes]) -> Result<MembersOutcome, Failure> {
     let Some(before) = read_roster(client).await? else {
         let notes = if rosters.is_empty() { Vec::new() } else { vec![PEER_WITHOUT_ROSTER.to_owned()] };

@@ -1,4 +1,5 @@
-//! The names of a backup's objects. A name says all that a listing has to know, and has the object's length and hash.
+//! The names of a backup's objects. A name says all that a listing has to know, and has the object's length
+//! and hash.
 //!
 //! ```text
 //! series/<start>-<position>-<hash of the URI>-<peer>/
@@ -124,14 +125,15 @@ pub(crate) struct PackName {
     pub(crate) transactions: u32,
     /// Private transactions with a body, which an erasure may name.
     pub(crate) private_bodies: u32,
-    /// It stands in for a lost pack, and lacks the transactions that the peer had removed by then. Or it awaits signatures.
+    /// It stands in for a lost pack, and lacks the transactions that the peer had removed by then. Or it
+    /// awaits signatures.
     pub(crate) is_partial: bool,
     pub(crate) checksum: Checksum,
 }
 
 impl PackName {
-    /// Whether its transactions were signed without a valid certificate, and are to be copied again with their new signatures. No other
-    /// partial pack has a transaction at each position.
+    /// Whether its transactions were signed without a valid certificate, and are to be copied again with
+    /// their new signatures. No other partial pack has a transaction at each position.
     pub(crate) fn awaits_signatures(&self) -> bool {
         self.is_partial && self.after + u64::from(self.transactions) == self.until
     }

@@ -54,7 +54,8 @@ fn encryption_context(series: &SeriesName, object: &ObjectName) -> String {
     format!("{series}/{}", object.stem())
 }
 
-/// Encrypts an object's content if there is a key. Returns the checksum that completes its name, and the bytes to store.
+/// Encrypts an object's content if there is a key. Returns the checksum that completes its name, and the
+/// bytes to store.
 pub(crate) fn seal(
     keys: &Keys,
     series: &SeriesName,
@@ -87,7 +88,8 @@ fn unseal(keys: &Keys, series: &SeriesName, object: &ObjectName, stored: Bytes) 
     content.map(Bytes::from).ok_or_else(|| format!("was not encrypted with the key {id} under this name"))
 }
 
-/// Reads the content of the newest version that matches the object's name. The outer error is one of the location.
+/// Reads the content of the newest version that matches the object's name. The outer error is one of the
+/// location.
 pub(crate) async fn read_content(
     repository: &Repository,
     series: &SeriesName,
@@ -126,8 +128,8 @@ pub(crate) async fn read_object<T: Message + Default + 'static>(
     .await
 }
 
-/// Reads the start of an object's content without checking its hash: `bytes` of it, or the first encrypted segment. The result is
-/// shorter if the object is gone or damaged.
+/// Reads the start of an object's content without checking its hash: `bytes` of it, or the first encrypted
+/// segment. The result is shorter if the object is gone or damaged.
 pub(crate) async fn read_start(
     repository: &Repository,
     series: &SeriesName,

@@ -16,15 +16,16 @@ use crate::objects::Repository;
 /// Where a backup lies.
 #[derive(Debug, Clone, Args)]
 pub struct LocationArgs {
-    /// Location of the backup: s3://BUCKET/PREFIX or a directory. Configure access to a bucket with the environment variables
-    /// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL
+    /// Location of the backup: s3://BUCKET/PREFIX or a directory. Configure access to a bucket with the
+    /// environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL
     #[arg(value_name = "LOCATION")]
     pub(crate) address: Address,
-    /// Directory with one file per AWS variable, such as a mounted Kubernetes Secret. It may also contain the S3 server's root
-    /// certificate as ca.crt
+    /// Directory with one file per AWS variable, such as a mounted Kubernetes Secret. It may also contain the
+    /// S3 server's root certificate as ca.crt
     #[arg(long, value_name = "DIR")]
     pub(crate) credentials: Option<PathBuf>,
-    /// File with the backup's encryption keys from `backup key`, one per line. The first key encrypts, and all keys decrypt
+    /// File with the backup's encryption keys from `backup key`, one per line. The first key encrypts, and
+    /// all keys decrypt
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
 }
@@ -55,11 +56,12 @@ impl LocationArgs {
 /// What a writer deletes.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct DeletionArgs {
-    /// How long the backup keeps a transaction after the peer has deleted it, such as 90d [default: indefinitely]
+    /// How long the backup keeps a transaction after the peer has deleted it, such as 90d [default:
+    /// indefinitely]
     #[arg(long, value_name = "TIME", value_parser = sorcha_cli::text::retention)]
     pub(crate) retention: Option<Duration>,
-    /// How long an erased transaction body stays in the backup, counted from when this command first sees the erasure. During this time,
-    /// `backup extract-erased` can recover the body
+    /// How long an erased transaction body stays in the backup, counted from when this command first sees the
+    /// erasure. During this time, `backup extract-erased` can recover the body
     #[arg(long, value_name = "TIME", value_parser = long_duration, default_value = "7d")]
     pub(crate) erasure_delay: Duration,
 }
@@ -70,24 +72,28 @@ pub struct RestoreArgs {
     /// Restore only this register; can be repeated. For a private register, give the full name
     #[arg(long = "register", value_name = "R")]
     pub(crate) registers: Vec<String>,
-    /// Restore only transactions published up to this time, such as 2026-01-31T12:00:00Z. Member removals and erasures made after that
-    /// time still apply. A restore removes nothing, so start all peers with empty disks to undo transactions
+    /// Restore only transactions published up to this time, such as 2026-01-31T12:00:00Z. Member removals and
+    /// erasures made after that time still apply. A restore removes nothing, so start all peers with empty
+    /// disks to undo transactions
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub(crate) until: Option<u64>,
-    /// Also restore transactions that were deleted by retention. Raise the retention limits first, because the current limits still apply
+    /// Also restore transactions that were deleted by retention. Raise the retention limits first, because
+    /// the current limits still apply
     #[arg(long)]
     pub(crate) include_expired: bool,
     /// Do not restore the progress of cursors. Applications then receive the restored transactions again
     #[arg(long)]
     pub(crate) no_cursors: bool,
-    /// Also restore transactions that may have been signed after their certificate was revoked. Revocations on this peer still apply,
-    /// unless the backup lacks them and you add --revoked-only
+    /// Also restore transactions that may have been signed after their certificate was revoked. Revocations
+    /// on this peer still apply, unless the backup lacks them and you add --revoked-only
     #[arg(long)]
     pub(crate) ignore_revocations: bool,
-    /// Restore only the earlier transactions of signers that this peer has revoked. Peers do not fetch those transactions from each other
+    /// Restore only the earlier transactions of signers that this peer has revoked. Peers do not fetch those
+    /// transactions from each other
     #[arg(long)]
     pub(crate) revoked_only: bool,
-    /// Leave out this series, such as one that a test network wrote; can be repeated. A series is the backup of one peer's disk
+    /// Leave out this series, such as one that a test network wrote; can be repeated. A series is the backup
+    /// of one peer's disk
     #[arg(long, value_name = "SERIES")]
     pub(crate) skip_series: Vec<String>,
     /// Also restore what another network with the same names wrote while the backed-up network was running
@@ -96,7 +102,8 @@ pub struct RestoreArgs {
     /// The private registers that a drill restores into other peers.
     #[arg(skip)]
     pub(crate) registers_elsewhere: BTreeSet<String>,
-    /// The rollbacks of the peer's own store, by the time at which they were made. This restore takes their place.
+    /// The rollbacks of the peer's own store, by the time at which they were made. This restore takes their
+    /// place.
     #[arg(skip)]
     pub(crate) replaced_rollbacks: BTreeSet<u64>,
 }

@@ -1,4 +1,5 @@
-//! Encodes and reads packs, the objects with transactions. The same transactions always give the same pack, and so the same name.
+//! Encodes and reads packs, the objects with transactions. The same transactions always give the same pack,
+//! and so the same name.
 
 use std::sync::Arc;
 
@@ -129,7 +130,8 @@ impl Pack {
     }
 }
 
-/// The beginnings of the ids of a pack's private bodies, without reading the rest. Fewer if the pack is cut short or gone.
+/// The beginnings of the ids of a pack's private bodies, without reading the rest. Fewer if the pack is cut
+/// short or gone.
 pub(crate) async fn read_private_ids(
     repository: &Repository,
     series: &SeriesName,

@@ -1,4 +1,5 @@
-//! The command `backup verify`: reads every object, checks hashes and signatures by the roots in the backup, and prints the verdict.
+//! The command `backup verify`: reads every object, checks hashes and signatures by the roots in the backup,
+//! and prints the verdict.
 
 use sorcha_cli::{Cell, Console, Failure, Format, escape, text};
 
@@ -12,7 +13,8 @@ pub(crate) async fn examine(repository: &Repository) -> Result<Evidence, Failure
     let mut progress = Progress::start();
     evidence.check_contents(repository, |message| progress.show(&escape::text(&message))).await?;
     evidence.search_overwritten(repository).await?;
-    // Only the writer knows the erasure delay, so an erasure is due here once a writer has recorded it as due.
+    // Only the writer knows the erasure delay, so an erasure is due here once a writer has recorded it as
+    // due.
     evidence.search_erased(repository, 0).await?;
     Ok(evidence)
 }

@@ -31,7 +31,8 @@ use crate::registers::status::{RegisterStatus, StatusInputs};
 
 /// A peer that takes longer to answer counts as down.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a request waits for a bridge that starts. The health check of the Compose file gives up after 5 s.
+/// How long a request waits for a bridge that starts. The health check of the Compose file gives up after 5
+/// s.
 const PLAN_WAIT: Duration = Duration::from_secs(2);
 
 /// The last list of the Register Service.
@@ -111,13 +112,15 @@ impl Bridge {
         Arc::clone(&self.view.borrow())
     }
 
-    /// Whether a home may publish. A peer that was restored may lack the choice that has made a public register private.
+    /// Whether a home may publish. A peer that was restored may lack the choice that has made a public
+    /// register private.
     pub(crate) fn may_publish(&self, channel: &Channel) -> bool {
         let is_stated = self.config.sharing.public.iter().any(|listed| listed.id == channel.register);
         channel.is_private() || is_stated || *self.is_plan_complete.borrow()
     }
 
-    /// Whether a register outside the plan is a copy. Its record is consulted only if the bridge has never known its role.
+    /// Whether a register outside the plan is a copy. Its record is consulted only if the bridge has never
+    /// known its role.
     pub(crate) async fn is_copy(&self, record: &Register) -> Result<bool, ServiceError> {
         let role = self.roles.lock().role(&record.id, &self.config.sharing);
         match role {
@@ -152,7 +155,8 @@ impl Bridge {
         result
     }
 
-    /// Waits briefly for the first plan, unless the peer is down. Before that plan, `registers` has only what the settings state.
+    /// Waits briefly for the first plan, unless the peer is down. Before that plan, `registers` has only what
+    /// the settings state.
     pub(crate) async fn await_plan(&self) {
         if *self.is_planned.borrow() {
             return;

@@ -1,8 +1,10 @@
-//! Connects an installation of the Sorcha ledger platform to a peer, to replicate Sorcha's registers (ledgers) between installations.
+//! Connects an installation of the Sorcha ledger platform to a peer, to replicate Sorcha's registers
+//! (ledgers) between installations.
 //!
-//! Each register has one home: the installation whose validator seals its transactions into dockets (numbered blocks). The home's bridge
-//! publishes each docket as a transaction of the peer-to-peer network. The bridges of other installations write the dockets into their own
-//! copy, a replica. Transactions submitted at a replica travel to the home's validator. The peer knows nothing of dockets.
+//! Each register has one home: the installation whose validator seals its transactions into dockets (numbered
+//! blocks). The home's bridge publishes each docket as a transaction of the peer-to-peer network. The bridges
+//! of other installations write the dockets into their own copy, a replica. Transactions submitted at a
+//! replica travel to the home's validator. The peer knows nothing of dockets.
 //!
 //! For Sorcha's services, the bridge takes the place of their Peer Service.
 

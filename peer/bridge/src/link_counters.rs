@@ -1,5 +1,5 @@
-//! Counts failures and round-trip times for each remote peer since the bridge started. Sorcha shows these statistics in its list
-//! of peers.
+//! Counts failures and round-trip times for each remote peer since the bridge started. Sorcha shows these
+//! statistics in its list of peers.
 
 use std::collections::HashMap;
 

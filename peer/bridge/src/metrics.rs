@@ -1,5 +1,5 @@
-//! The Prometheus metrics of a bridge. The gauges are set from the status of each register (a Sorcha ledger, made of blocks called dockets)
-//! whenever the metrics are scraped.
+//! The Prometheus metrics of a bridge. The gauges are set from the status of each register (a Sorcha ledger,
+//! made of blocks called dockets) whenever the metrics are scraped.
 
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
@@ -20,7 +20,8 @@ pub(crate) struct Metrics {
     copy_behind: IntGaugeVec,
     submissions: IntGaugeVec,
     problems: IntGaugeVec,
-    /// Counts the validator's requests for the list of peers; they show that Sorcha's validator is configured to use this bridge.
+    /// Counts the validator's requests for the list of peers; they show that Sorcha's validator is configured
+    /// to use this bridge.
     pub(crate) validator_calls: IntCounter,
     pub(crate) refused_dockets: IntCounterVec,
 }

@@ -1,5 +1,5 @@
-//! Parses the setting `services.redis`: a URL, or a connection string of .NET's client StackExchange.Redis, as Sorcha's
-//! `ConnectionStrings__Redis` has it. The setting may contain a password, so no error repeats it.
+//! Parses the setting `services.redis`: a URL, or a connection string of .NET's client StackExchange.Redis,
+//! as Sorcha's `ConnectionStrings__Redis` has it. The setting may contain a password, so no error repeats it.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,8 @@ const FORMS: &str = "write host:port, or a redis:// or rediss:// URL";
 /// Where to find the primary Redis server.
 #[derive(Debug, Clone)]
 pub(crate) struct RedisAddress {
-    /// The primary and its replicas in any order, or Sentinels. Never empty; the length of the setting limits their number.
+    /// The primary and its replicas in any order, or Sentinels. Never empty; the length of the setting limits
+    /// their number.
     pub(crate) servers: Vec<ConnectionInfo>,
     /// If it is set, the servers are Sentinels that know the primary under this name.
     pub(crate) service_name: Option<String>,

@@ -1,5 +1,5 @@
-//! The peer's HTTP/2 client, for a connection that the caller has opened: one request, or one gRPC channel. HTTP/1.1 is in
-//! `sorcha_web::client`.
+//! The peer's HTTP/2 client, for a connection that the caller has opened: one request, or one gRPC channel.
+//! HTTP/1.1 is in `sorcha_web::client`.
 
 use std::io;
 
@@ -28,7 +28,8 @@ where
     Ok(response?.into_parts().0)
 }
 
-/// Opens a gRPC channel with the settings of `endpoint`. The channel ends with the connection, and never reconnects.
+/// Opens a gRPC channel with the settings of `endpoint`. The channel ends with the connection, and never
+/// reconnects.
 pub async fn open_channel<S>(endpoint: &Endpoint, connection: S) -> Result<Channel, String>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

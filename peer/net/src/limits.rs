@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use sorcha_rate_limit::{RateLimit, address_key};
 
-/// Keys of one rate limit, about 64 bytes each. Further keys are not rate-limited; only the handshake queue bounds their connections.
+/// Keys of one rate limit, about 64 bytes each. Further keys are not rate-limited; only the handshake queue
+/// bounds their connections.
 const KEYS_MAX: usize = 65_536;
 
 /// A rate limit for each key.

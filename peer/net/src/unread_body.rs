@@ -1,8 +1,10 @@
-//! Middleware of the HTTP APIs that lets an early response, such as a refusal, reach a client that sends its whole request before it reads.
+//! Middleware of the HTTP APIs that lets an early response, such as a refusal, reach a client that sends its
+//! whole request before it reads.
 //!
-//! A request is often refused before its body has been read. If the server then closes the connection, it is reset, and the client loses the
-//! answer (RFC 9112 § 9.6). Therefore the rest of the body is read and discarded once the answer has begun, within limits. The connection can
-//! then serve further requests. HTTP/2 does not need this, because it ends single streams.
+//! A request is often refused before its body has been read. If the server then closes the connection, it is
+//! reset, and the client loses the answer (RFC 9112 § 9.6). Therefore the rest of the body is read and
+//! discarded once the answer has begun, within limits. The connection can then serve further requests. HTTP/2
+//! does not need this, because it ends single streams.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -59,7 +61,8 @@ pub async fn discard_after<F: Future<Output = Response>>(
     discard_after_in_any_version(bytes_max, request, answer).await
 }
 
-/// As [`discard_after`], also for HTTP/2. curl 7.88 loses an answer if its stream is reset afterwards, although RFC 9113 § 8.1 allows that.
+/// As [`discard_after`], also for HTTP/2. curl 7.88 loses an answer if its stream is reset afterwards,
+/// although RFC 9113 § 8.1 allows that.
 pub async fn discard_after_in_any_version<F: Future<Output = Response>>(
     bytes_max: u64,
     request: Request,
@@ -83,8 +86,8 @@ struct WatchedBody {
 enum Side {
     /// Hands over the rest of the body if it is dropped before its end. `None` once it is read.
     Request(Option<oneshot::Sender<Body>>),
-    /// Discards that rest once the answer is being sent. Reading earlier would send `100 Continue`, and so make a waiting client send its
-    /// body.
+    /// Discards that rest once the answer is being sent. Reading earlier would send `100 Continue`, and so
+    /// make a waiting client send its body.
     Answer { unread: oneshot::Receiver<Body>, bytes_max: u64 },
 }
 

@@ -1,4 +1,5 @@
-//! Tells subscriptions which origins have a backlog on its way, so that they keep waiting for it instead of reporting a gap.
+//! Tells subscriptions which origins have a backlog on its way, so that they keep waiting for it instead of
+//! reporting a gap.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Tells for how long this peer has been behind its network. A backup is only as recent as the last moment at which its peer was caught up.
+//! Tells for how long this peer has been behind its network. A backup is only as recent as the last moment at
+//! which its peer was caught up.
 //!
 //! `caught_up` in the status is not enough, because it stays true when the peer loses its links.
 
@@ -13,8 +14,8 @@ use crate::handle::{NodeHandle, Stopped};
 
 /// A lag is overstated by at most this time. Guess: short beside the interval of a backup.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long [`measure_lag`] waits for a peer that is catching up, and how often it looks. Guess: a peer that has just started or joined
-/// a register, and lacks nothing, has found that out by then.
+/// How long [`measure_lag`] waits for a peer that is catching up, and how often it looks. Guess: a peer that
+/// has just started or joined a register, and lacks nothing, has found that out by then.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -79,7 +80,8 @@ async fn find_cause(node: &NodeHandle) -> Result<Option<LagCause>, Stopped> {
     })
 }
 
-/// Whether the network of a peer without links has other peers. Those that the network has shut out do not count.
+/// Whether the network of a peer without links has other peers. Those that the network has shut out do not
+/// count.
 async fn expects_other_peers(node: &NodeHandle, status: &StatusView) -> Result<bool, Stopped> {
     let tls = node.register_settings().tls.as_ref();
     let excluded = tls.map(|tls| tls.current().excluded_peers()).unwrap_or_default();

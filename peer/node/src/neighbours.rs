@@ -1,5 +1,6 @@
-//! Loads and saves `neighbours.json` in the state directory: the local addresses of the peers on this LAN. With them, the peers link again
-//! after a restart even if the LAN blocks beacons and no other peer is reachable.
+//! Loads and saves `neighbours.json` in the state directory: the local addresses of the peers on this LAN.
+//! With them, the peers link again after a restart even if the LAN blocks beacons and no other peer is
+//! reachable.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

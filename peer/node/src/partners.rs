@@ -1,10 +1,12 @@
-//! Partners: the other trust domains of the network, such as other regions or organisations. This module dials their addresses and asks
-//! their peers for reports.
+//! Partners: the other trust domains of the network, such as other regions or organisations. This module
+//! dials their addresses and asks their peers for reports.
 //!
-//! The addresses are in the file `partners` beside the configuration, which is read again while the peer runs. Each line has a trust
-//! domain and its addresses; `#` begins a comment. The file grants no trust: only the roots in `ca.crt` do.
+//! The addresses are in the file `partners` beside the configuration, which is read again while the peer
+//! runs. Each line has a trust domain and its addresses; `#` begins a comment. The file grants no trust: only
+//! the roots in `ca.crt` do.
 //!
-//! The file `vacant` beside it takes configured addresses away. With it, the operator tells the only peer of a network to expect no other.
+//! The file `vacant` beside it takes configured addresses away. With it, the operator tells the only peer of
+//! a network to expect no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -33,7 +35,8 @@ use crate::presence::reports::ask_peer;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Peers of one partner that are asked. Guess: all peers of a site get their roots from one source.
 const ASKED_MAX: usize = 16;
-/// Longest wait for an answer, however slow the link: well below the 5 s that the operator waits for this peer.
+/// Longest wait for an answer, however slow the link: well below the 5 s that the operator waits for this
+/// peer.
 const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// Addresses by trust domain.
@@ -80,7 +83,8 @@ impl Partners {
         self.addresses.lock().get(trust_domain).cloned()
     }
 
-    /// Makes the peer dial the addresses in `file` beside `bootstrap`, the configured ones that are not vacant. Never ends.
+    /// Makes the peer dial the addresses in `file` beside `bootstrap`, the configured ones that are not
+    /// vacant. Never ends.
     pub async fn follow_file(self, file: PathBuf, bootstrap: Vec<String>, transport: Transport) {
         let path = file.clone();
         let read = move || {
@@ -108,8 +112,8 @@ impl Partners {
         }
     }
 
-    /// Asks the linked peers of these trust domains for their reports. Two sites without addresses have no link to each other, so for
-    /// those the reports that a third one passes on count.
+    /// Asks the linked peers of these trust domains for their reports. Two sites without addresses have no
+    /// link to each other, so for those the reports that a third one passes on count.
     pub async fn ask<'a>(
         &self,
         transport: &Transport,
@@ -156,7 +160,8 @@ impl Partners {
     }
 }
 
-/// Why the file cannot be read, or a message for each of its lines that a peer ignores. The file is optional. Blocks the thread.
+/// Why the file cannot be read, or a message for each of its lines that a peer ignores. The file is optional.
+/// Blocks the thread.
 pub fn find_faults(file: &Path) -> Vec<String> {
     match read_optional(file) {
         Ok(text) => parse(&decode_text_leniently(&text)).1,

@@ -1,4 +1,5 @@
-//! A signed change: one admission, one removal, or the end of one invitation. Unlike a list, a later change never replaces it.
+//! A signed change: one admission, one removal, or the end of one invitation. Unlike a list, a later change
+//! never replaces it.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +40,8 @@ pub(crate) enum ChangeKind {
     Cancellation {
         invitation: [u8; 8],
     },
-    /// Decides nothing. It explains the entry that shows a name as removed to peers of format 1 because its admission is void.
+    /// Decides nothing. It explains the entry that shows a name as removed to peers of format 1 because its
+    /// admission is void.
     VoidAdmission,
 }
 
@@ -47,7 +49,8 @@ pub(crate) enum ChangeKind {
 pub(crate) struct Admission {
     pub(crate) key: PublicKey,
     pub(crate) undoes: BTreeSet<RemovalId>,
-    /// It also undoes the removals with a lower generation. Format 1 names no removals, and forgets those that are undone.
+    /// It also undoes the removals with a lower generation. Format 1 names no removals, and forgets those
+    /// that are undone.
     pub(crate) undoes_below: u32,
     pub(crate) invitation: Option<[u8; 8]>,
 }

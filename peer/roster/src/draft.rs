@@ -1,7 +1,7 @@
 //! One step of an issuer: it collects changes and entries of its list, and signs them together.
 //!
-//! Every entry that an issuer writes repeats a change that it has signed. So peers of format 1 follow the lists, and other peers never take
-//! an entry for a decision of its own.
+//! Every entry that an issuer writes repeats a change that it has signed. So peers of format 1 follow the
+//! lists, and other peers never take an entry for a decision of its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,13 +60,15 @@ impl Draft {
         self.changes.push((name.to_owned(), change.generation, change));
     }
 
-    /// Whether the issuer's list may show this for a name. For its own name it lists only the key of its machine.
+    /// Whether the issuer's list may show this for a name. For its own name it lists only the key of its
+    /// machine.
     pub(crate) fn may_list(&self, name: &str, change: &Change) -> bool {
         name != self.issuer.peer
             || self.roster.machine_key(&self.issuer).is_none_or(|own| Some(own) == change.admitted_key())
     }
 
-    /// Signs a change, and lists it with a generation by which peers of format 1 follow it. A removal has no certificate.
+    /// Signs a change, and lists it with a generation by which peers of format 1 follow it. A removal has no
+    /// certificate.
     pub(crate) fn list(&mut self, name: &str, change: Change, certificate: Option<Arc<MemberCertificate>>) {
         if !self.may_list(name, &change) {
             return self.state(name, change);
@@ -117,8 +119,9 @@ impl Draft {
     }
 }
 
-/// Whether a removed name stays out without an entry in a list. Signed changes keep the removal. A peer of format 1 reads only lists, so no
-/// list may still admit the name, and the name's certificates must have expired.
+/// Whether a removed name stays out without an entry in a list. Signed changes keep the removal. A peer of
+/// format 1 reads only lists, so no list may still admit the name, and the name's certificates must have
+/// expired.
 pub(crate) fn needs_no_entry(roster: &Roster, name: &str, now: Timestamp) -> bool {
     let Some(history) = roster.histories().get(name) else { return false };
     history.current().is_none()

@@ -1,7 +1,7 @@
 //! Everything that a roster says about one name, and what follows from it.
 //!
-//! An admission counts while its issuer is not removed, and a removal for ever. The member is the latest admission that undoes every
-//! removal; without such an admission the name is removed.
+//! An admission counts while its issuer is not removed, and a removal for ever. The member is the latest
+//! admission that undoes every removal; without such an admission the name is removed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -133,7 +133,8 @@ pub(crate) struct History {
     pub(crate) cancelled_invitations: BTreeSet<[u8; 8]>,
     /// From the lists of issuers that are not removed.
     pub(crate) certificates: Vec<Arc<MemberCertificate>>,
-    /// An admission whose issuer was removed. Another issuer has repeated it, and may have renewed its certificate.
+    /// An admission whose issuer was removed. Another issuer has repeated it, and may have renewed its
+    /// certificate.
     pub(crate) void_admission: Option<(RootDigest, Timestamp)>,
 }
 
@@ -202,7 +203,8 @@ impl History {
         self.admissions = originals;
     }
 
-    /// Joins the statements of each removal. Those that know the most aliases come first, so that the others find them.
+    /// Joins the statements of each removal. Those that know the most aliases come first, so that the others
+    /// find them.
     fn join_removals(&mut self) {
         let mut statements = std::mem::take(&mut self.removals);
         statements.sort_by_key(|it| (it.is_from_list(), Reverse(it.aliases.len()), it.id));
@@ -266,7 +268,8 @@ impl History {
             let in_force = firm().filter(|removal| !admissions().any(|it| it.undoes(removal)));
             return in_force.map(|removal| removal.since).min();
         }
-        // The admissions of this key have gone with their issuer. They may have undone earlier removals, so the last removal counts.
+        // The admissions of this key have gone with their issuer. They may have undone earlier removals, so
+        // the last removal counts.
         let of_key = firm().filter(|removal| removal.key.as_ref() == Some(key));
         let of_name = firm().filter(|_| self.current().is_none());
         of_key.map(|removal| removal.since).max().or_else(|| of_name.map(|removal| removal.since).max())

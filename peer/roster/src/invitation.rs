@@ -1,9 +1,11 @@
 //! Single-use invitations, by which a new peer joins a network without an operator.
 //!
-//! The inviting peer stores an `IssuedInvitation`, and a person copies the `Invitation`, one line of text, to the new machine. The new peer
-//! sends its public key with an HMAC under the invitation's secret, which proves that it was invited.
+//! The inviting peer stores an `IssuedInvitation`, and a person copies the `Invitation`, one line of text, to
+//! the new machine. The new peer sends its public key with an HMAC under the invitation's secret, which
+//! proves that it was invited.
 //!
-//! An invitation ends with every removal or admission of its name that the inviting peer did not know when it created the invitation.
+//! An invitation ends with every removal or admission of its name that the inviting peer did not know when it
+//! created the invitation.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -45,7 +47,8 @@ pub struct Invitation {
     secret: [u8; 16],
     /// Addresses of peers, `host:port`, the best first.
     pub addresses: Vec<String>,
-    /// The inviting peer may know the new member's address and call it there, so the new member waits for that if no address answers.
+    /// The inviting peer may know the new member's address and call it there, so the new member waits for
+    /// that if no address answers.
     pub issuer_calls: bool,
 }
 
@@ -86,7 +89,8 @@ enum Basis {
 pub struct InvitationError;
 
 impl Invitation {
-    /// Creates an invitation, and the record that the inviting peer stores. `None` if the system has no entropy.
+    /// Creates an invitation, and the record that the inviting peer stores. `None` if the system has no
+    /// entropy.
     pub fn create(
         uri: SpiffeId,
         roster: &Roster,
@@ -187,7 +191,8 @@ impl IssuedInvitation {
         }
     }
 
-    /// Checks the request of a new member, and returns its key. The member may ask again, since an answer can get lost.
+    /// Checks the request of a new member, and returns its key. The member may ask again, since an answer can
+    /// get lost.
     pub(crate) fn check_request(
         &self,
         request: &v1::JoinRequest,

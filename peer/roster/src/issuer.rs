@@ -1,7 +1,8 @@
-//! The work of an issuer: a peer that admits, removes and certifies the members of a network without an operator.
+//! The work of an issuer: a peer that admits, removes and certifies the members of a network without an
+//! operator.
 //!
-//! Each issuer has its own root certificate, and signs its changes and its list of certificates with that root's key. The network key,
-//! which a person keeps, decides which peers are issuers.
+//! Each issuer has its own root certificate, and signs its changes and its list of certificates with that
+//! root's key. The network key, which a person keeps, decides which peers are issuers.
 
 use std::sync::Arc;
 
@@ -22,17 +23,19 @@ use crate::member_list::{MEMBERS_MAX, MemberCertificate};
 use crate::network_key::NetworkKey;
 use crate::roster::Roster;
 
-/// Each issuer waits this much longer than the one before it in the roster until it renews a due certificate. Guess: long enough for a
-/// restart, and a network with four issuers still renews ten days before the end.
+/// Each issuer waits this much longer than the one before it in the roster until it renews a due certificate.
+/// Guess: long enough for a restart, and a network with four issuers still renews ten days before the end.
 const TAKEOVER_DELAY: SignedDuration = SignedDuration::from_hours(48);
 /// Most multiples of `TAKEOVER_DELAY` that an issuer waits; all further issuers wait equally long.
 const TAKEOVERS_MAX: usize = 5;
-/// Certificates begin this long before they are issued: a clock that is set to the wrong time zone is up to 14 hours off.
+/// Certificates begin this long before they are issued: a clock that is set to the wrong time zone is up to
+/// 14 hours off.
 const BACKDATED: SignedDuration = SignedDuration::from_hours(24);
-/// 2025-01-01. Generations count the seconds since then, so none expresses an earlier time. Stored rosters depend on this value.
+/// 2025-01-01. Generations count the seconds since then, so none expresses an earlier time. Stored rosters
+/// depend on this value.
 const GENERATION_EPOCH: Timestamp = Timestamp::constant(1_735_689_600, 0);
-/// A removal's generation is at least this far above the known ones, so that it also outranks what an issuer of format 1, which counts in
-/// steps of one, has admitted meanwhile (guess).
+/// A removal's generation is at least this far above the known ones, so that it also outranks what an issuer
+/// of format 1, which counts in steps of one, has admitted meanwhile (guess).
 const REMOVAL_LEAD: u32 = 64;
 
 /// The trust domain and the id of a network.
@@ -100,7 +103,8 @@ impl Issuer {
         Ok(MemberCertificate::from_der(der, Some(self.digest))?)
     }
 
-    /// Admits a peer with this key, and undoes the known removals of its name. A key that the name had before is no longer valid.
+    /// Admits a peer with this key, and undoes the known removals of its name. A key that the name had before
+    /// is no longer valid.
     pub fn admit(
         &self,
         roster: &mut Roster,
@@ -150,7 +154,8 @@ impl Issuer {
         Ok(())
     }
 
-    /// Undoes the removal of a member, which goes on with the key that it had. Returns false if the name is not removed, or its key unknown.
+    /// Undoes the removal of a member, which goes on with the key that it had. Returns false if the name is
+    /// not removed, or its key unknown.
     pub fn readmit(&self, roster: &mut Roster, uri: &SpiffeId, now: Timestamp) -> Result<bool, IssueError> {
         let name = uri.peer();
         let mut draft = Draft::begin(roster, &self.digest)?;
@@ -224,8 +229,9 @@ impl Issuer {
         Ok(())
     }
 
-    /// Renews the certificates that are past a third of their validity. Also signs what stands only in lists as changes, and corrects the
-    /// lists where peers of format 1 would read something else from them. Returns the names of the members with new certificates.
+    /// Renews the certificates that are past a third of their validity. Also signs what stands only in lists
+    /// as changes, and corrects the lists where peers of format 1 would read something else from them.
+    /// Returns the names of the members with new certificates.
     pub fn renew(
         &self,
         roster: &mut Roster,
@@ -267,7 +273,8 @@ impl Issuer {
                     }
                     None => continue,
                 };
-                // A new issuer answers for its own membership: a person has typed the recovery code on its machine.
+                // A new issuer answers for its own membership: a person has typed the recovery code on its
+                // machine.
                 let origin = if lacks_own_key { self.digest } else { change.origin };
                 draft.list(name, Change { origin, ..change }, Some(certificate));
             } else if let Some(removal) = history.decisive_removal() {
@@ -292,10 +299,11 @@ impl Issuer {
         Ok(renewed)
     }
 
-    /// Makes this the only issuer of a network whose machines are lost. `own` is the new machine, which takes over the roles of its name.
+    /// Makes this the only issuer of a network whose machines are lost. `own` is the new machine, which takes
+    /// over the roles of its name.
     ///
-    /// The earlier roots retire, so they still verify what was signed until `now`. The other members keep their keys, and removed members
-    /// stay removed.
+    /// The earlier roots retire, so they still verify what was signed until `now`. The other members keep
+    /// their keys, and removed members stay removed.
     pub fn recover_network(
         &self,
         roster: &mut Roster,
@@ -306,8 +314,9 @@ impl Issuer {
         let (uri, own_key) = own;
         let mut after = roster.clone();
         after.set_issuer(key, (uri.peer(), self.root()), false, now)?;
-        // Admissions become void with their issuer. Those of a name that was ever removed must last, because they say which removal has
-        // ended which key. Without them, the first removal of a name would invalidate the transactions of its later machines.
+        // Admissions become void with their issuer. Those of a name that was ever removed must last, because
+        // they say which removal has ended which key. Without them, the first removal of a name would
+        // invalidate the transactions of its later machines.
         let mut draft = Draft::begin(&after, &self.digest)?;
         for (name, history) in roster.histories().iter().filter(|(_, it)| !it.removals.is_empty()) {
             for admission in &history.admissions {
@@ -323,10 +332,12 @@ impl Issuer {
         Ok(())
     }
 
-    /// Removes another issuer: its certificates are no longer valid, and this issuer answers for every member from now on.
+    /// Removes another issuer: its certificates are no longer valid, and this issuer answers for every member
+    /// from now on.
     ///
-    /// What the removed issuer has done from `distrusted_since` on is not taken over: a member that it has admitted is removed, or gets its
-    /// earlier key back, and a removal becomes doubtful. The same holds for what this peer has not seen.
+    /// What the removed issuer has done from `distrusted_since` on is not taken over: a member that it has
+    /// admitted is removed, or gets its earlier key back, and a removal becomes doubtful. The same holds for
+    /// what this peer has not seen.
     pub fn replace_issuer(
         &self,
         roster: &mut Roster,
@@ -406,7 +417,8 @@ impl Issuer {
                         self.certify(&uri, &kept.terms.key, now)?,
                     );
                 }
-                // The removed issuer alone has admitted it. If an earlier removal is in force again, that is enough.
+                // The removed issuer alone has admitted it. If an earlier removal is in force again, that is
+                // enough.
                 (None, _)
                     if left.current().is_some()
                         || (history.current().is_some() && left.removals.is_empty()) =>
@@ -417,7 +429,8 @@ impl Issuer {
                 _ => {}
             }
         }
-        // The admissions of former members say which removal has ended which key, and so which of their transactions stay valid.
+        // The admissions of former members say which removal has ended which key, and so which of their
+        // transactions stay valid.
         for (name, admission, removal) in ended {
             if !draft.has_spare_room() {
                 break;
@@ -435,7 +448,8 @@ impl Issuer {
     }
 }
 
-/// Lists an admission, and signs the removals that it undoes: a peer that gets the admission must get them too.
+/// Lists an admission, and signs the removals that it undoes: a peer that gets the admission must get them
+/// too.
 fn list_admission(
     draft: &mut Draft,
     name: &str,
@@ -449,8 +463,9 @@ fn list_admission(
     draft.list(name, admission, Some(certificate));
 }
 
-/// A generation that is `lead` above all known ones of a name. It also follows the clock, in seconds, so that of two admissions that do not
-/// know of each other the later one counts. The upper half is left for counting on after a clock that was far ahead.
+/// A generation that is `lead` above all known ones of a name. It also follows the clock, in seconds, so that
+/// of two admissions that do not know of each other the later one counts. The upper half is left for counting
+/// on after a clock that was far ahead.
 fn next_generation(roster: &Roster, name: &str, lead: u32, now: Timestamp) -> u32 {
     let listed = roster.entries(name).map(|entry| entry.generation);
     let top = listed.chain(roster.histories().get(name).map(History::top_generation)).max().unwrap_or(0);

@@ -1,4 +1,5 @@
-//! The signed list of one issuer. It carries the members' certificates, and is all that a peer of format 1 reads.
+//! The signed list of one issuer. It carries the members' certificates, and is all that a peer of format 1
+//! reads.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -12,7 +13,8 @@ use sorcha_proto::v1;
 use crate::error::{IssueError, RosterError, read_time, unreadable};
 use crate::issuer_entry::{Issuers, RootDigest, is_active};
 
-/// Most names in the list of one issuer; a full list drops old removals. Guess: larger networks have an operator.
+/// Most names in the list of one issuer; a full list drops old removals. Guess: larger networks have an
+/// operator.
 pub(crate) const MEMBERS_MAX: usize = 500;
 /// Prefix of the signed bytes.
 const MEMBER_LIST: &[u8] = b"MemberList\0";
@@ -87,7 +89,8 @@ impl ListEntry {
         self.certificate.as_ref().map(|certificate| &certificate.key)
     }
 
-    /// A peer of format 1 follows the entry with the highest rank: the later generation, then a removal, then the greater key.
+    /// A peer of format 1 follows the entry with the highest rank: the later generation, then a removal, then
+    /// the greater key.
     pub(crate) fn rank(&self) -> (u32, bool, Option<&PublicKey>) {
         (self.generation, self.certificate.is_none(), self.key())
     }

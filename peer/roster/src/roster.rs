@@ -1,6 +1,7 @@
 //! The roster: the issuers and members that every peer of a network without an operator stores and passes on.
 //!
-//! `Statements` holds what is signed, and a `History` for each name what follows from it. This file answers questions from both.
+//! `Statements` holds what is signed, and a `History` for each name what follows from it. This file answers
+//! questions from both.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,7 +51,8 @@ impl Roster {
         Self { network_key, statements: Arc::default(), histories: Arc::default(), members: Arc::default() }
     }
 
-    /// Checks every signature. The roster of another peer must then be merged into the own one, which decides what of it counts.
+    /// Checks every signature. The roster of another peer must then be merged into the own one, which decides
+    /// what of it counts.
     pub fn from_message(message: v1::Roster) -> Result<Self, RosterError> {
         let network_key = <[u8; 32]>::try_from(&message.network_key[..]).map_err(unreadable)?;
         let mut roster = Self::new(network_key);
@@ -85,8 +87,9 @@ impl Roster {
 
     /// Adds what another peer knows. Returns whether anything is new.
     ///
-    /// `sender`: the key that the other peer has proved to hold. The removals of a removed issuer are taken only from a member, which has
-    /// stored them before it learnt of that issuer's removal, or has them from such a member.
+    /// `sender`: the key that the other peer has proved to hold. The removals of a removed issuer are taken
+    /// only from a member, which has stored them before it learnt of that issuer's removal, or has them from
+    /// such a member.
     pub fn merge(&mut self, other: &Self, sender: Option<&PublicKey>) -> Result<bool, RosterError> {
         if other.network_key != self.network_key {
             return Err(RosterError::OtherNetwork);
@@ -98,8 +101,9 @@ impl Roster {
 
     /// Adds the roster of a backup. Returns whether anything is new.
     ///
-    /// Ignores the statements of issuers that this roster has already removed, because a stolen issuer may still write to the backup. If
-    /// only the backup says that an issuer was removed, that issuer's removals count.
+    /// Ignores the statements of issuers that this roster has already removed, because a stolen issuer may
+    /// still write to the backup. If only the backup says that an issuer was removed, that issuer's removals
+    /// count.
     pub fn merge_backup(&mut self, backed_up: &Self) -> Result<bool, RosterError> {
         if backed_up.network_key != self.network_key {
             return Err(RosterError::OtherNetwork);
@@ -110,8 +114,9 @@ impl Roster {
 
     /// Adds the encoded rosters of all series of a backup, and returns the result for each, in their order.
     ///
-    /// A stolen issuer may still write its own series. So the statements of a removed issuer are taken only from the rosters that record
-    /// its removal, and only if this roster does not. The order of the series does not matter.
+    /// A stolen issuer may still write its own series. So the statements of a removed issuer are taken only
+    /// from the rosters that record its removal, and only if this roster does not. The order of the series
+    /// does not matter.
     pub fn merge_backups(&mut self, encoded: &[impl AsRef<[u8]>]) -> Vec<Result<(), RosterError>> {
         let before = self.clone();
         let mut rosters = Vec::new();
@@ -168,7 +173,8 @@ impl Roster {
         self.replace_statements(statements).map(drop)
     }
 
-    /// The same issuers and members in the network of another key. A drill, which has no recovery code, recovers such a copy.
+    /// The same issuers and members in the network of another key. A drill, which has no recovery code,
+    /// recovers such a copy.
     pub fn copy_for_key(&self, key: &NetworkKey) -> Result<Self, RosterError> {
         let mut statements = self.statements().clone();
         for issuer in statements.issuers.values_mut() {
@@ -222,8 +228,9 @@ impl Roster {
         self.members.get(name)
     }
 
-    /// The issuer whose signature proves the admission or removal of a member. It differs from [`Member::by`] if the roster has the
-    /// change only as another issuer has repeated it. `None`: the member is out only because its admission is void.
+    /// The issuer whose signature proves the admission or removal of a member. It differs from [`Member::by`]
+    /// if the roster has the change only as another issuer has repeated it. `None`: the member is out only
+    /// because its admission is void.
     pub fn signer_of<'a>(&'a self, member: &'a Member) -> Option<&'a str> {
         if member.key.is_none() {
             self.histories.get(&member.name)?.decisive_removal()?;
@@ -250,20 +257,21 @@ impl Roster {
         self.members().find(|member| member.key.as_ref() == Some(key))
     }
 
-    /// Of the certificates for a member's current key that have a trusted root and are valid now, the one that expires last.
+    /// Of the certificates for a member's current key that have a trusted root and are valid now, the one
+    /// that expires last.
     pub fn valid_certificate(&self, name: &str, now: Timestamp) -> Option<&Arc<MemberCertificate>> {
         let certificates = self.histories.get(name)?.current_certificates();
         certificates.filter(|it| it.is_valid(&self.statements.issuers, now)).max_by_key(|it| it.not_after)
     }
 
-    /// When a name was last removed, also if it is a member again. What it was granted before is void. A new key for a member is no
-    /// removal, and a doubtful removal counts only once the name is invited again.
+    /// When a name was last removed, also if it is a member again. What it was granted before is void. A new
+    /// key for a member is no removal, and a doubtful removal counts only once the name is invited again.
     pub fn last_removal(&self, name: &str) -> Option<Timestamp> {
         self.histories.get(name)?.lasting_removals().filter(|it| it.is_firm).map(|it| it.since).max()
     }
 
-    /// After which time the signatures of a key are not valid, if there is such a time. `root`: SHA-256 of the root that has certified the
-    /// key for this name.
+    /// After which time the signatures of a key are not valid, if there is such a time. `root`: SHA-256 of
+    /// the root that has certified the key for this name.
     pub fn signatures_end(&self, name: &str, key: &PublicKey, root: &[u8; 32]) -> Option<Timestamp> {
         let removal = self.histories.get(name).and_then(|it| it.removal_of_key(key));
         removal.into_iter().chain(self.certification_end(name, key, root)).min()
@@ -278,7 +286,8 @@ impl Roster {
         issuer.map(|it| it.since)
     }
 
-    /// The name in a certificate (DER) of one of the issuers, if its machine does not have that name now, and why.
+    /// The name in a certificate (DER) of one of the issuers, if its machine does not have that name now, and
+    /// why.
     pub fn former_machine(&self, certificate: &[u8]) -> Option<(String, FormerMachine)> {
         let starts = describe(certificate).ok()?.not_before;
         let (issuer, chain) = self.issuers().find_map(|issuer| {
@@ -296,7 +305,8 @@ impl Roster {
         Some((name.to_owned(), former?))
     }
 
-    /// Whether a name is removed, and [`Issuer::readmit`](crate::Issuer::readmit) knows the machine that it had.
+    /// Whether a name is removed, and [`Issuer::readmit`](crate::Issuer::readmit) knows the machine that it
+    /// had.
     pub fn can_readmit(&self, name: &str) -> bool {
         self.histories.get(name).is_some_and(|it| it.current().is_none() && it.last().is_some())
     }
@@ -311,8 +321,8 @@ impl Roster {
         self.issuers().filter(|issuer| !issuer.is_removed)
     }
 
-    /// The active issuers whose root is on the machine that has their name now. The root of a machine that was reinstalled stays valid
-    /// until the network key removes it, but issues nothing.
+    /// The active issuers whose root is on the machine that has their name now. The root of a machine that
+    /// was reinstalled stays valid until the network key removes it, but issues nothing.
     pub fn working_issuers(&self) -> impl Iterator<Item = &IssuerEntry> {
         self.active_issuers().filter(|issuer| {
             let key = self.key_of(&issuer.peer);
@@ -320,7 +330,8 @@ impl Roster {
         })
     }
 
-    /// The member key of the machine that holds an issuer's root: an issuer never lists another one for its own name.
+    /// The member key of the machine that holds an issuer's root: an issuer never lists another one for its
+    /// own name.
     pub(crate) fn machine_key(&self, issuer: &IssuerEntry) -> Option<&PublicKey> {
         self.statements.lists.get(&issuer.digest)?.entries.get(&issuer.peer)?.key()
     }

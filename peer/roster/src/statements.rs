@@ -1,7 +1,7 @@
 //! The signed statements of a roster: which of them a peer takes, and which it keeps.
 //!
-//! Changes accumulate. Of an issuer's lists the newest counts, and an earlier one stays while it says something that nothing else does. Of
-//! a removed issuer only the removals stay.
+//! Changes accumulate. Of an issuer's lists the newest counts, and an earlier one stays while it says
+//! something that nothing else does. Of a removed issuer only the removals stay.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,9 +19,11 @@ use crate::member_list::{ListEntry, MemberList};
 
 /// Most issuers of a network, including removed ones: as many roots as a peer can trust.
 const ISSUERS_MAX: usize = 64;
-/// Most changes of one issuer, of about 250 bytes each; further ones are ignored. Half of the longest file of a roster.
+/// Most changes of one issuer, of about 250 bytes each; further ones are ignored. Half of the longest file of
+/// a roster.
 pub(crate) const CHANGES_MAX: usize = 2_000;
-/// Most earlier lists; those with removals stay first. Guess: an issuer repeats what they say within seconds, so that there is seldom one.
+/// Most earlier lists; those with removals stay first. Guess: an issuer repeats what they say within seconds,
+/// so that there is seldom one.
 const EARLIER_LISTS_MAX: usize = 8;
 /// Most bytes of all statements with their framing: what a peer reads from a file, without the network key.
 const BYTES_MAX: usize = FILE_BYTES_MAX as usize - 64;
@@ -120,7 +122,8 @@ impl Statements {
         }
     }
 
-    /// Adds the statements of another peer. Those of a removed issuer are taken only if `is_vouched` accepts its root: a thief can still sign.
+    /// Adds the statements of another peer. Those of a removed issuer are taken only if `is_vouched` accepts
+    /// its root: a thief can still sign.
     pub(crate) fn add_all(
         &mut self,
         other: &Self,
@@ -175,7 +178,8 @@ impl Statements {
         sources.iter().map(|(name, it)| ((*name).to_owned(), History::new(it, &self.issuers))).collect()
     }
 
-    /// For each removal in force, current admission and last certificate that only earlier lists have, the newest of those lists.
+    /// For each removal in force, current admission and last certificate that only earlier lists have, the
+    /// newest of those lists.
     fn needed_earlier_lists(&self) -> Vec<Arc<MemberList>> {
         let mut candidates = self.earlier_lists.clone();
         candidates.sort_by(|one, other| other.rank().cmp(&one.rank()));

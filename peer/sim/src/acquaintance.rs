@@ -1,8 +1,9 @@
-//! Tracks which peers know which, and since when, from the events that their cores (the protocol state machines) report. The discovery
-//! scenarios use it to measure how long a peer is unknown, wrongly forgotten, or still remembered after its end.
+//! Tracks which peers know which, and since when, from the events that their cores (the protocol state
+//! machines) report. The discovery scenarios use it to measure how long a peer is unknown, wrongly forgotten,
+//! or still remembered after its end.
 //!
-//! `World` notifies the tracker when peers start, stop, learn of a peer or forget one; the tracker never queries a core. It assumes that
-//! each machine starts only once: scenarios with restarts do not use it.
+//! `World` notifies the tracker when peers start, stop, learn of a peer or forget one; the tracker never
+//! queries a core. It assumes that each machine starts only once: scenarios with restarts do not use it.
 
 use std::collections::BTreeMap;
 
@@ -67,7 +68,8 @@ pub struct Acquaintance {
 }
 
 impl Acquaintance {
-    /// `marks`: thresholds for the number of known peers. The time at which each peer first reaches each is recorded.
+    /// `marks`: thresholds for the number of known peers. The time at which each peer first reaches each is
+    /// recorded.
     pub fn new(marks: Vec<usize>) -> Self {
         Self { marks, ..Self::default() }
     }
@@ -179,7 +181,8 @@ mod tests {
         for (peer, id) in ids.iter().enumerate() {
             all.started(peer as u64 * S, peer, *id, true);
         }
-        // a knows b late, forgets it while it lives, learns of it again, and remembers it for 3 s after its end.
+        // a knows b late, forgets it while it lives, learns of it again, and remembers it for 3 s after its
+        // end.
         for (s, knows) in [(5, true), (7, false), (8, true), (23, false)] {
             if s == 23 {
                 all.set_known(9 * S, 0, &ids[2], true);

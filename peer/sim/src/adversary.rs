@@ -1,7 +1,8 @@
-//! Malicious peers: each runs the real core (the protocol state machine), and `World` passes its outgoing frames through
-//! `Adversary::twist`, which alters, drops or repeats them.
+//! Malicious peers: each runs the real core (the protocol state machine), and `World` passes its outgoing
+//! frames through `Adversary::twist`, which alters, drops or repeats them.
 //!
-//! This module knows the frame formats and harmful changes to them; it assumes nothing about how other peers react.
+//! This module knows the frame formats and harmful changes to them; it assumes nothing about how other peers
+//! react.
 
 use std::sync::Arc;
 
@@ -198,7 +199,8 @@ impl Adversary {
     }
 }
 
-/// Alters a payload. If it is compressed, alters the compressed bytes: with `cut` they no longer decode, else they decode to another body.
+/// Alters a payload. If it is compressed, alters the compressed bytes: with `cut` they no longer decode, else
+/// they decode to another body.
 fn altered_payload(payload: &Payload, cut: bool) -> Payload {
     match payload.coded() {
         Some((coding, packed)) if cut => {

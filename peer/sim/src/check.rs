@@ -1,7 +1,8 @@
 //! The checker: verifies each [`Property`] during a run and records violations.
 //!
-//! `World` calls the `on_*` methods as things happen. The checker observes from the outside: disks, replies, deliveries and frames. From
-//! the core (the protocol state machine) it reads only the views that the real peer also exposes.
+//! `World` calls the `on_*` methods as things happen. The checker observes from the outside: disks, replies,
+//! deliveries and frames. From the core (the protocol state machine) it reads only the views that the real
+//! peer also exposes.
 
 mod convergence;
 mod delivery;
@@ -114,8 +115,9 @@ impl Checker {
         }
     }
 
-    /// A frame of an honest peer is about to be handed to the core at this link end. If it carries a complete, valid transaction, that is
-    /// remembered: the receiver may acknowledge the frame only once the transaction is on its disk.
+    /// A frame of an honest peer is about to be handed to the core at this link end. If it carries a
+    /// complete, valid transaction, that is remembered: the receiver may acknowledge the frame only once the
+    /// transaction is on its disk.
     pub fn on_frame(&mut self, link: LinkId, frame: &Frame) {
         let Message::Push(push) = &frame.message else { return };
         let Some(body) = &push.body else { return };
@@ -132,7 +134,8 @@ impl Checker {
         self.arrived.remove(&link);
     }
 
-    /// A peer sends a frame: checks that the transactions that it acknowledges, announces or claims to hold are on its disk.
+    /// A peer sends a frame: checks that the transactions that it acknowledges, announces or claims to hold
+    /// are on its disk.
     pub fn on_sent(&mut self, at: Micros, peer: usize, link: LinkId, frame: &Frame, disk: &Disk) {
         for id in self.acknowledged_by(link, frame.ack, frame.ack_bits) {
             self.promises(at, peer, id, (Property::HeldIsDurable, "acknowledged the frame of"), disk);
@@ -155,7 +158,8 @@ impl Checker {
         }
     }
 
-    /// Removes and returns the complete transactions received at this link end that `ack` and `bits` acknowledge.
+    /// Removes and returns the complete transactions received at this link end that `ack` and `bits`
+    /// acknowledge.
     fn acknowledged_by(&mut self, link: LinkId, ack: u64, bits: u64) -> Vec<TxId> {
         let Some(arrived) = self.arrived.get_mut(&link) else { return Vec::new() };
         let mut ids = Vec::new();
@@ -173,7 +177,8 @@ impl Checker {
         ids
     }
 
-    /// A peer has claimed to hold a transaction: checks that it is on its disk, and records that it must stay there.
+    /// A peer has claimed to hold a transaction: checks that it is on its disk, and records that it must stay
+    /// there.
     fn promises(
         &mut self,
         at: Micros,
@@ -284,7 +289,8 @@ impl Checker {
         }
     }
 
-    /// A peer's disk was replaced by one with less data. Transactions in `nowhere_else` had no other copy, so their loss is excused.
+    /// A peer's disk was replaced by one with less data. Transactions in `nowhere_else` had no other copy, so
+    /// their loss is excused.
     pub fn on_other_disk(&mut self, peer: usize, store: &Store, nowhere_else: Vec<TxId>) {
         self.holdings.replace_disk(peer, store, nowhere_else);
         if let Some(ids) = self.promised.get_mut(&peer) {
@@ -301,7 +307,8 @@ impl Checker {
 
     /// The subscriber at a peer receives an event.
     pub fn on_subscriber_event(&mut self, at: Micros, peer: usize, event: SubscriberEvent, store: &Store) {
-        // What arrived after the last save was checked by `on_written`, against a declaration that the disk may have refused.
+        // What arrived after the last save was checked by `on_written`, against a declaration that the disk
+        // may have refused.
         if let SubscriberEvent::Delivered { position, id, .. } = event
             && let Some(header) = store.find(&id).map(|envelope| envelope.header())
             && let Some(saved) = header.private.and_then(|register| store.registers.get(&register))
@@ -317,7 +324,8 @@ impl Checker {
         }
     }
 
-    /// A peer's disk has committed a group of writes: checks that the subscriber's cursor has skipped no transaction.
+    /// A peer's disk has committed a group of writes: checks that the subscriber's cursor has skipped no
+    /// transaction.
     pub fn on_cursor(&mut self, at: Micros, peer: usize, store: &Store) {
         if let Some(what) = self.deliveries.entry(peer).or_default().check_commit(at, store) {
             self.violated(at, Property::DeliveredOnce, &[peer], format!("peer {peer}: {what}"));

@@ -25,8 +25,8 @@ use crate::world::Settings;
 
 /// Simulates Sorcha peers by running the real protocol code with a virtual clock, network and disk.
 ///
-/// The same seed gives the same run; compare the trace hashes at the end to confirm it.
-/// Exit codes: 0 all checks passed, 1 a property was violated or a submission was not accepted, 2 a bad argument.
+/// The same seed gives the same run; compare the trace hashes at the end to confirm it. Exit codes: 0 all
+/// checks passed, 1 a property was violated or a submission was not accepted, 2 a bad argument.
 #[derive(Debug, Parser)]
 #[command(name = "sorcha-peer-sim", version, propagate_version = true)]
 pub struct Cli {
@@ -61,7 +61,8 @@ enum Command {
 struct ReachArgs {
     #[command(flatten)]
     reach: Reach,
-    /// Run this scenario file, or all .yaml files in this directory; can be repeated. Each combination of network size and delay in a file is called a cell
+    /// Run this scenario file, or all .yaml files in this directory; can be repeated. Each combination of
+    /// network size and delay in a file is called a cell
     #[arg(long, value_name = "FILE", conflicts_with_all = flags_of::<Reach>())]
     scenario: Vec<PathBuf>,
     /// Run only the cells whose name contains this text

@@ -1,7 +1,7 @@
 //! Faults injected between the real core and the simulated world, to prove that the checker finds each.
 //!
-//! Each alters, drops or repeats a value on its way between core, disk and application, as a bug in the driver, the store or the core
-//! would.
+//! Each alters, drops or repeats a value on its way between core, disk and application, as a bug in the
+//! driver, the store or the core would.
 
 use std::sync::Arc;
 

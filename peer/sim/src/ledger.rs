@@ -1,4 +1,5 @@
-//! Statistics of a simulated run, which `World` records: frames and bytes by kind, and for each transaction which peers held it when.
+//! Statistics of a simulated run, which `World` records: frames and bytes by kind, and for each transaction
+//! which peers held it when.
 //!
 //! It only counts; `check` and the scenarios evaluate the numbers.
 
@@ -14,7 +15,8 @@ use sorcha_peer_core::types::{Hash, TxId};
 
 use crate::queue::Micros;
 
-/// Bytes around a frame that travels alone in one packet: gRPC 5, HTTP/2 9, TLS 22, TCP and IPv4 52, and 52 for TCP's acknowledgement.
+/// Bytes around a frame that travels alone in one packet: gRPC 5, HTTP/2 9, TLS 22, TCP and IPv4 52, and 52
+/// for TCP's acknowledgement.
 pub const FRAME_OVERHEAD_BYTES: u64 = 140;
 
 /// Kinds of frames as counted.
@@ -42,7 +44,8 @@ pub enum Kind {
     Declarations,
 }
 
-/// The kinds of frames that a transaction causes directly. Excludes reconciliation, which also runs without new transactions.
+/// The kinds of frames that a transaction causes directly. Excludes reconciliation, which also runs without
+/// new transactions.
 pub const GOSSIP: [Kind; 4] = [Kind::Push, Kind::Announce, Kind::Fetch, Kind::Chunk];
 
 impl Kind {
@@ -295,7 +298,8 @@ impl Ledger {
         journey.held[peer].get_or_insert(at);
     }
 
-    /// Records the hop count that the core reported for a transaction; 0 means reconciliation and is not counted.
+    /// Records the hop count that the core reported for a transaction; 0 means reconciliation and is not
+    /// counted.
     pub fn on_received(&mut self, id: &TxId, hops: u32) {
         if let Some(journey) = self.journeys.get_mut(id)
             && hops > 0

@@ -1,15 +1,16 @@
-//! A deterministic simulator of a peer network: runs thousands of real cores (the protocol state machines of `sorcha-peer-core`, which do
-//! no I/O) under a virtual clock, network and disk.
+//! A deterministic simulator of a peer network: runs thousands of real cores (the protocol state machines of
+//! `sorcha-peer-core`, which do no I/O) under a virtual clock, network and disk.
 //!
 //! The simulator knows the core's contract (inputs in, outputs and deadlines out) and the length of an
-//! encoded frame. It must not reimplement any of the protocol. The same seed always gives the same run, identified by the hash of its
-//! trace.
+//! encoded frame. It must not reimplement any of the protocol. The same seed always gives the same run,
+//! identified by the hash of its trace.
 //!
 //! - [`world`] takes events from the [`queue`] and hands them to [`peers`] and executes their effects.
 //! - [`subscriber`] is the application that reads from each peer, using the real subscription logic.
-//! - [`network`], [`disk`], [`adversary`] and [`clique`] simulate faults; [`ledger`] and [`acquaintance`] count; [`check`] checks each [`property`],
-//!   and [`injected_fault`] tests the checker.
-//! - [`scenario`] drives a world and reports the results, with helpers from [`report`]; [`cli`] is the user interface.
+//! - [`network`], [`disk`], [`adversary`] and [`clique`] simulate faults; [`ledger`] and [`acquaintance`]
+//!   count; [`check`] checks each [`property`], and [`injected_fault`] tests the checker.
+//! - [`scenario`] drives a world and reports the results, with helpers from [`report`]; [`cli`] is the user
+//!   interface.
 
 pub mod acquaintance;
 pub mod adversary;

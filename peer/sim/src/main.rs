@@ -1,4 +1,5 @@
-//! The entry point of `sorcha-peer-sim`, the simulator of peer networks. The commands are defined in `cli.rs`.
+//! The entry point of `sorcha-peer-sim`, the simulator of peer networks. The commands are defined in
+//! `cli.rs`.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! One simulated machine: the real core (the protocol state machine) of its peer, its disk, its clocks, its uplink, and the faults that a
-//! scenario has given it. `World` keeps a `Machine` for each peer.
+//! One simulated machine: the real core (the protocol state machine) of its peer, its disk, its clocks, its
+//! uplink, and the faults that a scenario has given it. `World` keeps a `Machine` for each peer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,8 +49,8 @@ pub enum Withholding {
 }
 
 impl Withholding {
-    /// Whether peer `me` drops this message: anything that would pass on other origins' transactions. It still pushes its own transactions
-    /// and keeps its links, so that other peers do not notice.
+    /// Whether peer `me` drops this message: anything that would pass on other origins' transactions. It
+    /// still pushes its own transactions and keeps its links, so that other peers do not notice.
     pub fn keeps_back(self, me: &PeerId, message: &Message) -> bool {
         match message {
             Message::Push(push) => push.envelope.header().origin != *me,
@@ -114,14 +114,15 @@ pub struct Machine {
     pub distrusted: Vec<PeerId>,
     /// The open registers that it holds.
     pub holds: OpenRegisters,
-    /// It acts as an older version, which lacks private registers, partial holding of open registers, and relays.
+    /// It acts as an older version, which lacks private registers, partial holding of open registers, and
+    /// relays.
     pub is_old: bool,
     /// It acts as a version that has private registers but no erasures.
     pub keeps_bodies: bool,
     /// The private registers as its running peer knows them.
     pub registers: BTreeMap<RegisterId, Arc<Declaration>>,
-    /// Overrides the number of rows in its grid, the arrangement of peers by which transactions spread; `None`: derived from the members
-    /// that it knows.
+    /// Overrides the number of rows in its grid, the arrangement of peers by which transactions spread;
+    /// `None`: derived from the members that it knows.
     pub rows: Option<u32>,
     /// When its peer was last started.
     pub started: Micros,
@@ -145,7 +146,8 @@ pub struct Machine {
     pub epoch: u32,
     /// Its disk; survives the peer.
     pub disk: Disk,
-    /// Replaces the bandwidths of the network's conditions. Once set, it must stay set, or frames would overtake each other.
+    /// Replaces the bandwidths of the network's conditions. Once set, it must stay set, or frames would
+    /// overtake each other.
     pub line: Option<Line>,
     /// Its uplink.
     pub egress: Egress,

@@ -1,5 +1,5 @@
-//! Draws the SVG chart of `reach --picture`: the share of live peers that hold a transaction over time. Each cell (one scenario at one
-//! network size and delay) is a line.
+//! Draws the SVG chart of `reach --picture`: the share of live peers that hold a transaction over time. Each
+//! cell (one scenario at one network size and delay) is a line.
 //!
 //! Colours are from the Okabe-Ito palette, which people with colour blindness can distinguish.
 

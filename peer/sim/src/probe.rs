@@ -1,4 +1,5 @@
-//! Hooks with which a protocol test observes a simulation and interferes with individual frames, dials and signatures.
+//! Hooks with which a protocol test observes a simulation and interferes with individual frames, dials and
+//! signatures.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -45,7 +46,8 @@ impl std::fmt::Debug for Probe {
     }
 }
 
-/// What a machine's peer has told its callers, over all restarts. Each reply comes with the token of its request.
+/// What a machine's peer has told its callers, over all restarts. Each reply comes with the token of its
+/// request.
 #[derive(Debug, Default)]
 pub struct Journal {
     /// What the peer has reported for logs and metrics.

@@ -1,5 +1,5 @@
-//! The properties that must hold in every simulated run, whatever faults are injected. The checker (`check`) reports violations by these
-//! names.
+//! The properties that must hold in every simulated run, whatever faults are injected. The checker (`check`)
+//! reports violations by these names.
 
 use clap::ValueEnum;
 use serde::Serialize;
@@ -16,18 +16,20 @@ pub enum Property {
     AnnouncedIsDurable,
     /// a peer claims to hold only durable transactions
     ///
-    /// A peer acknowledges a transaction to another peer, or claims to hold it, only when the transaction is on its disk.
+    /// A peer acknowledges a transaction to another peer, or claims to hold it, only when the transaction is
+    /// on its disk.
     HeldIsDurable,
     /// what a peer said to hold is there after a crash
     SurvivesCrash,
     /// each transaction is delivered exactly once per cursor
     ///
-    /// A subscriber receives an id once between restarts of the peer, and never again after a durable acknowledgement. Nothing below
-    /// the cursor was left out.
+    /// A subscriber receives an id once between restarts of the peer, and never again after a durable
+    /// acknowledgement. Nothing below the cursor was left out.
     DeliveredOnce,
     /// transactions are delivered in the order of their arrival, those of one origin by its numbers
     ///
-    /// A transaction that waits for its predecessors delays no other origin. One that arrives after its gap was reported is marked as late.
+    /// A transaction that waits for its predecessors delays no other origin. One that arrives after its gap
+    /// was reported is marked as late.
     DeliveredInOrder,
     /// a gap is reported only for transactions that did not arrive in time
     ///
@@ -71,8 +73,9 @@ pub enum Property {
     LeaverForgotten,
     /// only members learn anything of a private register
     ///
-    /// No frame tells a peer that is no member in the sender's knowledge about the register or its transactions, and no such peer stores
-    /// them. Excepted are the declaration that removed it with the earlier ones that prove its signer, and what it has sent itself.
+    /// No frame tells a peer that is no member in the sender's knowledge about the register or its
+    /// transactions, and no such peer stores them. Excepted are the declaration that removed it with the
+    /// earlier ones that prove its signer, and what it has sent itself.
     OnlyMembersLearn,
     /// each private register has its own series of numbers
     OwnSeries,

@@ -1,8 +1,8 @@
 //! The event queue: ordered by virtual time, ties in insertion order.
 //!
-//! A calendar queue (Brown 1988): near events are kept unsorted in slots of a fixed width, a slot is sorted when its time comes, and events
-//! beyond the last slot wait in a separate map. With a million pending events a slot is a few kilobytes, whereas a single ordered structure
-//! would cause cache misses for every event.
+//! A calendar queue (Brown 1988): near events are kept unsorted in slots of a fixed width, a slot is sorted
+//! when its time comes, and events beyond the last slot wait in a separate map. With a million pending events
+//! a slot is a few kilobytes, whereas a single ordered structure would cause cache misses for every event.
 //!
 //! It knows neither peers nor networks; the same pushes give the same pops.
 
@@ -118,7 +118,8 @@ mod tests {
         fn a_calendar_keeps_the_order_of_one_map(
             steps in prop::collection::vec((0..4_u8, 0..6_000_000_u64, 1..6_usize), 1..60)
         ) {
-            // Each step plans some events, near or far from now or for a time that has passed, and pops what is due then.
+            // Each step plans some events, near or far from now or for a time that has passed, and pops what
+            // is due then.
             let mut queue = Queue::new();
             let mut map = BTreeMap::new();
             let mut now = 0_u64;

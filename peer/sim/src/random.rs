@@ -1,7 +1,7 @@
 //! Deterministic randomness: derives from one seed a generator or a hash for each use.
 //!
-//! Every draw is keyed by its purpose, so that adding a peer, link or frame changes no other draw. This module does not depend on what the
-//! values are used for.
+//! Every draw is keyed by its purpose, so that adding a peer, link or frame changes no other draw. This
+//! module does not depend on what the values are used for.
 
 use bytes::Bytes;
 use rand::RngCore;

@@ -5,7 +5,8 @@ use std::fmt;
 
 use serde::Serialize;
 
-/// Median, tail and maximum of a sample by nearest rank; all zero for an empty sample. Displayed as four table columns.
+/// Median, tail and maximum of a sample by nearest rank; all zero for an empty sample. Displayed as four
+/// table columns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct Quantiles {
     /// Median.

@@ -16,7 +16,8 @@ use crate::random;
 
 /// An ECDSA P-256 signature in ASN.1 DER has 70 to 72 bytes.
 const SIGNATURE_BYTES: usize = 72;
-/// A leaf certificate with a SPIFFE name, P-256, by one intermediate issuer: about this long (measured with rcgen).
+/// A leaf certificate with a SPIFFE name, P-256, by one intermediate issuer: about this long (measured with
+/// rcgen).
 const CERTIFICATE_BYTES: usize = 550;
 /// Number of certificate bytes repeated in each signature, so that it is invalid with any other certificate.
 const KEY_BYTES: usize = 8;

@@ -1,9 +1,11 @@
-//! The simulated application that subscribes to the transactions of each peer. Its cursor (what it has acknowledged) is stored on the
-//! peer's disk and survives restarts. `World` passes the events that it receives to the checker.
+//! The simulated application that subscribes to the transactions of each peer. Its cursor (what it has
+//! acknowledged) is stored on the peer's disk and survives restarts. `World` passes the events that it
+//! receives to the checker.
 //!
-//! The real `sorcha_peer_core::delivery` decides what is delivered next and what an acknowledgement covers. This module drives it over the
-//! simulated disk, as `sorcha-peer` does over its store. The application acknowledges at random, not always the latest delivery, so that
-//! crashes fall between a delivery and its acknowledgement.
+//! The real `sorcha_peer_core::delivery` decides what is delivered next and what an acknowledgement covers.
+//! This module drives it over the simulated disk, as `sorcha-peer` does over its store. The application
+//! acknowledges at random, not always the latest delivery, so that crashes fall between a delivery and its
+//! acknowledgement.
 
 use std::collections::VecDeque;
 
@@ -18,13 +20,16 @@ use crate::random::{self, Purpose};
 
 /// Transactions read at a time, as in the real peer.
 const BATCH: usize = 64;
-/// Probability of an acknowledgement after a delivery; a crash before it causes redeliveries. Guess, like the two below.
+/// Probability of an acknowledgement after a delivery; a crash before it causes redeliveries. Guess, like the
+/// two below.
 const ACK_PROBABILITY: f64 = 1.0 / 6.0;
 /// Share of acknowledgements that are for the last delivery.
 const ACK_LAST_SHARE: f64 = 0.5;
-/// A draw from `ACK_LAST_SHARE` up to this acknowledges a random open delivery; a higher one repeats an earlier acknowledgement.
+/// A draw from `ACK_LAST_SHARE` up to this acknowledges a random open delivery; a higher one repeats an
+/// earlier acknowledgement.
 const ACK_OPEN_SHARE: f64 = 0.9;
-/// The `expect` message for a subscription's limit: deliveries are acknowledged, and their ranges merge, long before it is reached.
+/// The `expect` message for a subscription's limit: deliveries are acknowledged, and their ranges merge, long
+/// before it is reached.
 const BELOW_LIMIT: &str = "far fewer deliveries are open than a subscription may have";
 
 /// An event that a subscriber receives.
@@ -73,8 +78,8 @@ pub struct Subscriber {
     injected: Option<InjectedFault>,
 }
 
-/// Reads up to `limit` positions after `after`: transactions as `Ok`, and ranges that retention has emptied as `Err`. A transaction that
-/// is set aside is a range of its own.
+/// Reads up to `limit` positions after `after`: transactions as `Ok`, and ranges that retention has emptied
+/// as `Err`. A transaction that is set aside is a range of its own.
 fn arrivals(store: &Store, after: u64, limit: usize) -> Vec<Result<Arrival<'_>, Run>> {
     let mut found: Vec<Result<Arrival<'_>, Run>> = Vec::new();
     for (position, arrived) in (after + 1..).zip(store.log.iter().skip(after as usize)).take(limit) {
@@ -359,7 +364,8 @@ mod tests {
         }
     }
 
-    /// Generates the arrivals of several origins over several incarnations, each with a random delay; a random share never arrives.
+    /// Generates the arrivals of several origins over several incarnations, each with a random delay; a
+    /// random share never arrives.
     fn arrivals_of(rng: &mut impl Rng, apart: Micros) -> Vec<(Micros, Published)> {
         let mut arrivals = Vec::new();
         let lost = rng.random_range(0.0..0.1);

@@ -1,5 +1,5 @@
-//! The trace: a hash over all events in order, so that two runs can be compared by one string. It also keeps each peer's last events to
-//! print with a violation, and optionally writes all events to a file.
+//! The trace: a hash over all events in order, so that two runs can be compared by one string. It also keeps
+//! each peer's last events to print with a violation, and optionally writes all events to a file.
 
 use std::collections::VecDeque;
 use std::fmt::Arguments;
@@ -110,7 +110,8 @@ impl Trace {
         self.hash.update(encoded);
     }
 
-    /// Writes a line to the file only, cut at `NOTE_CHARS_MAX`. It is no event, and is not formatted without a file.
+    /// Writes a line to the file only, cut at `NOTE_CHARS_MAX`. It is no event, and is not formatted without
+    /// a file.
     pub fn note(&mut self, at: u64, peer: usize, text: Arguments) {
         if let Some(file) = &mut self.file
             && writeln!(file, "{}{:.NOTE_CHARS_MAX$}", line_start(at, peer), text.to_string()).is_err()

@@ -36,8 +36,8 @@ impl Account {
         Some(Self { user: ids.next()??, group: ids.next()?? }).filter(|account| account.user != 0)
     }
 
-    /// Whether the system refuses this user the access; false if that cannot be found out. Tries it as that user, so that groups and access
-    /// control lists count. Needs root.
+    /// Whether the system refuses this user the access; false if that cannot be found out. Tries it as that
+    /// user, so that groups and access control lists count. Needs root.
     pub(super) fn is_denied(self, access: Access, path: &Path) -> bool {
         let test = match access {
             Access::Read => "-r",

@@ -1,4 +1,5 @@
-//! Finds and calls a peer's admin port (HTTP: dashboard, settings, metrics), for commands such as `bundle`, `dashboard` and `config show`.
+//! Finds and calls a peer's admin port (HTTP: dashboard, settings, metrics), for commands such as `bundle`,
+//! `dashboard` and `config show`.
 
 use bytes::Bytes;
 use sorcha_cli::Failure;

@@ -1,6 +1,8 @@
-//! `application`: makes the directory of the port for applications, adds applications, and replaces its certificate and tokens, for peers without an operator.
+//! `application`: makes the directory of the port for applications, adds applications, and replaces its
+//! certificate and tokens, for peers without an operator.
 //!
-//! All serving peers get the same directory. The root's key and the first token go to a second one, which stays off the peers.
+//! All serving peers get the same directory. The root's key and the first token go to a second one, which
+//! stays off the peers.
 
 mod add;
 mod list;
@@ -32,13 +34,13 @@ const PUBLIC_MODE: u32 = 0o644;
 /// What `application` does.
 #[derive(Debug, Subcommand)]
 pub(super) enum ApplicationCommand {
-    /// Create the files that the port for applications needs: a CA, a certificate and a list of applications. Run the command again to
-    /// renew the certificate or to add a peer
+    /// Create the files that the port for applications needs: a CA, a certificate and a list of applications.
+    /// Run the command again to renew the certificate or to add a peer
     Init(InitArgs),
     /// Add an application with a new token and its permissions
     Add(add::AddArgs),
-    /// Give an application a second token, so that you can replace the first without an outage. Both tokens work until you run
-    /// `retire-token`
+    /// Give an application a second token, so that you can replace the first without an outage. Both tokens
+    /// work until you run `retire-token`
     AddToken(TokenArgs),
     /// Remove an application's old token, once the application uses the token from `add-token`
     RetireToken(TokenArgs),
@@ -47,19 +49,23 @@ pub(super) enum ApplicationCommand {
 /// `application init`.
 #[derive(Debug, Args)]
 pub(super) struct InitArgs {
-    /// Directory to create. Copy it to each peer that serves applications, and set `listen.applicationsDirectory` to its path
+    /// Directory to create. Copy it to each peer that serves applications, and set
+    /// `listen.applicationsDirectory` to its path
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Name of a peer that serves applications, and the address that applications use to reach it. The default port is 7453
+    /// Name of a peer that serves applications, and the address that applications use to reach it. The
+    /// default port is 7453
     #[arg(long, value_name = "NAME=HOST[:PORT]", value_parser = parse_serving_peer)]
     serving_peer: Vec<(String, String)>,
     /// Additional host name or IP address to include in the certificate, for example for a load balancer
     #[arg(long, value_name = "HOST")]
     host: Vec<String>,
-    /// Directory for the CA's private key and the first application's token. The peers do not need these files [default: DIR-secrets]
+    /// Directory for the CA's private key and the first application's token. The peers do not need these
+    /// files [default: DIR-secrets]
     #[arg(long, value_name = "DIR")]
     secrets: Option<PathBuf>,
-    /// Name of the first application, which may read and write all registers until you edit applications.yaml [default: app]
+    /// Name of the first application, which may read and write all registers until you edit applications.yaml
+    /// [default: app]
     #[arg(long, value_name = "NAME", value_parser = parse_application)]
     application: Option<String>,
     #[command(flatten)]
@@ -232,7 +238,8 @@ fn add_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure>
     )?)
 }
 
-/// Keeps the token of `add-token`. If its file is gone, keeps the last token of the list, which is where that command puts it.
+/// Keeps the token of `add-token`. If its file is gone, keeps the last token of the list, which is where that
+/// command puts it.
 fn retire_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let name = &args.application;
     let secrets = args.secrets.clone().map_or_else(|| default_secrets(&args.directory), Ok)?;
@@ -278,7 +285,8 @@ fn first_list(application: &str, token: &str) -> String {
     )
 }
 
-/// The hosts of the serving peers and of `--host`, and those of the last certificate, so that a renewal needs no arguments.
+/// The hosts of the serving peers and of `--host`, and those of the last certificate, so that a renewal needs
+/// no arguments.
 fn certificate_hosts(args: &InitArgs, peers: &Peers) -> Result<Vec<String>, Failure> {
     let of_peers = peers.values().filter_map(|address| Some(parse_host_port(address, None).ok()?.host));
     let mut hosts: BTreeSet<String> = of_peers.chain(args.host.iter().cloned()).collect();

@@ -1,5 +1,5 @@
-//! The commands `bans`, `ban` and `unban`. With `--all` they call every peer of a local network, one that `sorcha-operator local` runs on
-//! this machine; calls to a single peer are in `sorcha_client::bans`.
+//! The commands `bans`, `ban` and `unban`. With `--all` they call every peer of a local network, one that
+//! `sorcha-operator local` runs on this machine; calls to a single peer are in `sorcha_client::bans`.
 
 use clap::Args;
 use serde::Serialize;

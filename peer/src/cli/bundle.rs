@@ -1,5 +1,5 @@
-//! The command `bundle`: writes an archive for troubleshooting. This module selects the peers' admin ports, and `sorcha_client::bundle`
-//! collects from them.
+//! The command `bundle`: writes an archive for troubleshooting. This module selects the peers' admin ports,
+//! and `sorcha_client::bundle` collects from them.
 
 use clap::Args;
 use sorcha_cli::{Console, Failure};

@@ -34,12 +34,14 @@ const DAYS_MAX: i64 = 36_500;
 /// What `cert` does.
 #[derive(Debug, Subcommand)]
 pub(super) enum CertCommand {
-    /// Print the fields of a certificate. If you give a directory, also check that a peer can use the files in it
+    /// Print the fields of a certificate. If you give a directory, also check that a peer can use the files
+    /// in it
     Show {
-        /// PEM file, certificate directory of a peer, or directory of a CA. Use - for standard input [default: /var/lib/sorcha/tls, or
-        /// the directory of the peer selected with --peer]
+        /// PEM file, certificate directory of a peer, or directory of a CA. Use - for standard input
+        /// [default: /var/lib/sorcha/tls, or the directory of the peer selected with --peer]
         path: Option<PathBuf>,
-        /// Name of the peer. If PATH is a directory without tls.crt, the command reads NAME.crt and NAME.key [default: the host name]
+        /// Name of the peer. If PATH is a directory without tls.crt, the command reads NAME.crt and NAME.key
+        /// [default: the host name]
         #[arg(long, value_name = "NAME", env = "SORCHA_NAME")]
         name: Option<String>,
     },
@@ -47,7 +49,8 @@ pub(super) enum CertCommand {
     CreateCa(CreateArgs),
     /// Issue a certificate for a peer, and write it to a directory
     Issue(IssueArgs),
-    /// Create a CA and issue certificates for all peers of a network. Existing certificates are kept if they are valid
+    /// Create a CA and issue certificates for all peers of a network. Existing certificates are kept if they
+    /// are valid
     Network(network::NetworkArgs),
 }
 
@@ -74,7 +77,8 @@ pub(super) struct IssueArgs {
     /// Identity of the peer, as spiffe://TRUST-DOMAIN/NETWORK/PEER
     #[arg(long)]
     uri: SpiffeId,
-    /// Directory to write tls.crt, tls.key and ca.crt to. Root certificates that are already in ca.crt are kept
+    /// Directory to write tls.crt, tls.key and ca.crt to. Root certificates that are already in ca.crt are
+    /// kept
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
     /// Validity period in days

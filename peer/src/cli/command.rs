@@ -51,25 +51,27 @@ pub(super) enum Command {
     /// Join a network with an invitation, and start the peer on this machine
     #[command(after_long_help = help::SECOND_PEER)]
     Join(membership::JoinArgs),
-    /// List the machines of the network, and whether each is online and up to date. If one is away, `peers` shows why
+    /// List the machines of the network, and whether each is online and up to date. If one is away, `peers`
+    /// shows why
     Members,
     /// Remove a peer from the network. The other peers then refuse its certificates
     Remove(membership::RemoveArgs),
     /// Undo the removal of a peer, so that the same machine can reconnect
     Readmit(membership::ReadmitArgs),
-    /// List the transactions signed by former machines, for example after a theft. These are machines that you removed, or replaced with a
-    /// new machine of the same name
+    /// List the transactions signed by former machines, for example after a theft. These are machines that
+    /// you removed, or replaced with a new machine of the same name
     Audit(membership::AuditArgs),
     /// Let this peer issue certificates, so that the network does not depend on one machine
     Promote(membership::PromoteArgs),
-    /// Set up the first machine of a lost network that `init` created, from a backup and the recovery code. Run `backup restore` afterwards
+    /// Set up the first machine of a lost network that `init` created, from a backup and the recovery code.
+    /// Run `backup restore` afterwards
     Recover(Box<membership::RecoverArgs>),
     /// Give this peer the new address of another peer in the network. No restart is needed
     Connect(membership::ConnectArgs),
     /// Run a peer until SIGTERM or SIGINT
     Run(RunArgs),
-    /// Run a temporary peer for development and tests, and print its address. It needs no configuration, and deletes its data when it
-    /// stops
+    /// Run a temporary peer for development and tests, and print its address. It needs no configuration, and
+    /// deletes its data when it stops
     Dev(dev::DevArgs),
     /// Submit a transaction and print its id
     #[command(override_usage = "sorcha-peer submit [OPTIONS] <FILE | - | --text TEXT>")]
@@ -97,18 +99,19 @@ pub(super) enum Command {
     /// Manage the cursors of subscribers, and the transactions that subscribers failed to process
     #[command(subcommand)]
     Cursors(CursorsVerb),
-    /// List all registers, and manage private ones. The transactions of a private register are sent only to its members
+    /// List all registers, and manage private ones. The transactions of a private register are sent only to
+    /// its members
     #[command(subcommand)]
     Register(RegisterVerb),
     /// Back up a running peer to a bucket or a directory; verify and restore such a backup
     #[command(subcommand)]
     Backup(BackupCommand),
-    /// Show whether everything is all right, and the next step for each problem. The peer's connections, outbox, disk and certificate
-    /// follow
+    /// Show whether everything is all right, and the next step for each problem. The peer's connections,
+    /// outbox, disk and certificate follow
     #[command(after_long_help = help::STATUS)]
     Status(status::StatusArgs),
-    /// Show why a peer is not connected: list all known peers, each with its last error. `members` shows who belongs to the network, and
-    /// `links` shows the traffic
+    /// Show why a peer is not connected: list all known peers, each with its last error. `members` shows who
+    /// belongs to the network, and `links` shows the traffic
     Peers,
     /// Show the traffic on each open connection (link). `peers` also lists the peers that have no link
     Links,
@@ -124,8 +127,8 @@ pub(super) enum Command {
     Ban(bans::LocalBanArgs),
     /// Lift the ban on a peer or an IP range
     Unban(bans::LocalUnbanArgs),
-    /// Prepare to take this peer out of service. The peer stops accepting new transactions and hands its stored transactions over to other
-    /// peers
+    /// Prepare to take this peer out of service. The peer stops accepting new transactions and hands its
+    /// stored transactions over to other peers
     Drain(DrainArgs),
     /// Cancel a drain and accept transactions again
     Resume,
@@ -133,10 +136,11 @@ pub(super) enum Command {
     Nat(nat::NatArgs),
     /// Print the address of the peer's dashboard
     Dashboard(dashboard::DashboardArgs),
-    /// Write a troubleshooting archive with the peer's status, configuration, metrics and recent events. The archive contains no secrets
+    /// Write a troubleshooting archive with the peer's status, configuration, metrics and recent events. The
+    /// archive contains no secrets
     Bundle(bundle::LocalBundleArgs),
-    /// Check whether a peer can run on this machine. The checks cover the configuration, certificate, ports, disk, clock and connections
-    /// to other peers
+    /// Check whether a peer can run on this machine. The checks cover the configuration, certificate, ports,
+    /// disk, clock and connections to other peers
     Preflight(preflight::PreflightArgs),
     /// Check and show the configuration
     #[command(subcommand)]
@@ -152,8 +156,8 @@ pub(super) enum Command {
     /// Set up the TLS port for applications on other machines, for peers without an operator
     #[command(subcommand)]
     Application(application::ApplicationCommand),
-    /// Request this peer's first certificate from the operator. You need a join token, which is a single-use secret that you create in the
-    /// operator's cluster
+    /// Request this peer's first certificate from the operator. You need a join token, which is a single-use
+    /// secret that you create in the operator's cluster
     Enrol(enrol::EnrolArgs),
     /// Print the reference of all commands as Markdown
     #[command(hide = true)]
@@ -186,7 +190,8 @@ pub(super) enum ConfigCommand {
     },
     /// Print every setting with its value and its source: the file, the environment, or the default
     Show {
-        /// Configuration file. To see the settings of a peer in local mode, use --peer instead [default: /etc/sorcha/peer.yaml]
+        /// Configuration file. To see the settings of a peer in local mode, use --peer instead [default:
+        /// /etc/sorcha/peer.yaml]
         file: Option<PathBuf>,
         /// The same as FILE
         #[arg(long, value_name = "FILE", conflicts_with = "file")]
@@ -198,26 +203,30 @@ pub(super) enum ConfigCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum StoreCommand {
-    /// Verify every record in the store (the transaction database) of a stopped peer, without changing anything
+    /// Verify every record in the store (the transaction database) of a stopped peer, without changing
+    /// anything
     Check(StoreArgs),
-    /// Show how many transactions a stopped peer has stored, how old they are and how much disk space they use
+    /// Show how many transactions a stopped peer has stored, how old they are and how much disk space they
+    /// use
     Stats(StoreArgs),
-    /// Repair the store of a stopped peer. The repair keeps all intact records, rebuilds the indices and frees unused space. If
-    /// transactions were lost, it lists them and exits with code 1
+    /// Repair the store of a stopped peer. The repair keeps all intact records, rebuilds the indices and
+    /// frees unused space. If transactions were lost, it lists them and exits with code 1
     Repair {
         #[command(flatten)]
         store: StoreArgs,
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Accept that transactions lost to disk damage cannot be recovered. The running peer then stops reporting them as missing
+    /// Accept that transactions lost to disk damage cannot be recovered. The running peer then stops
+    /// reporting them as missing
     AcceptLoss(ConfirmArgs),
-    /// Convert a store.redb file to the current storage format. A peer also does this automatically when it starts
+    /// Convert a store.redb file to the current storage format. A peer also does this automatically when it
+    /// starts
     Import {
         #[command(flatten)]
         store: StoreArgs,
-        /// Directory on another disk that holds the old store during the import. Use this option if the peer's disk is too small for both
-        /// the old and the new store
+        /// Directory on another disk that holds the old store during the import. Use this option if the
+        /// peer's disk is too small for both the old and the new store
         #[arg(long, value_name = "FOLDER")]
         via: Option<PathBuf>,
         #[command(flatten)]
@@ -243,7 +252,8 @@ pub(super) struct RunArgs {
 }
 
 impl Command {
-    /// What the command acts on. The match has no default, so that a new command cannot ignore `--api` by accident.
+    /// What the command acts on. The match has no default, so that a new command cannot ignore `--api` by
+    /// accident.
     pub(super) fn target(&self, options: &GlobalOptions) -> Target<'_> {
         match self {
             Self::Invite(membership::InviteArgs { config, .. })

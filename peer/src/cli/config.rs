@@ -1,5 +1,5 @@
-//! The commands `config check`, which validates a configuration file with the certificates and files that it names, and `config show`,
-//! which prints each setting with its source.
+//! The commands `config check`, which validates a configuration file with the certificates and files that it
+//! names, and `config show`, which prints each setting with its source.
 
 use std::path::{Path, PathBuf};
 

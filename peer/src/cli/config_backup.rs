@@ -1,4 +1,5 @@
-//! Checks the files that the settings `backup.*` name, for `config check` and `preflight`. Sends no request to a bucket.
+//! Checks the files that the settings `backup.*` name, for `config check` and `preflight`. Sends no request
+//! to a bucket.
 
 use std::path::Path;
 

@@ -24,13 +24,14 @@ const OPTION_VARIABLES: [&str; 3] = ["SORCHA_API", "SORCHA_ENDPOINTS", "SORCHA_T
 /// Overrides `state.directory`.
 const STATE_DIRECTORY: &str = "SORCHA_STATE_DIRECTORY";
 
-/// Reads a file; the environment takes precedence over it, and `name` over both. Reports all problems at once, one per
-/// line.
+/// Reads a file; the environment takes precedence over it, and `name` over both. Reports all problems at
+/// once, one per line.
 pub(super) fn load(file: &Path, name: Option<&str>, mode: Mode) -> Result<LoadedConfig, Failure> {
     load_with_digest(file, name, mode).map(|(loaded, _)| loaded)
 }
 
-/// The configuration in a regular file, if it is valid. A pipe is left alone, because the command may still have to read it.
+/// The configuration in a regular file, if it is valid. A pipe is left alone, because the command may still
+/// have to read it.
 pub(super) fn peek(file: &Path) -> Option<Config> {
     file.is_file().then(|| load(file, None, Mode::Run))?.ok().map(|loaded| loaded.config)
 }
@@ -129,7 +130,8 @@ fn unreadable_variables() -> impl Iterator<Item = Problem> {
     })
 }
 
-/// Whether the loader gets this variable. One with the prefix in lower case is passed on too, to be reported as a typing error.
+/// Whether the loader gets this variable. One with the prefix in lower case is passed on too, to be reported
+/// as a typing error.
 fn is_read(variable: &str) -> bool {
     let begins = variable.get(..7).is_some_and(|begin| begin.eq_ignore_ascii_case("SORCHA_"));
     begins && !OPTION_VARIABLES.contains(&variable)
@@ -137,8 +139,8 @@ fn is_read(variable: &str) -> bool {
         || variable == sorcha_config::POD_VARIABLE
 }
 
-/// Earlier versions took quotes, comments and line ends for a part of the state directory's name. A store in such a
-/// directory is used until it is moved.
+/// Earlier versions took quotes, comments and line ends for a part of the state directory's name. A store in
+/// such a directory is used until it is moved.
 fn find_store(loaded: &mut LoadedConfig, raw: &Path) {
     let wanted = absolute_path(&loaded.config.state_directory);
     let old = absolute_path(raw);

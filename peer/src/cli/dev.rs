@@ -24,11 +24,12 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(1);
 /// `dev`.
 #[derive(Debug, Args)]
 pub(super) struct DevArgs {
-    /// Port of the peer's API on 127.0.0.1. Commands and client libraries use 7451 unless you give them an address [default: a free port]
+    /// Port of the peer's API on 127.0.0.1. Commands and client libraries use 7451 unless you give them an
+    /// address [default: a free port]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
-    /// IP address and port of the peer's API, such as 0.0.0.0:7451 in a container. Every machine that reaches this address can use the
-    /// peer without a token
+    /// IP address and port of the peer's API, such as 0.0.0.0:7451 in a container. Every machine that reaches
+    /// this address can use the peer without a token
     #[arg(long, value_name = "ADDRESS:PORT", conflicts_with = "port")]
     listen: Option<SocketAddr>,
     /// Trust domain of the peer. The full names of its private registers begin with it

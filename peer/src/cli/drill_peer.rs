@@ -1,4 +1,5 @@
-//! Runs the temporary peer of `backup drill` within the command's process, so that the peer cannot outlive the command.
+//! Runs the temporary peer of `backup drill` within the command's process, so that the peer cannot outlive
+//! the command.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! The command `enrol`: a peer outside a Kubernetes cluster gets its first certificate from the network's operator, in exchange for a join
-//! token.
+//! The command `enrol`: a peer outside a Kubernetes cluster gets its first certificate from the network's
+//! operator, in exchange for a join token.
 
 use std::path::PathBuf;
 
@@ -17,7 +17,8 @@ pub(super) struct EnrolArgs {
     /// Address of the operator's enrolment service, usually on port 7460
     #[arg(long, value_name = "HOST:PORT")]
     server: String,
-    /// Join token. Prefer --token-file, because other users of this machine can see this option in the process list
+    /// Join token. Prefer --token-file, because other users of this machine can see this option in the
+    /// process list
     #[arg(long, value_name = "TOKEN", required_unless_present = "token_file", conflicts_with = "token_file")]
     token: Option<String>,
     /// A file with the join token, or - for standard input
@@ -64,7 +65,8 @@ pub(super) async fn enrol(args: &EnrolArgs, console: &mut Console<'_>) -> Result
     Ok(())
 }
 
-/// Fails if the token is for another peer than the configured one, which would not start with that certificate.
+/// Fails if the token is for another peer than the configured one, which would not start with that
+/// certificate.
 fn check_identity(config: &Config, token: &JoinToken) -> Result<(), Failure> {
     if config.uri() == token.uri.as_str() {
         return Ok(());

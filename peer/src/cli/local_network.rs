@@ -1,4 +1,5 @@
-//! Finds the peers of networks that `sorcha-operator local` runs on this machine, in the `endpoints.json` of each network.
+//! Finds the peers of networks that `sorcha-operator local` runs on this machine, in the `endpoints.json` of
+//! each network.
 
 use std::path::{Path, PathBuf};
 
@@ -97,14 +98,15 @@ pub(super) fn is_running(endpoints: Option<&Path>) -> bool {
     groups(endpoints).iter().flatten().any(|file| file.is_file())
 }
 
-/// Whether `endpoints` is given, or local mode has left a network's lock file in one of the default directories.
+/// Whether `endpoints` is given, or local mode has left a network's lock file in one of the default
+/// directories.
 pub(super) fn was_started(endpoints: Option<&Path>) -> bool {
     let mut networks = default_roots().filter_map(|root| std::fs::read_dir(root).ok()).flatten().flatten();
     endpoints.is_some() || networks.any(|network| network.path().join("supervisor.lock").is_file())
 }
 
-/// Groups of `endpoints.json` files in order of preference: those of `endpoints`, or of networks started from this directory, then of this
-/// user.
+/// Groups of `endpoints.json` files in order of preference: those of `endpoints`, or of networks started from
+/// this directory, then of this user.
 fn groups(endpoints: Option<&Path>) -> Vec<Vec<PathBuf>> {
     if let Some(path) = endpoints {
         return vec![endpoints_files(path)];

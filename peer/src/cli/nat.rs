@@ -19,13 +19,16 @@ use tokio_util::sync::CancellationToken;
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct NatArgs {
-    /// STUN server to ask for this machine's public address. If you give several servers, the majority answer is used
+    /// STUN server to ask for this machine's public address. If you give several servers, the majority answer
+    /// is used
     #[arg(long = "stun", value_name = "HOST[:PORT]")]
     pub(super) servers: Vec<String>,
-    /// Test port forwarding: ask the router to forward this TCP port (by PCP, NAT-PMP or UPnP), and then remove the forwarding
+    /// Test port forwarding: ask the router to forward this TCP port (by PCP, NAT-PMP or UPnP), and then
+    /// remove the forwarding
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub(super) map: Option<u16>,
-    /// How long to keep the port forwarded, so that you can test it from another machine. Press Ctrl-C to stop early
+    /// How long to keep the port forwarded, so that you can test it from another machine. Press Ctrl-C to
+    /// stop early
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "map")]
     pub(super) hold: Option<Duration>,
 }
@@ -69,7 +72,8 @@ pub(super) async fn nat(args: &NatArgs, format: Format, console: &mut Console<'_
         stun::detect_nat(&args.servers, stun::DETECTION_TIMEOUT),
         OptionFuture::from(args.map.map(map))
     );
-    // The signal handler is installed before the port is printed, so that an immediate Ctrl-C releases the port too.
+    // The signal handler is installed before the port is printed, so that an immediate Ctrl-C releases the
+    // port too.
     let hold = args.hold.and_then(|time| Some((time, stop_signal().ok()?)));
     let external = mapped.as_ref().and_then(|mapped| mapped.mapping.external);
     let report = Report {

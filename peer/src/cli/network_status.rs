@@ -22,7 +22,8 @@ struct NetworkAnswers {
 }
 
 impl NetworkAnswers {
-    /// Peers report an absent peer only after a delay. The caller has asked for that peer now, so its silence counts at once.
+    /// Peers report an absent peer only after a delay. The caller has asked for that peer now, so its silence
+    /// counts at once.
     fn add_silent(&mut self, name: &str, mutes: &[Mute]) {
         let mut away = Problem::peer_away(name, format!("{name} does not answer."));
         let reported =
@@ -80,7 +81,8 @@ fn apply_mutes(problem: &mut Problem, mutes: &[Mute]) {
     }
 }
 
-/// Calls each peer of a network that `sorcha-operator local` runs, and adds the problems that only the operator knows.
+/// Calls each peer of a network that `sorcha-operator local` runs, and adds the problems that only the
+/// operator knows.
 pub(super) async fn show_local(
     options: &GlobalOptions,
     check: bool,

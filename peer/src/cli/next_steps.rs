@@ -1,4 +1,5 @@
-//! Adapts the next steps of problems to the caller's command line, so that a pasted command reaches the right peer.
+//! Adapts the next steps of problems to the caller's command line, so that a pasted command reaches the right
+//! peer.
 
 use sorcha_problems::Problem;
 

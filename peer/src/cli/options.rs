@@ -22,35 +22,39 @@ const PEER_OPTIONS: &str = "Which running peer to call";
 /// The options that all commands accept.
 #[derive(Debug, Clone, Args)]
 pub(super) struct GlobalOptions {
-    /// Peer to connect to in local mode, where `sorcha-operator local` runs a network on this machine. Give the peer's full name or a
-    /// suffix, such as peers-2 or 2
+    /// Peer to connect to in local mode, where `sorcha-operator local` runs a network on this machine. Give
+    /// the peer's full name or a suffix, such as peers-2 or 2
     #[arg(long, global = true, value_name = "NAME", help_heading = PEER_OPTIONS)]
     pub(super) peer: Option<String>,
-    /// The endpoints.json file in which local mode lists the peers for --peer. You can also give the directory that contains the file
-    /// [default: search ./target/sorcha and $XDG_STATE_HOME/sorcha, usually ~/.local/state/sorcha] [env: SORCHA_ENDPOINTS]
+    /// The endpoints.json file in which local mode lists the peers for --peer. You can also give the
+    /// directory that contains the file [default: search ./target/sorcha and $XDG_STATE_HOME/sorcha, usually
+    /// ~/.local/state/sorcha] [env: SORCHA_ENDPOINTS]
     #[arg(long, global = true, value_name = "FILE", help_heading = PEER_OPTIONS)]
     pub(super) endpoints: Option<PathBuf>,
-    /// Address of the peer's local API, as HOST:PORT or unix:/path. Ignored with --peer [default: 127.0.0.1:7451] [env: SORCHA_API]
+    /// Address of the peer's local API, as HOST:PORT or unix:/path. Ignored with --peer [default:
+    /// 127.0.0.1:7451] [env: SORCHA_API]
     #[arg(long, global = true, value_name = "ADDR", help_heading = PEER_OPTIONS)]
     pub(super) api: Option<String>,
-    /// File that contains an application's token or the peer's admin token (`listen.tokenFile`) [env: SORCHA_TOKEN_FILE]
+    /// File that contains an application's token or the peer's admin token (`listen.tokenFile`) [env:
+    /// SORCHA_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE", help_heading = PEER_OPTIONS)]
     pub(super) token_file: Option<PathBuf>,
-    /// How long to wait for a response, such as 10s or 500ms. For `tail`, this limits the total running time [default: 10s, or no limit
-    /// for `tail`]
+    /// How long to wait for a response, such as 10s or 500ms. For `tail`, this limits the total running time
+    /// [default: 10s, or no limit for `tail`]
     #[arg(long, global = true, value_name = "TIME", value_parser = duration, help_heading = PEER_OPTIONS)]
     pub(super) timeout: Option<Duration>,
     /// Output format
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Table)]
     pub(super) output: Format,
-    /// The options that select and authorize the peer, as they were typed: without those from the environment.
+    /// The options that select and authorize the peer, as they were typed: without those from the
+    /// environment.
     #[arg(skip)]
     typed: Vec<(&'static str, String)>,
 }
 
 impl GlobalOptions {
-    /// Takes missing options from the environment. Not clap's `env`: that would show these options in the usage line of
-    /// every error, and refuse an empty variable.
+    /// Takes missing options from the environment. Not clap's `env`: that would show these options in the
+    /// usage line of every error, and refuse an empty variable.
     pub(super) fn or_environment(mut self) -> Self {
         let text = |path: &PathBuf| path.display().to_string();
         let flags = [

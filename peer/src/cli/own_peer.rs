@@ -12,7 +12,8 @@ use super::config_file::{self, FILE_DEFAULT};
 use super::local_network;
 use super::membership::has_service;
 
-/// Where the peer with this configuration serves its local API. Without a configuration, the environment or the default decides.
+/// Where the peer with this configuration serves its local API. Without a configuration, the environment or
+/// the default decides.
 pub(super) fn listen_address(config: Option<&Config>) -> String {
     match config {
         Some(config) => config.listen_api.to_string(),

@@ -1,5 +1,6 @@
-//! Checks the files that a peer reads beside its configuration and certificates, for `config check` and `preflight`: tokens, applications,
-//! proxy credentials, enrolment files, `partners` and the file `denied`, which lists banned and revoked peers.
+//! Checks the files that a peer reads beside its configuration and certificates, for `config check` and
+//! `preflight`: tokens, applications, proxy credentials, enrolment files, `partners` and the file `denied`,
+//! which lists banned and revoked peers.
 
 use std::path::{Path, PathBuf};
 
@@ -21,8 +22,8 @@ use super::account::{Access, Account};
 pub(super) struct Findings {
     /// The peer would refuse or ignore the file.
     pub(super) faults: Vec<String>,
-    /// The file does not exist here, or the peer's user cannot open it. That may differ on the machine that the configuration is for.
-    /// Also the faulty lines in spite of which the peer starts.
+    /// The file does not exist here, or the peer's user cannot open it. That may differ on the machine that
+    /// the configuration is for. Also the faulty lines in spite of which the peer starts.
     pub(super) missing: Vec<String>,
 }
 

@@ -18,8 +18,8 @@ use super::{config_file, local_network, network_status, next_steps};
 /// `status`.
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Show the problems of the whole network, and a line for each peer. Exits with code 3 if a peer does not answer, unless its absence
-    /// is muted
+    /// Show the problems of the whole network, and a line for each peer. Exits with code 3 if a peer does not
+    /// answer, unless its absence is muted
     #[arg(long)]
     all: bool,
     /// Exit with code 1 if there is a problem that is not muted, or if the problems of a peer are unknown
@@ -33,7 +33,8 @@ pub(super) struct StatusArgs {
 }
 
 impl StatusArgs {
-    /// Whether the command calls each peer of a local network itself. In any other network, the selected peer asks the others.
+    /// Whether the command calls each peer of a local network itself. In any other network, the selected peer
+    /// asks the others.
     pub(super) fn calls_local_network(&self, options: &GlobalOptions) -> bool {
         if options.is_typed("--api") {
             return self.all && options.is_in_local_network();

@@ -1,5 +1,5 @@
-//! The commands `store check`, `stats`, `repair` and `import`, for the state directory of a stopped peer. `sorcha_peer_store` does the work;
-//! this module prints its reports.
+//! The commands `store check`, `stats`, `repair` and `import`, for the state directory of a stopped peer.
+//! `sorcha_peer_store` does the work; this module prints its reports.
 
 use std::path::Path;
 
@@ -83,7 +83,8 @@ pub(super) fn show_stats(directory: &Path, format: Format, console: &mut Console
     Ok(())
 }
 
-/// Only a dry run has figures, because they take a pass over the whole store. `verb` says what happens to the store.
+/// Only a dry run has figures, because they take a pass over the whole store. `verb` says what happens to the
+/// store.
 fn is_dry_run(
     directory: &Path,
     verb: &str,
@@ -184,7 +185,8 @@ fn repair_table(report: &RepairReport, console: &mut Console<'_>) -> Result<(), 
     Ok(())
 }
 
-/// The libraries of the store panic on some kinds of damage. The store reports that, so the message of the panic is suppressed.
+/// The libraries of the store panic on some kinds of damage. The store reports that, so the message of the
+/// panic is suppressed.
 fn access<T>(directory: &Path, work: impl FnOnce(&Path) -> Result<T, OpenError>) -> Result<T, Failure> {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));

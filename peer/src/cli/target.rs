@@ -1,7 +1,7 @@
 //! Checks the global options against what a command acts on, before the command runs.
 //!
-//! If the options select one peer and the command would act on another, the command is refused. An option that merely has no effect gets a
-//! warning, because scripts pass the same options to every command.
+//! If the options select one peer and the command would act on another, the command is refused. An option
+//! that merely has no effect gets a warning, because scripts pass the same options to every command.
 
 use std::path::Path;
 
@@ -62,7 +62,8 @@ impl Target<'_> {
             _ => return Ok(()),
         };
         let Some(conflict) = self.find_conflict(options) else { return Ok(()) };
-        // A variable may be set for other commands. It stops only a change of the members for which no --config was chosen.
+        // A variable may be set for other commands. It stops only a change of the members for which no
+        // --config was chosen.
         if is_typed || self == Self::Membership(Path::new(FILE_DEFAULT)) {
             return Err(Failure::Usage(format!("nothing was done, because {selection} {conflict}")));
         }

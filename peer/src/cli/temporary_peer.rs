@@ -1,5 +1,6 @@
-//! The directory, configuration and certificate of a peer that lasts only as long as one command. Such a peer reads no configuration file
-//! and no `SORCHA_` variable, listens on loopback by default, and contacts no other machine.
+//! The directory, configuration and certificate of a peer that lasts only as long as one command. Such a peer
+//! reads no configuration file and no `SORCHA_` variable, listens on loopback by default, and contacts no
+//! other machine.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -48,7 +49,8 @@ pub(super) fn complete_config(mut file: Value, directory: &Path) -> Result<Loade
     sorcha_config::load(&file.to_string(), &Surroundings::default(), Mode::Check).map_err(Failure::usage)
 }
 
-/// The CA's key is never stored, so no other peer can join, and the certificate cannot be renewed. It lasts as long as the CA.
+/// The CA's key is never stored, so no other peer can join, and the certificate cannot be renewed. It lasts
+/// as long as the CA.
 fn write_certificate(config: &Config) -> Result<(), Failure> {
     let now = Timestamp::now();
     let uri =

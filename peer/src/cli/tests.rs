@@ -250,7 +250,8 @@ async fn output_for_programs_has_the_names_of_rest() {
     }
 }
 
-/// Gives the first of two linked peers a fixed round trip and a site with an escape sequence, and takes the link from the second.
+/// Gives the first of two linked peers a fixed round trip and a site with an escape sequence, and takes the
+/// link from the second.
 fn spoil_peers(peers: &mut [PeerWithTraffic]) {
     peers.sort_by_key(|known| known.peer.uri.clone());
     peers[0].peer.site += "\x1b[2J";

@@ -1,4 +1,5 @@
-//! Chooses the directory with the peer's certificate and key if `tls.directory` is not set: the default, or that of earlier versions.
+//! Chooses the directory with the peer's certificate and key if `tls.directory` is not set: the default, or
+//! that of earlier versions.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
 //! Logs on standard error, as text or JSON.
 //!
-//! Levels: `error`: the peer cannot do its work. `warn`: a person has to act. `info`: links, peers, start and stop. `debug`: single
-//! transactions, and dials with their addresses. `trace`: frames.
+//! Levels: `error`: the peer cannot do its work. `warn`: a person has to act. `info`: links, peers, start and
+//! stop. `debug`: single transactions, and dials with their addresses. `trace`: frames.
 
 mod queue;
 mod targets;
@@ -22,8 +22,8 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use self::queue::LineQueue;
 use self::targets::public_target;
 
-/// Silences the warnings of `h2`, which other peers can cause at any rate: the end of their links is logged anyway. `lsm_tree` would
-/// report each table that it writes.
+/// Silences the warnings of `h2`, which other peers can cause at any rate: the end of their links is logged
+/// anyway. `lsm_tree` would report each table that it writes.
 const DEFAULT_FILTER: &str = "h2=error,lsm_tree=warn";
 /// How long the process waits for the last lines before it ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,7 +82,8 @@ fn build_subscriber(
     }
 }
 
-/// Replaces the module path in a formatted line with its public target. The target of an event itself is fixed at compile time.
+/// Replaces the module path in a formatted line with its public target. The target of an event itself is
+/// fixed at compile time.
 struct PublicTargetFormat<F> {
     inner: F,
     format: LogFormat,

@@ -1,7 +1,8 @@
 //! Writes log lines on a thread of their own.
 //!
-//! Lines are lost when the thread cannot keep up or write, because neither a blocked pipe nor a full disk may stop the peer.
-//! `tracing-appender` does not count the lines that the output refuses, and cannot flush without ending.
+//! Lines are lost when the thread cannot keep up or write, because neither a blocked pipe nor a full disk may
+//! stop the peer. `tracing-appender` does not count the lines that the output refuses, and cannot flush
+//! without ending.
 
 use std::io::Write;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
-//! The targets that users see in log lines and write in `log.level`, such as `sorcha_peer::store`. They are public names, and stay the same
-//! when code moves to another crate or folder.
+//! The targets that users see in log lines and write in `log.level`, such as `sorcha_peer::store`. They are
+//! public names, and stay the same when code moves to another crate or folder.
 
 use std::borrow::Cow;
 
-/// Modules, and their targets below `sorcha_peer`. The first row that contains a module applies. `*` stands for the rest of the module's path;
-/// without it, all submodules share one target.
+/// Modules, and their targets below `sorcha_peer`. The first row that contains a module applies. `*` stands
+/// for the rest of the module's path; without it, all submodules share one target.
 const TARGETS: &[(&str, &str)] = &[
     ("sorcha_peer::log", "::log"),
     ("sorcha_peer::run", "::run"),
@@ -26,7 +26,8 @@ const TARGETS: &[(&str, &str)] = &[
     ("sorcha_peer_system", "*"),
 ];
 
-/// The target of a module. Modules that [`TARGETS`] does not list, such as those of libraries, keep their path.
+/// The target of a module. Modules that [`TARGETS`] does not list, such as those of libraries, keep their
+/// path.
 pub(super) fn public_target(module: &str) -> Cow<'_, str> {
     let target = TARGETS.iter().find_map(|(parent, target)| {
         let rest = module.strip_prefix(parent).filter(|rest| rest.is_empty() || rest.starts_with("::"))?;

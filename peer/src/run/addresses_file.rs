@@ -1,5 +1,6 @@
-//! Follows the file `<name>.addresses` beside the configuration, and advertises its addresses after those of `advertise`. The operator
-//! writes the address of a peer's load balancer there, which is known only after the peer has started, and may change.
+//! Follows the file `<name>.addresses` beside the configuration, and advertises its addresses after those of
+//! `advertise`. The operator writes the address of a peer's load balancer there, which is known only after
+//! the peer has started, and may change.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};

@@ -1,4 +1,5 @@
-//! Binds and serves the local API, the admin port and the port for applications, and starts the peer's own backup writer.
+//! Binds and serves the local API, the admin port and the port for applications, and starts the peer's own
+//! backup writer.
 
 use std::sync::Arc;
 
@@ -54,7 +55,8 @@ impl ApiListeners {
         self.applications.as_ref().map(|port| port.address().to_string())
     }
 
-    /// Serves until `stopping` is cancelled. `started` is called before the admin port answers its first probe, and may still refuse.
+    /// Serves until `stopping` is cancelled. `started` is called before the admin port answers its first
+    /// probe, and may still refuse.
     pub(super) fn serve(
         self,
         config: &Config,

@@ -1,7 +1,7 @@
 //! Runs the backup writer of the setting `backup.to` beside the peer.
 //!
-//! The writer has its own thread and runtime. A volume that hangs then blocks none of the peer's threads, and a panic ends only the
-//! writer, whose backup the peer then reports as overdue.
+//! The writer has its own thread and runtime. A volume that hangs then blocks none of the peer's threads, and
+//! a panic ends only the writer, whose backup the peer then reports as overdue.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -14,7 +14,8 @@ use sorcha_peer_api::grpc::backup::BackupService;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-/// The buffer of a connection between the writer and the peer, in each direction. Guess: as large as that of a socket.
+/// The buffer of a connection between the writer and the peer, in each direction. Guess: as large as that of
+/// a socket.
 const BUFFER_BYTES: usize = 256 * 1024;
 /// As for the main thread, on which `backup write` runs.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
@@ -68,8 +69,9 @@ impl Write for LogLines {
     }
 }
 
-/// Starts the writer, which ends when `stopping` is cancelled. Nothing waits for it, because a writer may be killed at any moment.
-/// The peer outlives a panic of the writer: it can work without a backup, and reports the backup once that is stale.
+/// Starts the writer, which ends when `stopping` is cancelled. Nothing waits for it, because a writer may be
+/// killed at any moment. The peer outlives a panic of the writer: it can work without a backup, and reports
+/// the backup once that is stale.
 pub(super) fn spawn_writer(settings: Backup, service: BackupService, stopping: CancellationToken) {
     let peer = OwnPeer { service, runtime: Handle::current() };
     let write = move || {

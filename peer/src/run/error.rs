@@ -5,7 +5,8 @@ use sorcha_peer_node::assembly::AssemblyError;
 use sorcha_peer_node::certificates::sources::CertificateSourceError;
 use sorcha_tasks::TaskPanicked;
 
-/// Why a peer does not run. A failed start changes nothing, except possibly the incarnation in the state directory.
+/// Why a peer does not run. A failed start changes nothing, except possibly the incarnation in the state
+/// directory.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// An error in the configuration or the certificates.

@@ -1,5 +1,5 @@
-//! Keeps the peer's status current about mistakes in the files that may change while it runs: the lists of applications, `partners`,
-//! the roots, the token and the advertised addresses.
+//! Keeps the peer's status current about mistakes in the files that may change while it runs: the lists of
+//! applications, `partners`, the roots, the token and the advertised addresses.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

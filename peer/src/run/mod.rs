@@ -1,5 +1,5 @@
-//! `sorcha-peer run`: sets up the process (log, runtime, signals) and runs one peer in it. `serve.rs` has the order in which the parts of
-//! the peer start and stop.
+//! `sorcha-peer run`: sets up the process (log, runtime, signals) and runs one peer in it. `serve.rs` has the
+//! order in which the parts of the peer start and stop.
 
 mod addresses_file;
 mod apis;
@@ -33,8 +33,8 @@ use crate::{log, systemd};
 
 /// Threads for reads of the store and other blocking work.
 const BLOCKING_THREADS_MAX: usize = 16;
-/// How long the start waits for the first certificate of a peer that enrols (guess: an operator answers within a second, and applications
-/// should not wait longer for a network that is down).
+/// How long the start waits for the first certificate of a peer that enrols (guess: an operator answers
+/// within a second, and applications should not wait longer for a network that is down).
 const FIRST_CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a peer with the configuration in `file` until a stop is requested.
@@ -90,8 +90,8 @@ fn run_on_new_runtime(config: Config, file: ConfigFile) -> Result<(), RunError> 
     result.map(drop)
 }
 
-/// Runs the future of [`serve`] as the only peer of this process. If an essential task panics, the peer ends as in a crash, because an
-/// orderly stop may need that task.
+/// Runs the future of [`serve`] as the only peer of this process. If an essential task panics, the peer ends
+/// as in a crash, because an orderly stop may need that task.
 pub(crate) fn block_on_peer(
     runtime: &Runtime,
     peer: impl Future<Output = Result<Instant, RunError>>,
@@ -99,7 +99,8 @@ pub(crate) fn block_on_peer(
     runtime.block_on(sorcha_tasks::supervise(peer))?
 }
 
-/// Gives a source that requests certificates some time to get the first one. Breaks if a stop is requested meanwhile.
+/// Gives a source that requests certificates some time to get the first one. Breaks if a stop is requested
+/// meanwhile.
 async fn wait_for_first_certificate(
     config: &Config,
     handler: &mut SignalHandler,
@@ -109,7 +110,8 @@ async fn wait_for_first_certificate(
     let Some(request) = sources.request_first_certificate(config) else {
         return Ok(ControlFlow::Continue(()));
     };
-    // The first process of a container ignores signals that it does not handle, so it must handle them before this wait.
+    // The first process of a container ignores signals that it does not handle, so it must handle them before
+    // this wait.
     handler.install()?;
     tokio::select! {
         _late = tokio::time::timeout(FIRST_CERTIFICATE_TIMEOUT, request) => Ok(ControlFlow::Continue(())),
@@ -117,8 +119,9 @@ async fn wait_for_first_certificate(
     }
 }
 
-/// With up to two processors, driver, links and APIs share one thread and wake each other without system calls; the store and the
-/// verification of signatures use the other processor. With more, links and APIs get threads of their own.
+/// With up to two processors, driver, links and APIs share one thread and wake each other without system
+/// calls; the store and the verification of signatures use the other processor. With more, links and APIs get
+/// threads of their own.
 pub(crate) fn build_runtime() -> std::io::Result<Runtime> {
     let mut builder = match count_processors() {
         ..=2 => Builder::new_current_thread(),

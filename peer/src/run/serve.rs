@@ -21,16 +21,18 @@ use super::signals::StopSignals;
 use super::tasks::BackgroundTasks;
 use crate::systemd;
 
-/// The part of the shutdown deadline that is reserved for API streams and the store, after the links are closed.
+/// The part of the shutdown deadline that is reserved for API streams and the store, after the links are
+/// closed.
 pub(super) const CLOSE_TIME: Duration = Duration::from_secs(2);
 /// The part of [`CLOSE_TIME`] that is reserved for the store: one synced commit.
 const STORE_CLOSE_TIME: Duration = Duration::from_millis(500);
-/// How long blocking threads may run after the peer has stopped. It is enough to finish writing a small file. A DNS lookup, which cannot be
-/// interrupted and may take 10 s, is abandoned.
+/// How long blocking threads may run after the peer has stopped. It is enough to finish writing a small file.
+/// A DNS lookup, which cannot be interrupted and may take 10 s, is abandoned.
 const BLOCKING_THREADS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Runs a peer on the current runtime until a stop is requested. Returns until when the remaining tasks may run. A process may run several
-/// peers. `started` is called with the address of the local API once all ports listen, and may still refuse.
+/// Runs a peer on the current runtime until a stop is requested. Returns until when the remaining tasks may
+/// run. A process may run several peers. `started` is called with the address of the local API once all ports
+/// listen, and may still refuse.
 pub(crate) async fn serve(
     config: Config,
     file: ConfigFile,
@@ -47,7 +49,8 @@ pub(crate) async fn serve(
     Ok(peer.stop(stop_requested_at + deadline, &stop_now).await)
 }
 
-/// Delays the request to stop until the cursors of applications are handed over, which needs the links, at most for `wait`.
+/// Delays the request to stop until the cursors of applications are handed over, which needs the links, at
+/// most for `wait`.
 fn hand_over_first(signals: StopSignals, node: &NodeHandle, wait: Option<Duration>) -> StopSignals {
     let Some(wait) = wait else { return signals };
     let serving = node.serving().clone();
@@ -116,7 +119,8 @@ impl RunningPeer {
         Ok((Self { parts, tasks, apis, stopping }, main_loop))
     }
 
-    /// Stops the tasks, the APIs and the transport, and then closes the store, all before `until`. Returns until when blocking threads may run.
+    /// Stops the tasks, the APIs and the transport, and then closes the store, all before `until`. Returns
+    /// until when blocking threads may run.
     async fn stop(self, until: Instant, stop_now: &CancellationToken) -> Instant {
         let Self { parts, tasks, apis, stopping } = self;
         stopping.cancel();

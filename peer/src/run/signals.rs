@@ -46,8 +46,9 @@ impl SignalHandler {
     }
 }
 
-/// Returns a task that requests a stop on SIGTERM or SIGINT, and an immediate one on the second signal. With `SORCHA_EXIT_WITH_STDIN=1` it
-/// also requests a stop at the end of standard input, so that peers stop with their supervisor however that ends.
+/// Returns a task that requests a stop on SIGTERM or SIGINT, and an immediate one on the second signal. With
+/// `SORCHA_EXIT_WITH_STDIN=1` it also requests a stop at the end of standard input, so that peers stop with
+/// their supervisor however that ends.
 fn handle_signals(
     stop: oneshot::Sender<Stop>,
     stop_now: CancellationToken,

@@ -1,10 +1,12 @@
-//! The monotonic clock for timers and the wall clock for timestamps. The core, the store and the APIs read no other.
+//! The monotonic clock for timers and the wall clock for timestamps. The core, the store and the APIs read no
+//! other.
 
 use std::time::{Duration, Instant, SystemTime};
 
 use sorcha_peer_core::types::{Now, Time, WallTime};
 
-/// Uptime in seconds after which a machine without a hardware clock has set its time, if it can reach a time server.
+/// Uptime in seconds after which a machine without a hardware clock has set its time, if it can reach a time
+/// server.
 const CLOCK_SET_UPTIME_S: f64 = 600.0;
 
 /// Reads both clocks.

@@ -1,18 +1,20 @@
-//! Decides how long requests wait to form a group that shares one signature. It reads no clock: the current time is a parameter.
+//! Decides how long requests wait to form a group that shares one signature. It reads no clock: the current
+//! time is a parameter.
 //!
-//! A group costs hardly more than a single request, so waiting saves work under load. But a caller that sends its next request only when it
-//! has an answer cannot add to the group, and waiting would only slow it down. A group therefore starts as soon as it has as many requests
-//! as were recently in progress at once, and otherwise after an interval that grows with the rate.
+//! A group costs hardly more than a single request, so waiting saves work under load. But a caller that sends
+//! its next request only when it has an answer cannot add to the group, and waiting would only slow it down.
+//! A group therefore starts as soon as it has as many requests as were recently in progress at once, and
+//! otherwise after an interval that grows with the rate.
 
 use std::time::{Duration, Instant};
 
-/// At this many requests per second or more a group waits the full `interval_max`, at fewer proportionally less (guess: at this rate eight
-/// arrive within 40 ms).
+/// At this many requests per second or more a group waits the full `interval_max`, at fewer proportionally
+/// less (guess: at this rate eight arrive within 40 ms).
 const FULL_INTERVAL_RATE: f64 = 200.0;
 /// Time constant of the exponential mean of the rate (guess: long enough to span many groups).
 const RATE_WINDOW: Duration = Duration::from_millis(250);
-/// Requests have stopped arriving after a pause of this many times the mean time between them. Independent arrivals pause so long at the end of
-/// about one group in fifteen.
+/// Requests have stopped arriving after a pause of this many times the mean time between them. Independent
+/// arrivals pause so long at the end of about one group in fifteen.
 const PAUSE_FACTOR: u32 = 4;
 /// Fewer requests give no usable mean (guess).
 const STEADY_SIZE_MIN: usize = 4;
@@ -33,7 +35,8 @@ pub struct GroupPacer {
 }
 
 impl GroupPacer {
-    /// A group waits at most until `interval_max` after the start of the previous one, and not at all with `full_size` requests.
+    /// A group waits at most until `interval_max` after the start of the previous one, and not at all with
+    /// `full_size` requests.
     pub fn new(interval_max: Duration, full_size: usize) -> Self {
         Self { interval_max, full_size, concurrency: 1, rate: 0.0, last_start: None, arrivals: None }
     }
@@ -56,12 +59,14 @@ impl GroupPacer {
 
     fn deadline(&self) -> Option<Instant> {
         let interval = self.interval_max.mul_f64((self.rate / FULL_INTERVAL_RATE).min(1.0));
-        // Never wait longer than a full group usually takes to arrive: the missing callers are probably waiting for their answers.
+        // Never wait longer than a full group usually takes to arrive: the missing callers are probably
+        // waiting for their answers.
         let time_to_fill = Duration::from_secs_f64(self.full_size as f64 / self.rate.max(1.0));
         Some(self.last_start? + interval.min(time_to_fill))
     }
 
-    /// Whether requests kept arriving until now. If so, the wait has held no caller back, and the group is small only by chance.
+    /// Whether requests kept arriving until now. If so, the wait has held no caller back, and the group is
+    /// small only by chance.
     fn is_steady(&self, size: usize, now: Instant) -> bool {
         size >= STEADY_SIZE_MIN
             && self
@@ -72,7 +77,8 @@ impl GroupPacer {
     /// Notes that a group of this size starts.
     pub fn start_group(&mut self, size: usize, now: Instant) {
         if self.deadline().is_some_and(|deadline| deadline <= now) && !self.is_steady(size, now) {
-            // Some callers may have gone. Sizes vary by chance, so move the estimate only a quarter of the way down to this one.
+            // Some callers may have gone. Sizes vary by chance, so move the estimate only a quarter of the
+            // way down to this one.
             self.concurrency -= self.concurrency.saturating_sub(size.max(1)).div_ceil(4);
         }
         let since = self.last_start.map_or(RATE_WINDOW, |last| now.saturating_duration_since(last));
@@ -112,7 +118,8 @@ mod tests {
             Self { pacer, start: Instant::now(), tick: 0, arrivals, waiting: 0, running: None }
         }
 
-        /// Runs for a second, in which up to `callers` of each group send again when answered. Returns the sizes of the groups.
+        /// Runs for a second, in which up to `callers` of each group send again when answered. Returns the
+        /// sizes of the groups.
         fn run_second(&mut self, callers: usize) -> Vec<usize> {
             let mut sizes = Vec::new();
             for _ in 0..10_000 {

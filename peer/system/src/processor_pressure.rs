@@ -1,5 +1,6 @@
-//! Measures how short the processor is, by how long finished work waits for the peer's main loop. That includes the wait for a processor
-//! that other programs use, a container's quota, and a main loop that is busy itself, and needs nothing from the system.
+//! Measures how short the processor is, by how long finished work waits for the peer's main loop. That
+//! includes the wait for a processor that other programs use, a container's quota, and a main loop that is
+//! busy itself, and needs nothing from the system.
 
 use std::time::Duration;
 

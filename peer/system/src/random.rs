@@ -1,4 +1,5 @@
-//! Random numbers from the operating system, by system call: a statically linked program has no other source if `/dev` is missing.
+//! Random numbers from the operating system, by system call: a statically linked program has no other source
+//! if `/dev` is missing.
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 

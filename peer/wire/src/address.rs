@@ -7,7 +7,8 @@ use crate::error::FrameError;
 /// Characters of an invalid text that the error message repeats.
 const SHOWN_CHARS: usize = 80;
 
-/// An address of a record is `host:port`: a DNS name, an IPv4 address, or an IPv6 address in brackets, and a port of 1 to 65535.
+/// An address of a record is `host:port`: a DNS name, an IPv4 address, or an IPv6 address in brackets, and a
+/// port of 1 to 65535.
 pub(crate) fn check(address: &str) -> Result<(), FrameError> {
     fault(address).map_or(Ok(()), |rule| Err(FrameError::invalid("record.addresses", shown(address), rule)))
 }

@@ -1,4 +1,5 @@
-//! Converts transactions to and from the batch format of backups. A batch stores each signer's certificate only once.
+//! Converts transactions to and from the batch format of backups. A batch stores each signer's certificate
+//! only once.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Compresses ("packs") bodies for the wire and decompresses them (docs/internals/encoding.md).
 //!
-//! Uses LZ4, and only if it saves enough. The caller that unpacks gives the expected size, and no more than that is allocated, whatever the
-//! packed bytes claim.
+//! Uses LZ4, and only if it saves enough. The caller that unpacks gives the expected size, and no more than
+//! that is allocated, whatever the packed bytes claim.
 
 use bytes::Bytes;
 use lz4_flex::block::{compress_into, decompress_into, get_maximum_output_size};
@@ -10,14 +10,15 @@ use sorcha_proto::v1;
 
 use crate::error::FrameError;
 
-/// Shorter bodies are sent uncompressed: next to header, signature and certificate, about 900 bytes, there is little to gain. Guess, chosen
-/// so that transactions of 1 KB are packed.
+/// Shorter bodies are sent uncompressed: next to header, signature and certificate, about 900 bytes, there is
+/// little to gain. Guess, chosen so that transactions of 1 KB are packed.
 pub const PACK_BYTES_MIN: usize = 1000;
-/// Packing must save this share of a body, or it is sent uncompressed: unpacking costs every receiver time. Guess.
+/// Packing must save this share of a body, or it is sent uncompressed: unpacking costs every receiver time.
+/// Guess.
 const SAVES_MIN: f64 = 0.1;
 
-/// Compresses a body or one chunk for peers that support that; returns it unchanged if too little is saved. Takes about 40 µs for 16 KiB
-/// (docs/internals/encoding.md), so do not call it on a shared event loop.
+/// Compresses a body or one chunk for peers that support that; returns it unchanged if too little is saved.
+/// Takes about 40 µs for 16 KiB (docs/internals/encoding.md), so do not call it on a shared event loop.
 pub fn pack(plain: Bytes) -> Payload {
     if plain.len() < PACK_BYTES_MIN {
         return plain.into();
@@ -26,7 +27,8 @@ pub fn pack(plain: Bytes) -> Payload {
     let mut packed = vec![0; get_maximum_output_size(plain.len())];
     match compress_into(&plain, &mut packed) {
         Ok(length) if length <= most => {
-            // Copy to an exact-size buffer: otherwise the unused capacity would live as long as the transaction.
+            // Copy to an exact-size buffer: otherwise the unused capacity would live as long as the
+            // transaction.
             Payload::packed(plain, Coding::Lz4Block, Bytes::copy_from_slice(&packed[..length]))
         }
         _ => plain.into(),

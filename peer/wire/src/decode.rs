@@ -1,6 +1,6 @@
-//! Converts protobuf from other peers or from the store to the core's types: frames (the messages on a link), transaction headers, and
-//! records (a peer's signed description of itself). All input is untrusted until its bounds are checked here. Signatures are not verified
-//! here.
+//! Converts protobuf from other peers or from the store to the core's types: frames (the messages on a link),
+//! transaction headers, and records (a peer's signed description of itself). All input is untrusted until its
+//! bounds are checked here. Signatures are not verified here.
 
 use std::sync::Arc;
 
@@ -102,8 +102,8 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
     })
 }
 
-/// Skips [`NEWER_FIELDS`], as peers up to 0.2.0 do. They store and relay a header in which one of them has another wire type, so such a
-/// header must stay valid.
+/// Skips [`NEWER_FIELDS`], as peers up to 0.2.0 do. They store and relay a header in which one of them has
+/// another wire type, so such a header must stay valid.
 fn decode_without_newer_fields(mut rest: Bytes) -> Result<v1::TransactionHeader, prost::DecodeError> {
     let mut header = v1::TransactionHeader::default();
     while !rest.is_empty() {
@@ -131,7 +131,8 @@ pub(crate) fn again(
     Ok(again)
 }
 
-/// An envelope and its body. The body is an error if it cannot be decompressed; the envelope is usable even then.
+/// An envelope and its body. The body is an error if it cannot be decompressed; the envelope is usable even
+/// then.
 type WithBody = (Carried, Result<Option<Payload>, FrameError>);
 
 fn envelope_and_body(envelope: v1::Envelope) -> Result<WithBody, FrameError> {
@@ -171,7 +172,8 @@ fn envelope_and_body(envelope: v1::Envelope) -> Result<WithBody, FrameError> {
     Ok((carried, body))
 }
 
-/// Converts a signed record. Addresses beyond `RECORD_ADDRESSES_MAX` are dropped, and the others must be `host:port`.
+/// Converts a signed record. Addresses beyond `RECORD_ADDRESSES_MAX` are dropped, and the others must be
+/// `host:port`.
 pub fn decode_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
     let record = read_record(record)?;
     check_addresses(&record)?;
@@ -217,8 +219,8 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
     })
 }
 
-/// Converts a relayed record of a third peer. One with an invalid address is skipped: earlier versions relay such records, and the other
-/// records of the frame are valid.
+/// Converts a relayed record of a third peer. One with an invalid address is skipped: earlier versions relay
+/// such records, and the other records of the frame are valid.
 fn relayed_record(record: v1::SignedRecord) -> Option<Result<Arc<SignedRecord>, FrameError>> {
     match read_record(record) {
         Ok(record) if check_addresses(&record).is_err() => None,
@@ -226,8 +228,8 @@ fn relayed_record(record: v1::SignedRecord) -> Option<Result<Arc<SignedRecord>, 
     }
 }
 
-/// Copies the parts into one new allocation. Decoded fields share the buffer of their whole frame, and a record is kept for as long as its
-/// peer is a member.
+/// Copies the parts into one new allocation. Decoded fields share the buffer of their whole frame, and a
+/// record is kept for as long as its peer is a member.
 fn together<const N: usize>(parts: [Bytes; N]) -> [Bytes; N] {
     let mut all = Bytes::from(parts.concat());
     parts.map(|part| all.split_to(part.len()))
@@ -472,7 +474,8 @@ fn range(range: v1::SyncRange) -> Result<SyncRange, FrameError> {
     let upper = bound("sync.ranges.upper", range.upper)?;
     check_order("sync.ranges", lower, upper)?;
     let content = match range.content {
-        // A content kind of a later version: treat the range as different, so that it is compared by the kinds that this one knows.
+        // A content kind of a later version: treat the range as different, so that it is compared by the
+        // kinds that this one knows.
         None => SyncContent::Fingerprint(Fingerprint::UNEQUAL),
         Some(Content::Fingerprint(fingerprint)) => SyncContent::Fingerprint(Fingerprint {
             count: fingerprint.count,
@@ -514,7 +517,8 @@ fn reason(reason: v1::goodbye::Reason) -> GoodbyeReason {
     }
 }
 
-/// Reads the number of rows in the sender's grid (the groups of peers along which pushes are relayed). 0 (unset) counts as 1.
+/// Reads the number of rows in the sender's grid (the groups of peers along which pushes are relayed). 0
+/// (unset) counts as 1.
 fn rows(field: &'static str, rows: u32) -> Result<u32, FrameError> {
     value_at_most(field, u64::from(rows), u64::from(ROWS_MAX))?;
     let rows = rows.max(1);

@@ -1,6 +1,7 @@
 //! Deflate (RFC 1951) for slow links, where bytes cost more than processor time (docs/internals/encoding.md).
 //!
-//! Calls `miniz_oxide` directly, which forbids unsafe code. Through `flate2`, a feature of any other crate could swap the decoder.
+//! Calls `miniz_oxide` directly, which forbids unsafe code. Through `flate2`, a feature of any other crate
+//! could swap the decoder.
 
 use std::cell::RefCell;
 

@@ -1,5 +1,5 @@
-//! Converts the core's frames, transaction headers and peer records to protobuf, for sending, signing and storing. Cannot fail: the core
-//! keeps within the bounds that `decode` checks.
+//! Converts the core's frames, transaction headers and peer records to protobuf, for sending, signing and
+//! storing. Cannot fail: the core keeps within the bounds that `decode` checks.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -329,7 +329,8 @@ fn range(range: &SyncRange) -> v1::SyncRange {
     }
 }
 
-/// Encodes the bound of a reconciliation range. Zeroes at the end of the id are left out; the decoder pads them back.
+/// Encodes the bound of a reconciliation range. Zeroes at the end of the id are left out; the decoder pads
+/// them back.
 fn bound(bound: &SyncBound) -> v1::SyncBound {
     let used = bound.id.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     let has_register = bound.register != RegisterId::MIN && *bound != SyncBound::MAX;

@@ -2,7 +2,8 @@
 
 use std::fmt::Display;
 
-/// A frame, envelope or record that cannot be decoded; none of it is used. The text names the field, its value and the bound.
+/// A frame, envelope or record that cannot be decoded; none of it is used. The text names the field, its
+/// value and the bound.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct FrameError(pub(crate) String);

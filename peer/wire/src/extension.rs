@@ -1,5 +1,5 @@
-//! Optional frame types, which older peers may not understand. During the handshake, a peer lists the types that it supports in
-//! `Hello.extensions`. Each type is identified by its protobuf field number in `Frame`.
+//! Optional frame types, which older peers may not understand. During the handshake, a peer lists the types
+//! that it supports in `Hello.extensions`. Each type is identified by its protobuf field number in `Frame`.
 
 /// Frames that a peer reads all or none of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,7 +1,8 @@
-//! Converts the failover messages to protobuf (failover.proto) and back. The store writes replicas in the same encoding.
+//! Converts the failover messages to protobuf (failover.proto) and back. The store writes replicas in the
+//! same encoding.
 //!
-//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a *replica*), so that the
-//! subscriber can fail over between them.
+//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a
+//! *replica*), so that the subscriber can fail over between them.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -1,4 +1,5 @@
-//! Checks the lengths and values of single protobuf fields against their bounds while a frame is decoded. Each error names the field.
+//! Checks the lengths and values of single protobuf fields against their bounds while a frame is decoded.
+//! Each error names the field.
 
 use crate::error::FrameError;
 

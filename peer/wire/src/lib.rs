@@ -1,9 +1,10 @@
-//! Converts the core's messages to protobuf bytes of `sorcha.peer.v1` and back. The real peer and the simulator use it, so that both
-//! measure the same sizes.
+//! Converts the core's messages to protobuf bytes of `sorcha.peer.v1` and back. The real peer and the
+//! simulator use it, so that both measure the same sizes.
 //!
-//! Knows the core's types and the protobuf types, and checks every size limit of `types::bounds`. Knows no links, keys or stores. Signed
-//! parts (headers, records) are kept as the received bytes and never encoded again, so that fields of later versions survive relaying.
-//! Bodies are decompressed here, and those that cannot be decompressed are refused here.
+//! Knows the core's types and the protobuf types, and checks every size limit of `types::bounds`. Knows no
+//! links, keys or stores. Signed parts (headers, records) are kept as the received bytes and never encoded
+//! again, so that fields of later versions survive relaying. Bodies are decompressed here, and those that
+//! cannot be decompressed are refused here.
 
 mod address;
 mod batch;

@@ -1,7 +1,9 @@
-//! Combines consecutive *pushes* (frames that each carry one transaction) into one frame, and splits such a frame again.
+//! Combines consecutive *pushes* (frames that each carry one transaction) into one frame, and splits such a
+//! frame again.
 //!
-//! Transactions that one peer publishes in quick succession share a certificate, a header prefix and a batch signature. The
-//! combined frame carries each of these only once. The core still sees individual pushes, each with its own sequence number.
+//! Transactions that one peer publishes in quick succession share a certificate, a header prefix and a batch
+//! signature. The combined frame carries each of these only once. The core still sees individual pushes, each
+//! with its own sequence number.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use prost::Message as _;
@@ -21,11 +23,13 @@ use crate::fields::at_most;
 
 /// The field number of `PushGroup` in `Frame`.
 const PUSH_GROUP: u32 = Extension::PushGroup.fields()[0];
-/// The receiver can use none of a group before it has all of it. At the size of a chunk, a slow line waits no longer than it does for those.
+/// The receiver can use none of a group before it has all of it. At the size of a chunk, a slow line waits no
+/// longer than it does for those.
 pub const GROUP_BYTES_MAX: usize = CHUNK_BYTES;
 /// Header and signature of a usual transaction, to size a buffer.
 const USUAL_SIGNED_BYTES: usize = 512;
-/// Pushes that a new group has room for. Guess: most groups then grow at most once, and a small one wastes little.
+/// Pushes that a new group has room for. Guess: most groups then grow at most once, and a small one wastes
+/// little.
 const USUAL_PUSHES: usize = 8;
 /// Bytes that the processor compares in one step.
 const WORD_BYTES: usize = 8;
@@ -46,8 +50,8 @@ impl OpenGroup {
         Some(Self { last: push.envelope.clone(), group_bytes: None })
     }
 
-    /// Adds `next` to `group`, the frame whose end this is, and returns by how many encoded bytes that has grown. `None`: `next` needs a
-    /// frame of its own, and nothing has changed.
+    /// Adds `next` to `group`, the frame whose end this is, and returns by how many encoded bytes that has
+    /// grown. `None`: `next` needs a frame of its own, and nothing has changed.
     pub fn append(&mut self, group: &mut v1::Frame, next: &Frame) -> Option<usize> {
         let Message::Push(push) = &next.message else { return None };
         if (group.ack, group.ack_bits) != (next.ack, next.ack_bits)

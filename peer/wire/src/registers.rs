@@ -1,7 +1,8 @@
 //! Converts the frames and fields about registers to protobuf and back, for `encode.rs` and `decode.rs`.
 //!
-//! A register is a named series of transactions: open to all peers, or private to the members that its signed declaration lists. Peers find
-//! differing declarations by exchanging `RegisterDigest` and `RegisterList`, and send them in `RegisterDeclarations`.
+//! A register is a named series of transactions: open to all peers, or private to the members that its signed
+//! declaration lists. Peers find differing declarations by exchanging `RegisterDigest` and `RegisterList`,
+//! and send them in `RegisterDeclarations`.
 
 use std::sync::Arc;
 
@@ -15,8 +16,8 @@ use crate::error::FrameError;
 use crate::extension::Extension;
 use crate::fields::{at_most, exactly, list};
 
-/// The value of `register` in the header of a private transaction; the real name is in `private_name`. Versions without private registers
-/// refuse this value.
+/// The value of `register` in the header of a private transaction; the real name is in `private_name`.
+/// Versions without private registers refuse this value.
 pub(crate) const PRIVATE_LABEL: &str = "\0";
 
 pub(crate) fn id_bytes(ids: &[RegisterId]) -> Bytes {
@@ -27,7 +28,8 @@ fn read_ids(field: &'static str, bytes: &[u8]) -> Result<Vec<RegisterId>, FrameE
     Ok(list(field, bytes, REGISTERS_PER_FRAME_MAX)?.into_iter().map(RegisterId).collect())
 }
 
-/// The open registers that the sender of a Hello holds; `None` if the sender does not support the frames about registers.
+/// The open registers that the sender of a Hello holds; `None` if the sender does not support the frames
+/// about registers.
 pub(crate) fn read_holds(hello: &v1::Hello) -> Result<Option<OpenRegisters>, FrameError> {
     if !Extension::Registers.is_in(&hello.extensions) {
         return Ok(None);

@@ -1,4 +1,5 @@
-//! Converts the frames with which peers behind NATs arrange a link to protobuf and back, for `encode.rs` and `decode.rs`.
+//! Converts the frames with which peers behind NATs arrange a link to protobuf and back, for `encode.rs` and
+//! `decode.rs`.
 
 use std::net::SocketAddr;
 

@@ -27,7 +27,8 @@ fn tlv(tag: u8, content: &[u8]) -> Vec<u8> {
     [&[tag, u8::try_from(content.len()).unwrap()], content].concat()
 }
 
-/// Encodes name constraints that rcgen cannot: permitted and excluded subtrees as (tag, content), each followed by the bytes `behind`.
+/// Encodes name constraints that rcgen cannot: permitted and excluded subtrees as (tag, content), each
+/// followed by the bytes `behind`.
 pub(crate) fn written(permitted: &[(u8, &str)], excluded: &[(u8, &str)], behind: &[u8]) -> CustomExtension {
     let list = |tag: u8, names: &[(u8, &str)]| {
         let subtrees = names
@@ -165,7 +166,8 @@ fn constraints_hold_for_every_certificate_below() {
         params.subject_alt_names = uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())).collect();
         params
     };
-    // A chain of root, intermediate and leaf, in which the intermediate or the leaf may have a name that the root's constraints forbid.
+    // A chain of root, intermediate and leaf, in which the intermediate or the leaf may have a name that the
+    // root's constraints forbid.
     let check = |between_uris: &[&str], dns: Option<&str>| {
         let mut root = params("root", &["spiffe://example.org"]);
         root.custom_extensions = vec![written(&[(URI, "example.org"), (0x82, "example.org")], &[], &[])];
@@ -233,7 +235,8 @@ fn a_cross_signed_root_keeps_its_whole_name() {
     assert_eq!(bundle.check_leaf(&leaf, &cross, now()).unwrap().as_str(), "spiffe://example.org/net/alice");
 }
 
-/// Checks a chain whose root has constraints, and whose intermediate has the name in question. Returns the refusal.
+/// Checks a chain whose root has constraints, and whose intermediate has the name in question. Returns the
+/// refusal.
 fn refusal_below(
     constrain: impl FnOnce(&mut CertificateParams),
     name: impl FnOnce(&mut CertificateParams),

@@ -21,7 +21,8 @@ fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 
-/// Returns the owner afterwards. Only root can give a file away, so for any other user all owners in a test are the same.
+/// Returns the owner afterwards. Only root can give a file away, so for any other user all owners in a test
+/// are the same.
 fn give_away(path: &Path, user: u32) -> u32 {
     let _ = chown(path, Some(user), None);
     owner(path)

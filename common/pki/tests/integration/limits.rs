@@ -1,4 +1,5 @@
-//! Boundaries of certificates, bundles, revocations and tokens: what is still accepted, and what is refused or left out.
+//! Boundaries of certificates, bundles, revocations and tokens: what is still accepted, and what is refused
+//! or left out.
 
 use jiff::SignedDuration;
 use rcgen::CustomExtension;

@@ -28,7 +28,8 @@ struct Chain {
 /// The verifier that a chain is made for. Each ignores or refuses some things that this project checks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verifier {
-    /// It reads neither key usages nor the validity and path length of a root, and refuses every URI below a constraint on URIs.
+    /// It reads neither key usages nor the validity and path length of a root, and refuses every URI below a
+    /// constraint on URIs.
     Webpki,
     OpenSsl,
 }

@@ -1,7 +1,8 @@
-//! The signature vectors in `proto/vectors`: certificates, identities, signatures, and the expected result of each check.
+//! The signature vectors in `proto/vectors`: certificates, identities, signatures, and the expected result of
+//! each check.
 //!
-//! Keys and signatures differ each time they are generated (ECDSA uses a random number), so stored values are kept while they are valid;
-//! `SORCHA_WRITE_VECTORS=1` regenerates only the invalid ones.
+//! Keys and signatures differ each time they are generated (ECDSA uses a random number), so stored values are
+//! kept while they are valid; `SORCHA_WRITE_VECTORS=1` regenerates only the invalid ones.
 
 #[path = "../../../../proto/vectors/support.rs"]
 mod support;
@@ -92,7 +93,8 @@ fn signature(kept: &Value, signer: &Value, message: &[u8]) -> String {
     hex::encode(key.sign(message).expect("it signs"))
 }
 
-/// The Merkle root (RFC 9162 § 2.1) and the inclusion proof of the leaf at `index` (§ 2.1.3.1), leaf side first.
+/// The Merkle root (RFC 9162 § 2.1) and the inclusion proof of the leaf at `index` (§ 2.1.3.1), leaf side
+/// first.
 fn root_and_proof(leaves: &[[u8; 32]], index: usize) -> ([u8; 32], Vec<[u8; 32]>) {
     if leaves.len() == 1 {
         return (leaves[0], Vec::new());

@@ -87,7 +87,8 @@ fn only_another_member_is_a_witness() {
     );
 }
 
-/// Alice removes Will while Bob makes her a reader. The only witness returns her declaration to her, and then loses its disk.
+/// Alice removes Will while Bob makes her a reader. The only witness returns her declaration to her, and then
+/// loses its disk.
 fn removal_without_a_witness() -> (Declarations, Declarations, Declaration) {
     let late = changed(&founded(), "alice", &[("will", None)]);
     let demoted = changed(&founded(), "bob", &[("alice", Some(READER))]);

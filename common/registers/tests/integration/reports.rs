@@ -168,7 +168,8 @@ fn a_removal_that_was_final_stays_final_when_the_peer_loses_its_other_roles() {
     let merged = reader.edited(&forced, &alice, 9000).unwrap().merged(&promoted);
     assert_eq!(changed(&merged, "alice", &[]).pending_removal(&uri("rita")), None);
 
-    // The end of a membership is pending all the same: another owner may just have made the reader a writer again.
+    // The end of a membership is pending all the same: another owner may just have made the reader a writer
+    // again.
     let forced = Edit { cutoffs: cutoffs("will", 7, true), ..edit(&reader, &[("will", Some(READER))]) };
     let gone = changed(&reader.edited(&forced, &alice, 9000).unwrap(), "alice", &[("will", None)]);
     assert_eq!(gone.pending_removal(&will), None);

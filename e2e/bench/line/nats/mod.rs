@@ -1,4 +1,5 @@
-//! NATS on the sites of a case: the shop is a leaf node with mutual TLS, and the office's stream sources the shop's. All else is default.
+//! NATS on the sites of a case: the shop is a leaf node with mutual TLS, and the office's stream sources the
+//! shop's. All else is default.
 
 mod client;
 

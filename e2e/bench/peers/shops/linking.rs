@@ -36,7 +36,8 @@ pub(super) fn measure_pairs(setup: &Setup, pairs: u32) -> Result<Value> {
     Ok(json!({ "leastShare": least, "pairsPerCase": pairs, "cases": cases }))
 }
 
-/// The seconds from when both peers of a new network run until they are linked; `None` if they miss the target.
+/// The seconds from when both peers of a new network run until they are linked; `None` if they miss the
+/// target.
 fn link_pair(setup: &Setup, nats: u8) -> Result<Option<f64>> {
     ShopNetwork::run(setup, |network| {
         for name in ["paris", "rome"] {
@@ -55,7 +56,8 @@ fn link_pair(setup: &Setup, nats: u8) -> Result<Option<f64>> {
     })
 }
 
-/// Measures how soon a private register works behind difficult NATs, and how often the peers then try to link directly.
+/// Measures how soon a private register works behind difficult NATs, and how often the peers then try to link
+/// directly.
 pub(super) fn measure_fallback(setup: &Setup, length: Duration) -> Result<Value> {
     let cases = [
         (Nat::Random, Nat::Random, 20),
@@ -91,7 +93,8 @@ pub(super) fn measure_fallback(setup: &Setup, length: Duration) -> Result<Value>
     Ok(json!({ "slowestS": slowest, "mostRetries": retries, "cases": cases }))
 }
 
-/// Returns the second at which each attempt to get through the NATs was noticed, and the number of SYNs in all attempts.
+/// Returns the second at which each attempt to get through the NATs was noticed, and the number of SYNs in
+/// all attempts.
 fn watch_attempts(tills: &[Office], length: Duration) -> Result<(Vec<u64>, u64)> {
     let began = Instant::now();
     let mut attempts = Vec::<u64>::new();

@@ -1,4 +1,5 @@
-//! Measures shops behind real NATs. Each scenario has networks of its own, and mostly waits, so the scenarios run side by side.
+//! Measures shops behind real NATs. Each scenario has networks of its own, and mostly waits, so the scenarios
+//! run side by side.
 
 mod cases;
 mod linking;
@@ -80,7 +81,8 @@ impl Args {
     }
 }
 
-/// Runs the scenarios. Each prints its result to standard error when it ends, so that a failure does not lose the other results.
+/// Runs the scenarios. Each prints its result to standard error when it ends, so that a failure does not lose
+/// the other results.
 pub(crate) fn run(place: &Place, args: &Args) -> Result<Value> {
     if let Some(reason) = lab::lacks(&[]) {
         bail!("the shops cannot be measured here: {reason}");

@@ -1,4 +1,5 @@
-//! Measures how orders travel while the head office cannot be reached. Lines fail silently, so no peer is told.
+//! Measures how orders travel while the head office cannot be reached. Lines fail silently, so no peer is
+//! told.
 
 use std::sync::Once;
 use std::thread::sleep;
@@ -73,7 +74,8 @@ pub(super) fn measure_outage(setup: &Setup, length: Duration) -> Result<Value> {
     })
 }
 
-/// Lets two shops rest behind NATs that forget idle connections, first with the head office and then without it. Then sends an order.
+/// Lets two shops rest behind NATs that forget idle connections, first with the head office and then without
+/// it. Then sends an order.
 pub(super) fn measure_timeouts(setup: &Setup, length: Duration) -> Result<Value> {
     // The heartbeat interval that `init` sets, and the default.
     let cases = run_side_by_side([("2s", 30), ("5s", 30), ("5s", 60)], |(heartbeat, timeout_s)| {
@@ -96,8 +98,8 @@ pub(super) fn measure_timeouts(setup: &Setup, length: Duration) -> Result<Value>
     Ok(json!({ "slowestMs": find_largest(&cases, "orderMs"), "cases": cases }))
 }
 
-/// The tills take turns to submit one order a second, whether or not earlier orders have arrived. An order that has not reached all tills
-/// within `limit` counts as infinitely slow, which JSON shows as `null`.
+/// The tills take turns to submit one order a second, whether or not earlier orders have arrived. An order
+/// that has not reached all tills within `limit` counts as infinitely slow, which JSON shows as `null`.
 fn send_orders(network: &ShopNetwork, register: &str, length: Duration, limit: Duration) -> Result<Value> {
     let began = Instant::now();
     let first_miss = Once::new();

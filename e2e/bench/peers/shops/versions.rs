@@ -1,4 +1,5 @@
-//! Runs shops with an older program, the baseline: beside today's program to compare their traffic, and in one network with it.
+//! Runs shops with an older program, the baseline: beside today's program to compare their traffic, and in
+//! one network with it.
 
 use std::path::Path;
 use std::thread::sleep;
@@ -14,7 +15,8 @@ use sorcha_e2e::shops::{
 
 use super::cases::{find_largest, run_side_by_side};
 
-/// From the last join until a network is at rest. Guess: twice the time for which an alarm keeps links from being quiet.
+/// From the last join until a network is at rest. Guess: twice the time for which an alarm keeps links from
+/// being quiet.
 const SETTLING_TIME: Duration = Duration::from_secs(60);
 
 /// The traffic of one peer at rest.
@@ -24,7 +26,8 @@ struct IdleTraffic {
     bytes_per_second: f64,
 }
 
-/// Compares what each peer of an idle network sends, with the heartbeat interval that `init` sets and with the default.
+/// Compares what each peer of an idle network sends, with the heartbeat interval that `init` sets and with
+/// the default.
 pub(super) fn measure_rest(setup: &Setup, baseline: &Path, length: Duration) -> Result<Value> {
     let cases = run_side_by_side(["2s", "5s"], |heartbeat| {
         let setup = setup.with_setting("SORCHA_DISCOVERY_HEARTBEAT_INTERVAL", heartbeat);
@@ -44,7 +47,8 @@ pub(super) fn measure_rest(setup: &Setup, baseline: &Path, length: Duration) -> 
     Ok(json!({ "largestRatio": find_largest(&cases, "largestRatio"), "cases": cases }))
 }
 
-/// Counts in a network of ten shops, one of which has two tills. If the program `links_shops`, the count is valid only with those links.
+/// Counts in a network of ten shops, one of which has two tills. If the program `links_shops`, the count is
+/// valid only with those links.
 fn count_idle_traffic(setup: &Setup, links_shops: bool, length: Duration) -> Result<Vec<IdleTraffic>> {
     ShopNetwork::run(setup, |network| {
         network.add_shop(Nat::Dropping, &["till-1", "till-2"])?;
@@ -66,7 +70,8 @@ fn count_idle_traffic(setup: &Setup, links_shops: bool, length: Duration) -> Res
     })
 }
 
-/// Exchanges orders between tills of both programs, with a head office of either. Fails if any peer penalises another.
+/// Exchanges orders between tills of both programs, with a head office of either. Fails if any peer penalises
+/// another.
 pub(super) fn measure_mixed(setup: &Setup, baseline: &Path) -> Result<Value> {
     let old = setup.with_program(baseline);
     let cases = run_side_by_side([("baseline", &old), ("current", setup)], |(office, office_setup)| {

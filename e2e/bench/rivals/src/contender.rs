@@ -20,7 +20,8 @@ pub enum Contender {
     GossipsubMesh,
     /// iroh-gossip with its defaults.
     Iroh,
-    /// Sorcha with `state.durable: false`, its state in memory: nothing outlives the machine, as with the others.
+    /// Sorcha with `state.durable: false`, its state in memory: nothing outlives the machine, as with the
+    /// others.
     SorchaVolatile,
     /// Sorcha durable, its state in memory: what waiting for a disk costs is the difference to the next.
     SorchaTmpfs,

@@ -1,8 +1,9 @@
-//! rust-libp2p's gossipsub over TCP, Noise and Yamux, with the library's defaults: signed messages, a mesh of 6 peers (5 to 12), and flood
-//! publishing (a node sends its own messages on every connection, not only to the mesh). A second run disables flood publishing, which
-//! sends fewer bytes.
+//! rust-libp2p's gossipsub over TCP, Noise and Yamux, with the library's defaults: signed messages, a mesh of
+//! 6 peers (5 to 12), and flood publishing (a node sends its own messages on every connection, not only to
+//! the mesh). A second run disables flood publishing, which sends fewer bytes.
 //!
-//! Different from the defaults: messages of up to 128 KiB instead of 64 KiB, and connections are kept while they are idle.
+//! Different from the defaults: messages of up to 128 KiB instead of 64 KiB, and connections are kept while
+//! they are idle.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,7 +1,8 @@
 //! iroh-gossip over iroh (QUIC), with the defaults of the library: HyParView's active view of 5, Plumtree.
 //!
-//! Different from the defaults: no relays and no address lookup on the Internet, which the namespace does not have (all
-//! addresses are known), and messages of up to 128 KiB instead of 4 KiB. Messages are not signed by iroh-gossip.
+//! Different from the defaults: no relays and no address lookup on the Internet, which the namespace does not
+//! have (all addresses are known), and messages of up to 128 KiB instead of 4 KiB. Messages are not signed by
+//! iroh-gossip.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -127,7 +127,8 @@ impl Lines {
 mod tests {
     use super::*;
 
-    /// Sends packets of 1,250 bytes at once, each from one node to another. Returns the times of arrival in ms, and the drops.
+    /// Sends packets of 1,250 bytes at once, each from one node to another. Returns the times of arrival in
+    /// ms, and the drops.
     fn arrivals(mbps: Option<u32>, packets: &[(u8, u8)]) -> (Vec<u128>, u64) {
         let mut lines = Lines::new(Conditions { delay: Duration::from_millis(20), mbps });
         let start = Instant::now();

@@ -1,7 +1,9 @@
-//! Compares Sorcha with rust-libp2p's gossipsub and iroh-gossip in one run, with the same network, delay, arrivals and payloads.
+//! Compares Sorcha with rust-libp2p's gossipsub and iroh-gossip in one run, with the same network, delay,
+//! arrivals and payloads.
 //!
-//! Needs Linux, root and iproute2: all nodes run in a dedicated network namespace, whose only network is a TUN device that delays every
-//! packet in user space. Nothing leaves the machine. Each rival's configuration is described at the top of its file and in the report.
+//! Needs Linux, root and iproute2: all nodes run in a dedicated network namespace, whose only network is a
+//! TUN device that delays every packet in user space. Nothing leaves the machine. Each rival's configuration
+//! is described at the top of its file and in the report.
 
 mod child;
 mod compare;
@@ -78,7 +80,8 @@ struct CompareArgs {
     /// One-way delay of every packet, ms
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(0..=1_000))]
     delay_ms: u64,
-    /// Limits the line of every node in both directions, Mbit/s. Each node then has a process of its own, and one sends all messages
+    /// Limits the line of every node in both directions, Mbit/s. Each node then has a process of its own, and
+    /// one sends all messages
     #[arg(long, conflicts_with = "processes", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     mbps: Option<u32>,
     /// Lengths of payloads, bytes (8 to 65536; for Sorcha alone up to 4194304)

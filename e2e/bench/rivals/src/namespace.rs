@@ -11,13 +11,14 @@ use crate::lines::Conditions;
 use crate::plan::{NETWORK, address};
 use crate::switch::DEVICE;
 
-/// TCP congestion control: the first of these that the namespace allows, regardless of the system's default. They behave the same for
-/// messages that finish within slow start.
+/// TCP congestion control: the first of these that the namespace allows, regardless of the system's default.
+/// They behave the same for messages that finish within slow start.
 const CONGESTION: [&str; 2] = ["cubic", "reno"];
 
 /// Prefix of namespace names. The id of the creating process follows.
 const PREFIX: &str = "sorcha-rivals-";
-/// With limited lines each node runs as a user of its own, from this id on. Above the ids that distributions assign.
+/// With limited lines each node runs as a user of its own, from this id on. Above the ids that distributions
+/// assign.
 const FIRST_USER: usize = 70_000;
 /// Timeout for the switch's response. A machine too busy to meet it cannot produce valid measurements.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
@@ -80,8 +81,8 @@ impl Namespace {
         Ok(namespace)
     }
 
-    /// Routes every packet between nodes out through the switch, and accepts it when it comes back. The rule that sends locally generated
-    /// packets to the device takes precedence over the table of local addresses.
+    /// Routes every packet between nodes out through the switch, and accepts it when it comes back. The rule
+    /// that sends locally generated packets to the device takes precedence over the table of local addresses.
     fn route(&self, nodes: usize) -> Result<()> {
         let mut script = String::from("set -e\nip link set lo up\n");
         for node in 0..nodes {

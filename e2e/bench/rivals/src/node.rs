@@ -1,7 +1,9 @@
-//! A process with some nodes of one rival. It starts them, sends the plan's messages, and logs each arrival with its time.
+//! A process with some nodes of one rival. It starts them, sends the plan's messages, and logs each arrival
+//! with its time.
 //!
-//! Prints `ready` once every node has joined. Commands on standard input: `go MICROSECONDS` sets the start of the run in Unix time, `links`
-//! returns the connection count of all its nodes, and `log` returns the log. Exits when standard input closes.
+//! Prints `ready` once every node has joined. Commands on standard input: `go MICROSECONDS` sets the start of
+//! the run in Unix time, `links` returns the connection count of all its nodes, and `log` returns the log.
+//! Exits when standard input closes.
 
 use std::io::{BufRead as _, Write as _};
 use std::path::Path;

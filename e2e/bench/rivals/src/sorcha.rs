@@ -1,7 +1,8 @@
 //! Sorcha, as it ships: mutual TLS, signed transactions, stored at every peer before they count as delivered.
 //!
-//! Several peers in one process, each with certificate, store and ports of its own; everything that is not in [`config`] is
-//! the default. A payload counts as delivered when it has been read back from the store, as a subscription reads it.
+//! Several peers in one process, each with certificate, store and ports of its own; everything that is not in
+//! [`config`] is the default. A payload counts as delivered when it has been read back from the store, as a
+//! subscription reads it.
 
 use anyhow::{Result, ensure};
 use jiff::{SignedDuration, Timestamp};

@@ -1,8 +1,10 @@
-//! The simulated network: a TUN device that counts packets and returns them when the lines (`lines.rs`) have carried them.
+//! The simulated network: a TUN device that counts packets and returns them when the lines (`lines.rs`) have
+//! carried them.
 //!
-//! One device serves all nodes: routing rules send every packet between their addresses through it, even between two nodes of one process
-//! (`namespace.rs`). So every rival's TCP and UDP get the same delay, and the counts cover whole IP packets, including headers,
-//! acknowledgements and handshakes. The kernel's receive processing is charged to this process, so its processor time is the network's.
+//! One device serves all nodes: routing rules send every packet between their addresses through it, even
+//! between two nodes of one process (`namespace.rs`). So every rival's TCP and UDP get the same delay, and
+//! the counts cover whole IP packets, including headers, acknowledgements and handshakes. The kernel's
+//! receive processing is charged to this process, so its processor time is the network's.
 
 use std::io::{BufRead as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,8 +21,8 @@ use crate::plan::{SINGLE_SENDER, address};
 pub const DEVICE: &str = "rivals0";
 /// As on most networks.
 const MTU: u16 = 1500;
-/// Length of the device's packet queue; the kernel drops any excess. One broadcast of a 48 KiB body would fill the default of 500.
-/// Some kernels take no more.
+/// Length of the device's packet queue; the kernel drops any excess. One broadcast of a 48 KiB body would
+/// fill the default of 500. Some kernels take no more.
 const DEVICE_QUEUE: u32 = 32_767;
 /// Maximum packets taken from the queue at a time.
 const BATCH: usize = 64;
@@ -48,10 +50,11 @@ struct Counters {
     latest: AtomicU64,
 }
 
-/// Runs until standard input closes. Answers each input line with the bytes, the single sender's bytes, packets, drops and late packets so
-/// far, and the greatest lateness since the last query in us.
+/// Runs until standard input closes. Answers each input line with the bytes, the single sender's bytes,
+/// packets, drops and late packets so far, and the greatest lateness since the last query in us.
 pub fn run(conditions: Conditions) -> Result<()> {
-    // Raise the priority, so that busy nodes do not slow the network. Threads inherit it; without the privilege, it stays normal.
+    // Raise the priority, so that busy nodes do not slow the network. Threads inherit it; without the
+    // privilege, it stays normal.
     let _unprivileged = rustix::process::setpriority_process(None, -20);
     let device = DeviceBuilder::new().name(DEVICE).mtu(MTU).tx_queue_len(DEVICE_QUEUE);
     let device = Arc::new(device.build_sync().context("no TUN device: /dev/net/tun and root are needed")?);

@@ -1,4 +1,5 @@
-//! Reads the product's advice as a person would, and says what to do. Commands are taken from the text word for word.
+//! Reads the product's advice as a person would, and says what to do. Commands are taken from the text word
+//! for word.
 
 use crate::cast::{Peer, Register};
 
@@ -23,8 +24,8 @@ pub(super) enum Remedy {
     MendBackup,
 }
 
-/// What the next step of a peer's problem asks for, in order. To start a machine, make room on its disk or set its clock is not listed,
-/// because the end of a mishap does that.
+/// What the next step of a peer's problem asks for, in order. To start a machine, make room on its disk or
+/// set its clock is not listed, because the end of a mishap does that.
 pub(super) fn read_next_step(
     peer: Peer,
     code: &str,
@@ -68,7 +69,8 @@ pub(super) fn read_listed_commands(output: &str) -> Vec<Remedy> {
     output.lines().filter_map(read_line).collect()
 }
 
-/// The commands in backticks that a peer's text says to run. Commands with `--force` are left out: they are for peers that never return.
+/// The commands in backticks that a peer's text says to run. Commands with `--force` are left out: they are
+/// for peers that never return.
 fn find_commands(peer: Peer, text: &str) -> Vec<Remedy> {
     let parts: Vec<&str> = text.split('`').collect();
     let read_quote = |window: &[&str]| {

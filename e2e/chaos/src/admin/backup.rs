@@ -17,7 +17,8 @@ use crate::history::step::Mishap;
 use crate::journal::{Event, Recovery, Restore, RestoreSummary};
 use crate::marker;
 
-/// How often the writer looks for new signatures before their loss is accepted, and the pause before each attempt (guesses).
+/// How often the writer looks for new signatures before their loss is accepted, and the pause before each
+/// attempt (guesses).
 const SIGNATURE_ATTEMPTS: usize = 6;
 const SIGNATURE_PAUSE: Duration = Duration::from_secs(5);
 
@@ -101,7 +102,8 @@ fn verify_and_run(
     let failure = describe_failure(&output);
     if whole && failure.is_some() {
         if terminal.world.backup().count_mishaps() > mishaps {
-            // The writer may have repaired the damage already, so only another attempt tells whether the two commands agree.
+            // The writer may have repaired the damage already, so only another attempt tells whether the two
+            // commands agree.
             return verify_and_run(terminal, peer, command);
         }
         // The backup may have changed between the two commands.

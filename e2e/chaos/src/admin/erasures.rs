@@ -46,7 +46,8 @@ fn choose_ids(transactions: &[Value], pick: u64) -> impl Iterator<Item = String>
         .map(|transaction| text(&transaction["id"]).to_owned())
 }
 
-/// The transactions of a register that any cursor of the firm has parked, and that `at` can erase because it holds them.
+/// The transactions of a register that any cursor of the firm has parked, and that `at` can erase because it
+/// holds them.
 fn list_parked(terminal: Terminal<'_>, at: Peer, register: &str) -> Vec<Value> {
     let mut parked = Vec::new();
     for peer in at.firm().peers() {
@@ -70,7 +71,8 @@ pub(super) fn has_confirmed_all(terminal: Terminal<'_>, peer: Peer) -> bool {
     list_erasures(terminal, peer).iter().all(|erasure| is_confirmed(erasure, peer))
 }
 
-/// Records what a peer reports as gone from its own disk. The report of another member may be older than this peer's disk.
+/// Records what a peer reports as gone from its own disk. The report of another member may be older than this
+/// peer's disk.
 pub(super) fn record_confirmations(terminal: Terminal<'_>, peer: Peer) {
     let erasures = list_erasures(terminal, peer);
     let confirmed = erasures.iter().filter(|erasure| is_confirmed(erasure, peer));

@@ -15,7 +15,8 @@ use crate::journal::{self, Impairment, RoleChange};
 
 /// The only entry of `spec.registers`.
 pub(super) const REGISTER: Register = Register::Quotes;
-/// How long the administrator watches the operator apply a grant (guess). A slower grant is recorded at the next calm check.
+/// How long the administrator watches the operator apply a grant (guess). A slower grant is recorded at the
+/// next calm check.
 const GRANT_WAIT: Duration = Duration::from_secs(5);
 
 /// The peers that the manifest asks for.
@@ -24,7 +25,8 @@ pub(super) fn list_peers(terminal: Terminal<'_>) -> Vec<Peer> {
     Firm::Bank.peers().take(replicas as usize).collect()
 }
 
-/// Sets the number of peers. Those that leave are also taken out of the register, where later removals would wait for them.
+/// Sets the number of peers. Those that leave are also taken out of the register, where later removals would
+/// wait for them.
 pub(super) fn scale(terminal: Terminal<'_>, replicas: usize) -> Result<()> {
     let before = list_peers(terminal);
     for &peer in before.iter().skip(replicas) {
@@ -66,7 +68,8 @@ pub(super) fn revoke(terminal: Terminal<'_>, peer: Peer, role: Role) -> Result<(
     edit_lists(terminal, revoked, |listed| listed.remove(&peer))
 }
 
-/// Whether one of the register's first members is a writer besides this peer. The manual warns against replacing all members at once.
+/// Whether one of the register's first members is a writer besides this peer. The manual warns against
+/// replacing all members at once.
 pub(super) fn can_spare(terminal: Terminal<'_>, peer: Peer) -> bool {
     let writers = read_peers(&terminal.world.manifest()["spec"]["registers"][0]["writers"]);
     REGISTER.initial_members().iter().any(|other| *other != peer && writers.contains(other))

@@ -47,7 +47,8 @@ impl<'a> Members<'a> {
         self.returning.contains(&peer)
     }
 
-    /// Invites a peer, and joins it. A peer that joins again keeps its transactions, and gets its roles back as after a readmission.
+    /// Invites a peer, and joins it. A peer that joins again keeps its transactions, and gets its roles back
+    /// as after a readmission.
     pub(super) fn invite(&mut self, at: Peer, peer: Peer) -> Result<()> {
         let terminal = self.terminal;
         let invitation = terminal.run(at, &format!("sudo sorcha-peer invite {peer}"))?;

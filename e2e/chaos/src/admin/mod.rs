@@ -1,5 +1,6 @@
-//! The administrator of both firms: creates the registers, performs the actions of a history, and repairs by following the product's
-//! advice. An error means that the harness has failed; what the product refuses goes into the journal.
+//! The administrator of both firms: creates the registers, performs the actions of a history, and repairs by
+//! following the product's advice. An error means that the harness has failed; what the product refuses goes
+//! into the journal.
 
 mod advice;
 mod backup;
@@ -61,10 +62,12 @@ impl<'a> Admin<'a> {
         self.act_on(self.terminal, action)
     }
 
-    /// As [`Self::act`], but types the commands at both of Acme's issuers at the same moment, if both can be used.
+    /// As [`Self::act`], but types the commands at both of Acme's issuers at the same moment, if both can be
+    /// used.
     pub(crate) fn act_twice(&mut self, action: Action) -> Result<()> {
         let is_doubled = if matches!(action, Action::Remove { .. } | Action::Readmit { .. }) {
-            // A readmission undoes only the removals that its issuer knows. The journal would not show that another one stays in force.
+            // A readmission undoes only the removals that its issuer knows. The journal would not show that
+            // another one stays in force.
             self.members.are_issuers_linked()
         } else {
             Peer::ISSUERS.into_iter().all(|at| !self.members.is_removed(at) && self.terminal.is_running(at))
@@ -114,7 +117,8 @@ impl<'a> Admin<'a> {
         }
     }
 
-    /// Lifts the bans, gives all rights back, and follows the advice until none is left. All mishaps must have ended.
+    /// Lifts the bans, gives all rights back, and follows the advice until none is left. All mishaps must
+    /// have ended.
     ///
     /// Removals stay in force. Undoing them would make void transactions valid again, and so hide their loss.
     pub(crate) fn repair(&mut self) -> Result<()> {

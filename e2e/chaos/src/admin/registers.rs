@@ -13,7 +13,8 @@ use crate::cast::{Firm, Peer, Register};
 use crate::history::step::Role;
 use crate::journal::{Event, RoleChange};
 
-/// Creates Acme's private registers, and waits until the members of all registers are linked. The bank's manifest declares its register.
+/// Creates Acme's private registers, and waits until the members of all registers are linked. The bank's
+/// manifest declares its register.
 pub(super) fn set_up(terminal: Terminal<'_>) -> Result<()> {
     for register in Register::ALL {
         let age_ms = register.retention().map(|age| age.as_millis() as u64);
@@ -81,7 +82,8 @@ fn list_reported(terminal: Terminal<'_>, at: Peer, register: Register, writer: P
         .collect()
 }
 
-/// Takes a role from a peer. With `force`, the administrator insists if the product refuses, or waits for absent members.
+/// Takes a role from a peer. With `force`, the administrator insists if the product refuses, or waits for
+/// absent members.
 pub(super) fn revoke(
     terminal: Terminal<'_>,
     at: Peer,

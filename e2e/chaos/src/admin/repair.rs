@@ -16,14 +16,15 @@ use crate::cast::{Peer, Register};
 use crate::history::step::Role;
 use crate::journal::{self, Event, Problem, RoleChange};
 
-/// The pause between two looks at the problems. Limits count these rounds, so that a stalled machine does not use them up.
+/// The pause between two looks at the problems. Limits count these rounds, so that a stalled machine does not
+/// use them up.
 const ROUND: Duration = Duration::from_secs(1);
 /// A peer without links calls the others once a minute, and its roles may need as long again.
 const ROUNDS_MAX: usize = 150;
 /// An advice is followed again after so many rounds (guess).
 const ROUNDS_PER_ATTEMPT: usize = 10;
-/// So many rounds in a row must find nothing, because a peer that has just returned does not know its problems yet. It asks its links
-/// for missed transactions in two steps of five seconds.
+/// So many rounds in a row must find nothing, because a peer that has just returned does not know its
+/// problems yet. It asks its links for missed transactions in two steps of five seconds.
 const QUIET_ROUNDS: usize = 12;
 /// How long damaged transactions get to return from other peers, before their loss is accepted (guess).
 const LOSS_PATIENCE: Duration = Duration::from_secs(30);
@@ -33,7 +34,8 @@ pub(super) struct Repair<'a, 'w> {
     terminal: Terminal<'w>,
     members: &'a mut Members<'w>,
     began: Instant,
-    /// The output of the last advised command, if it failed, by the peer, code and subject of a problem. A peer lists at most 512.
+    /// The output of the last advised command, if it failed, by the peer, code and subject of a problem. A
+    /// peer lists at most 512.
     failures: BTreeMap<(Peer, String, String), Option<String>>,
 }
 
@@ -61,7 +63,8 @@ impl<'a, 'w> Repair<'a, 'w> {
             }
             sleep(ROUND);
         }
-        // A command may fail because its problem has just ended, so a failure counts only if the problem has stayed.
+        // A command may fail because its problem has just ended, so a failure counts only if the problem has
+        // stayed.
         for peer in self.members.list_present() {
             for problem in self.list_problems(peer) {
                 if let Some(failure @ Some(_)) = self.failures.remove(&identify(peer, &problem)) {
@@ -121,7 +124,8 @@ impl<'a, 'w> Repair<'a, 'w> {
         items(&list["problems"]).iter().filter(|problem| !self.is_intended(peer, problem)).cloned().collect()
     }
 
-    /// Whether a problem shows what the run does on purpose: a short retention, an unencrypted backup, failing orders, removals.
+    /// Whether a problem shows what the run does on purpose: a short retention, an unencrypted backup,
+    /// failing orders, removals.
     fn is_intended(&self, peer: Peer, problem: &Value) -> bool {
         let message = text(&problem["message"]);
         match text(&problem["code"]) {
@@ -204,7 +208,8 @@ impl<'a, 'w> Repair<'a, 'w> {
         } else {
             self.terminal.run(at, line)?
         };
-        // A person takes a moment to reach the next machine. Without it, every member would claim a register that has no owner.
+        // A person takes a moment to reach the next machine. Without it, every member would claim a register
+        // that has no owner.
         sleep(ROUND);
         Ok(describe_failure(&output))
     }

@@ -37,8 +37,8 @@ pub(super) fn show_register(terminal: Terminal<'_>, at: Peer, register: Register
     terminal.get(at, &format!("/v1/registers/{}", register.full_name()))
 }
 
-/// Records a change of each role that it affects. To request a role that the peer has changes nothing, and the peer cannot get or lose a
-/// role that was never requested.
+/// Records a change of each role that it affects. To request a role that the peer has changes nothing, and
+/// the peer cannot get or lose a role that was never requested.
 pub(super) fn record(
     terminal: Terminal<'_>,
     register: Register,
@@ -82,8 +82,8 @@ pub(super) fn find_last_change(
     })
 }
 
-/// Records the roles of these peers as their newest member list has them. This settles the changes that got no answer, that crossed the
-/// change of another owner, or that were lost with a disk.
+/// Records the roles of these peers as their newest member list has them. This settles the changes that got
+/// no answer, that crossed the change of another owner, or that were lost with a disk.
 pub(super) fn record_outcome(terminal: Terminal<'_>, register: Register, peers: &[Peer]) {
     let views = peers.iter().map(|&peer| show_register(terminal, peer, register));
     let newest = views.filter(|view| view["isMember"] == true).max_by_key(|view| view["number"].as_u64());

@@ -1,4 +1,5 @@
-//! The slips of an administrator in a hurry, and dry runs. The journal announces no effect of them, so all promises must hold as before.
+//! The slips of an administrator in a hurry, and dry runs. The journal announces no effect of them, so all
+//! promises must hold as before.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -46,7 +47,8 @@ pub(super) fn mistype_retention(terminal: Terminal<'_>, at: Peer, register: Regi
     Ok(())
 }
 
-/// Submits three bodies with one key. A command that stores nothing must warn in the same register, and fail in another one.
+/// Submits three bodies with one key. A command that stores nothing must warn in the same register, and fail
+/// in another one.
 pub(super) fn reuse_key(terminal: Terminal<'_>, at: Peer, register: Register) -> Result<()> {
     let key = format!("slip-{}", terminal.journal.now_ms());
     let mut first_id = None;
@@ -88,7 +90,8 @@ pub(super) fn reuse_key(terminal: Terminal<'_>, at: Peer, register: Register) ->
     Ok(())
 }
 
-/// Runs some destructive commands with `--dry-run`, which must also win against `--yes`. The peer's log must show no action.
+/// Runs some destructive commands with `--dry-run`, which must also win against `--yes`. The peer's log must
+/// show no action.
 pub(super) fn try_dry_runs(terminal: Terminal<'_>, at: Peer, register: Register, pick: u64) -> Result<()> {
     let commands = list_destructive_commands(terminal, at, register);
     for command in commands.iter().cycle().skip(pick as usize).take(DRY_RUNS_PER_STEP) {

@@ -1,5 +1,5 @@
-//! Recovers Acme's network on a spare machine, as after the loss of all machines (docs/operating/restore.md). Unlike the peer of a drill,
-//! the spare peer can be asked what it holds.
+//! Recovers Acme's network on a spare machine, as after the loss of all machines (docs/operating/restore.md).
+//! Unlike the peer of a drill, the spare peer can be asked what it holds.
 
 use std::path::{Path, PathBuf};
 
@@ -26,8 +26,8 @@ impl<'a> SpareMachine<'a> {
         Self { terminal, folder, peer: None }
     }
 
-    /// Runs `recover` and `backup restore`, and returns the output of the last command that has run. It trusts only the further roots
-    /// that the warnings of a drill name.
+    /// Runs `recover` and `backup restore`, and returns the output of the last command that has run. It
+    /// trusts only the further roots that the warnings of a drill name.
     pub(super) fn recover(&mut self, location: &str, drill_warnings: &str) -> Result<ProgramOutput> {
         let config = format!("--config={}", self.folder.join("peer.yaml").display());
         let state = format!("--state={}", self.state_directory().display());

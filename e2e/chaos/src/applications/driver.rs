@@ -21,7 +21,8 @@ use crate::journal::Journal;
 use crate::marker;
 use crate::world::World;
 
-/// The longest pause between two orders. On average, the six applications together then submit five orders a second.
+/// The longest pause between two orders. On average, the six applications together then submit five orders a
+/// second.
 const PAUSE_MS_MAX: u64 = 2_400;
 /// At this limit, the application leaves orders out (guess: more than a silent peer causes).
 const RUNNING_SUBMISSIONS_MAX: usize = 128;

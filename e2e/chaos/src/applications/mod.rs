@@ -1,4 +1,5 @@
-//! The firms' applications: programs that publish orders and consume each one once, with the real client libraries.
+//! The firms' applications: programs that publish orders and consume each one once, with the real client
+//! libraries.
 
 mod driver;
 mod orders;
@@ -23,7 +24,8 @@ pub(crate) use self::programs::Programs;
 use crate::journal::Journal;
 use crate::world::World;
 
-/// How long the running submissions may take to end (guess: several times what the libraries allow a silent peer).
+/// How long the running submissions may take to end (guess: several times what the libraries allow a silent
+/// peer).
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// All applications of a run, each with a thread that writes the journal. Dropping this ends them.

@@ -43,7 +43,8 @@ impl Orders {
         let (ack, meaning) = pick(acks, random).clone();
         let failures = match random.below(FAILURE_ODDS) {
             0 => 1,
-            // A peer that suspects an outage parks nothing. An order that failed for ever would then never be settled.
+            // A peer that suspects an outage parks nothing. An order that failed for ever would then never be
+            // settled.
             1 => PARK_AFTER + 1,
             _ => 0,
         };
@@ -57,7 +58,8 @@ fn pick<'a, T>(choices: &'a [T], random: &mut Random) -> &'a T {
     &choices[random.below(choices.len() as u64) as usize]
 }
 
-/// For `site` and `zone`, the peers outside that of the application's peers. It has no entry unless these peers share one.
+/// For `site` and `zone`, the peers outside that of the application's peers. It has no entry unless these
+/// peers share one.
 fn find_outside_peers(world: &World, profile: &Profile) -> Result<BTreeMap<&'static str, Vec<Peer>>> {
     let mut outside = BTreeMap::new();
     let mut statuses = BTreeMap::new();
@@ -75,7 +77,8 @@ fn find_outside_peers(world: &World, profile: &Profile) -> Result<BTreeMap<&'sta
     Ok(outside)
 }
 
-/// The levels that the register's first members can meet. An application with failover asks for none that a single fault rules out.
+/// The levels that the register's first members can meet. An application with failover asks for none that a
+/// single fault rules out.
 fn list_acks(profile: &Profile, register: Register, outside: &BTreeMap<&str, Vec<Peer>>) -> Vec<AckChoice> {
     let spare = usize::from(matches!(profile.access, Access::Failover(_)));
     let members = || register.initial_members().iter().filter(|peer| peer.firm() == profile.firm());

@@ -68,7 +68,8 @@ impl Profile {
         Register::ALL.into_iter().filter(is_held)
     }
 
-    /// The name by which the administrator grants rights. The applications with failover share their firm's token.
+    /// The name by which the administrator grants rights. The applications with failover share their firm's
+    /// token.
     pub(super) fn account(&self) -> &'static str {
         match self.access {
             Access::Failover(firm) => firm.name(),

@@ -19,8 +19,8 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    /// Builds the programs beside this executable, unless they are up to date. A build downloads packages, so it cannot happen in a
-    /// run's network namespace.
+    /// Builds the programs beside this executable, unless they are up to date. A build downloads packages, so
+    /// it cannot happen in a run's network namespace.
     pub(crate) fn build() -> Result<()> {
         let (folder, _lock) = lock_folder()?;
         let programs = Self {

@@ -1,7 +1,8 @@
 //! Chooses a history from a seed.
 //!
-//! Each seed enables only some kinds of steps, so that these meet often (swarm testing). The steps come in *episodes*: a few mishaps
-//! that overlap, and actions while they last, most of them about one peer and one register.
+//! Each seed enables only some kinds of steps, so that these meet often (swarm testing). The steps come in
+//! *episodes*: a few mishaps that overlap, and actions while they last, most of them about one peer and one
+//! register.
 
 use clap::ValueEnum;
 use sorcha_e2e::random::Random;
@@ -20,7 +21,8 @@ const DAY_SECONDS: i64 = 86_400;
 const CLOCK_OFFSETS: [i64; 8] =
     [-DAY_SECONDS, -600, -20, 20, 600, DAY_SECONDS, 20 * DAY_SECONDS, 400 * DAY_SECONDS];
 
-/// A kind of step, as `--only` names it. A kind includes the step that undoes it: `remove` also readmits, and `revoke` also grants.
+/// A kind of step, as `--only` names it. A kind includes the step that undoes it: `remove` also readmits, and
+/// `revoke` also grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Kind {
     Kill,
@@ -284,7 +286,8 @@ impl Chooser {
         self.usually_undo(Action::Readmit { at, peer });
     }
 
-    /// Gives a shop a second membership that rests on the depot, ends it, and removes the depot. The shop's history must stay valid.
+    /// Gives a shop a second membership that rests on the depot, ends it, and removes the depot. The shop's
+    /// history must stay valid.
     fn add_turnover(&mut self) {
         let peer = self.pick_peer(&[Peer::Shop1, Peer::Shop2]);
         let last_remover = self.pick(Peer::ISSUERS);
@@ -319,7 +322,8 @@ impl Chooser {
         }
     }
 
-    /// Lets five weeks pass, which no certificate outlasts. The clocks then run evenly for a while, because retention waits for that.
+    /// Lets five weeks pass, which no certificate outlasts. The clocks then run evenly for a while, because
+    /// retention waits for that.
     fn add_weeks(&mut self) {
         let week = Step::Action(Action::PassWeek);
         let last = self.history.steps.iter().rfind(|timed| timed.step == week);

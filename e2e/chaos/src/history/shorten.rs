@@ -2,9 +2,11 @@
 
 use super::timeline::History;
 
-/// Returns the shortest sublist found for which `still_fails` is true. `still_fails` returns `None` to end the search.
+/// Returns the shortest sublist found for which `still_fails` is true. `still_fails` returns `None` to end
+/// the search.
 ///
-/// The steps keep their times, and the history keeps its length, because a fault may need something to expire.
+/// The steps keep their times, and the history keeps its length, because a fault may need something to
+/// expire.
 pub(crate) fn shorten(
     mut history: History,
     mut still_fails: impl FnMut(&History) -> Option<bool>,

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::cast::{Firm, Peer, Register};
 
-/// One step of a history. A step that does not apply at its time is skipped, so any sublist of a history is valid.
+/// One step of a history. A step that does not apply at its time is skipped, so any sublist of a history is
+/// valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Step {
@@ -39,7 +40,8 @@ pub(crate) enum Mishap {
     FullDisk { peer: Peer },
     /// The peer is killed, and starts again at the end with its identity and an empty store.
     LostDisk { peer: Peer },
-    /// The peer's disk is copied, and the peer runs on. At the end, the peer is killed and starts from the copy.
+    /// The peer's disk is copied, and the peer runs on. At the end, the peer is killed and starts from the
+    /// copy.
     RestoredDisk { peer: Peer },
     /// Reads of the peer's store fail, although no byte changes.
     ReadErrors { peer: Peer },
@@ -129,7 +131,8 @@ pub(crate) enum Action {
         register: Register,
         pick: u64,
     },
-    /// Takes the right to read a register from a firm's applications, until it is given back or the run becomes calm.
+    /// Takes the right to read a register from a firm's applications, until it is given back or the run
+    /// becomes calm.
     WithdrawRight {
         firm: Firm,
         register: Register,
@@ -160,12 +163,14 @@ pub(crate) enum Action {
     FollowAdvice {
         peer: Peer,
     },
-    /// Sets the retention of a register to `60`, and means days. The administrator corrects that only if the status advises it.
+    /// Sets the retention of a register to `60`, and means days. The administrator corrects that only if the
+    /// status advises it.
     MistypeRetention {
         at: Peer,
         register: Register,
     },
-    /// Submits to a private register, and uses the same idempotency key for another body and for the open register.
+    /// Submits to a private register, and uses the same idempotency key for another body and for the open
+    /// register.
     ReuseKey {
         at: Peer,
         register: Register,

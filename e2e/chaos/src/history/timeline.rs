@@ -34,7 +34,8 @@ pub(crate) struct History {
     pub(crate) steps: Vec<TimedStep>,
 }
 
-/// The part of a history that leads to one calm check. Its times count from its own start, and its mishaps end within it.
+/// The part of a history that leads to one calm check. Its times count from its own start, and its mishaps
+/// end within it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Round {
     pub(crate) seconds: u64,

@@ -1,4 +1,5 @@
-//! The promise "available": while enough healthy peers remain for its `ack`, a submission succeeds in time. No peer ends by itself.
+//! The promise "available": while enough healthy peers remain for its `ack`, a submission succeeds in time.
+//! No peer ends by itself.
 
 use super::facts::{CLOCK_TOLERANCE_MS, CalmCheck, Facts, NOTICE_MS, Order, PeerFacts, Period};
 use super::verdict::{Excuse, RELEASED, Verdict};
@@ -105,8 +106,9 @@ fn could_serve(facts: &Facts, writer: &PeerFacts, order: &Order, period: Period)
         && holders.count() >= order.further_copies()
 }
 
-/// Whether the peer is a shop that the office has invited, and the office has been down since the shop started without its store. A shop
-/// of an earlier release has saved no fallback addresses (docs/internals/discovery.md), and no other peer can dial it.
+/// Whether the peer is a shop that the office has invited, and the office has been down since the shop
+/// started without its store. A shop of an earlier release has saved no fallback addresses
+/// (docs/internals/discovery.md), and no other peer can dial it.
 fn awaits_bootstrap(facts: &Facts, peer: &PeerFacts, at_ms: u64) -> bool {
     let Some(office) = facts.peers.get(Peer::Office.name()) else { return false };
     let is_down_since = |from_ms| {
@@ -118,7 +120,8 @@ fn awaits_bootstrap(facts: &Facts, peer: &PeerFacts, at_ms: u64) -> bool {
         })
 }
 
-/// Whether a peer with this impairment still stores transactions and exchanges them with the peers that it reaches.
+/// Whether a peer with this impairment still stores transactions and exchanges them with the peers that it
+/// reaches.
 fn is_mild(impairment: Impairment) -> bool {
     match impairment {
         Impairment::Partitioned => true,
@@ -128,8 +131,8 @@ fn is_mild(impairment: Impairment) -> bool {
     }
 }
 
-/// Whether the peer had a role, and certainly knew of it. All peers know their roles at the first order and after a calm check. A later
-/// grant needs links to spread, and can be lost with a disk.
+/// Whether the peer had a role, and certainly knew of it. All peers know their roles at the first order and
+/// after a calm check. A later grant needs links to spread, and can be lost with a disk.
 fn knew_role(facts: &Facts, peer: &PeerFacts, order: &Order, role: Role, period: Period) -> bool {
     let first_order_ms = facts.orders.values().next().map_or(0, |first| first.call.from_ms);
     let last_check = facts.calm_checks.iter().rfind(|calm| calm.survey.to_ms < order.call.from_ms);
@@ -143,8 +146,9 @@ fn knew_role(facts: &Facts, peer: &PeerFacts, order: &Order, role: Role, period:
         && !last_check.is_some_and(|calm| is_register_lost(facts, calm, order))
 }
 
-/// Whether all members of the order's private register had lost data before a calm check, and none had got anything of the register back.
-/// An empty peer fetches a private register only from its other members (docs/operating/restore.md).
+/// Whether all members of the order's private register had lost data before a calm check, and none had got
+/// anything of the register back. An empty peer fetches a private register only from its other members
+/// (docs/operating/restore.md).
 fn is_register_lost(facts: &Facts, calm: &CalmCheck, order: &Order) -> bool {
     let mut members = facts
         .network(order.firm)
@@ -179,7 +183,8 @@ fn check_crashes(facts: &Facts, verdict: &mut Verdict) {
     }
 }
 
-/// Whether the disk was full from the peer's upgrade to its last start. An earlier release leaves no reserve (docs/operating/upgrade.md).
+/// Whether the disk was full from the peer's upgrade to its last start. An earlier release leaves no reserve
+/// (docs/operating/upgrade.md).
 fn lacks_reserve(peer: &PeerFacts, at_ms: u64) -> bool {
     let starts_ms = || peer.starts_ms.iter().copied().filter(|start_ms| *start_ms <= at_ms);
     let upgraded_ms = starts_ms().rfind(|start_ms| peer.ran_release(Period::at(*start_ms)));

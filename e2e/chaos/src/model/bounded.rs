@@ -1,4 +1,5 @@
-//! The promise "bounded": a peer's memory and descriptors stay below a ceiling. They and its disk stay level while the retention does.
+//! The promise "bounded": a peer's memory and descriptors stay below a ceiling. They and its disk stay level
+//! while the retention does.
 //!
 //! Each check has a verdict of its own, because a short run has cases for only some of them.
 
@@ -11,14 +12,16 @@ use crate::journal::{Entry, Event, Role};
 const MIB: u64 = 1 << 20;
 /// A new process fills its caches and its retention first (a guess).
 const WARM_UP_MS: u64 = 120_000;
-/// The first and the last window of a process are compared. A small store compacts about once a minute (docs/operating/production.md).
+/// The first and the last window of a process are compared. A small store compacts about once a minute
+/// (docs/operating/production.md).
 const WINDOW_MS: u64 = 60_000;
 /// How long a peer may take to remove an expired transaction (a guess).
 const REMOVAL_MS: u64 = 30_000;
 /// What a transaction takes beside its body: header, signature and indexes (a guess).
 const OVERHEAD_BYTES: u64 = 1_024;
 
-/// The limits of one resource. Only the ceiling of the memory is documented (docs/operating/production.md); the rest are guesses.
+/// The limits of one resource. Only the ceiling of the memory is documented (docs/operating/production.md);
+/// the rest are guesses.
 struct Resource {
     unit: &'static str,
     ceiling: Option<u64>,
@@ -135,8 +138,8 @@ pub(super) fn check_retention(facts: &Facts) -> Verdict {
     verdict
 }
 
-/// Why the peer may still hold the order after `ageing`. Retention waits for a steady clock, and an order that could not spread is dated
-/// anew (docs/internals/storage.md).
+/// Why the peer may still hold the order after `ageing`. Retention waits for a steady clock, and an order
+/// that could not spread is dated anew (docs/internals/storage.md).
 fn excuse_expired_copy(
     facts: &Facts,
     peer: &PeerFacts,

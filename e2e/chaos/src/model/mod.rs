@@ -1,7 +1,9 @@
-//! The model: a pure function from a journal to a verdict on each documented promise. It shares no code with the product.
+//! The model: a pure function from a journal to a verdict on each documented promise. It shares no code with
+//! the product.
 //!
-//! `facts` indexes the journal, and each promise has a file. An *excuse* is a documented exception to a promise. It must follow from what
-//! the product reported or from what the harness did. The journal's size limits every collection here.
+//! `facts` indexes the journal, and each promise has a file. An *excuse* is a documented exception to a
+//! promise. It must follow from what the product reported or from what the harness did. The journal's size
+//! limits every collection here.
 
 mod available;
 mod bounded;
@@ -37,7 +39,8 @@ pub(crate) fn judge(entries: &[Entry]) -> Vec<Verdict> {
     ]
 }
 
-/// Counts the deliveries that the consumers may still get of the orders that were answered before this time. Lost orders count for ever.
+/// Counts the deliveries that the consumers may still get of the orders that were answered before this time.
+/// Lost orders count for ever.
 pub(crate) fn outstanding(entries: &[Entry], orders_before_ms: u64) -> usize {
     kept::count_outstanding(&Facts::new(entries), orders_before_ms)
 }

@@ -1,4 +1,5 @@
-//! The promise "once": a consumer with a database processes no transaction twice, and drops a retry that has overtaken its transaction.
+//! The promise "once": a consumer with a database processes no transaction twice, and drops a retry that has
+//! overtaken its transaction.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,8 @@ use super::verdict::{Excuse, RELEASED, Verdict};
 use crate::cast::IDEMPOTENCY_KEYS;
 use crate::journal::{Entry, Event};
 
-/// Two transactions with one key are one submission if they were submitted less than this apart (docs/guides/failover.md).
+/// Two transactions with one key are one submission if they were submitted less than this apart
+/// (docs/guides/failover.md).
 const DUPLICATE_WINDOW_MS: u64 = IDEMPOTENCY_KEYS.as_millis() as u64 / 2;
 
 pub(super) fn check(facts: &Facts) -> Verdict {

@@ -1,5 +1,6 @@
-//! The promise "private": nothing of a private order is at a peer that never was a member, or that was known to be removed before the
-//! order was submitted. No body is at a peer that has confirmed its erasure, or in that peer's backup.
+//! The promise "private": nothing of a private order is at a peer that never was a member, or that was known
+//! to be removed before the order was submitted. No body is at a peer that has confirmed its erasure, or in
+//! that peer's backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,8 +135,9 @@ fn excuse_erased_body(
     }
 }
 
-/// Whether a retry may have stored the body under a second id, which the erasure does not name. The client must have had a reason to
-/// retry, and a peer must have listed an id that no client was told, unless that transaction may have expired unseen.
+/// Whether a retry may have stored the body under a second id, which the erasure does not name. The client
+/// must have had a reason to retry, and a peer must have listed an id that no client was told, unless that
+/// transaction may have expired unseen.
 fn has_second_transaction(facts: &Facts, order: &Order) -> bool {
     let could_fail_over = order.submission.peers.len() > 1
         && (facts.stalled(order.call) || facts.origins(order).any(|peer| !peer.was_healthy(order.call)));

@@ -1,4 +1,5 @@
-//! Writes small journals for the tests of the promises. They have one order, with the number 1 and the id `id`.
+//! Writes small journals for the tests of the promises. They have one order, with the number 1 and the id
+//! `id`.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! The promise "truthful": a peer shows the problems that the model knows of, following the advice ends each problem, and what a peer
-//! answers is so. The codes and their delays are those of docs/runbooks.md.
+//! The promise "truthful": a peer shows the problems that the model knows of, following the advice ends each
+//! problem, and what a peer answers is so. The codes and their delays are those of docs/runbooks.md.
 
 use super::facts::{CLOCK_TOLERANCE_MS, Facts, NOTICE_MS, PeerFacts, Period, RECONNECT_MS};
 use super::verdict::{Excuse, RELEASED, Verdict};

@@ -12,7 +12,8 @@ use crate::journal::{Entry, Event, Journal};
 use crate::marker;
 use crate::world::{Machine, World};
 
-/// Records the problems, the usage, the member lists and the parked transactions of the running peers. It is cheap enough for every few seconds.
+/// Records the problems, the usage, the member lists and the parked transactions of the running peers. It is
+/// cheap enough for every few seconds.
 pub(crate) fn sample(world: &World, journal: &Journal) {
     for (peer, machine) in running_peers(world) {
         let began_ms = journal.now_ms();
@@ -31,7 +32,8 @@ pub(crate) fn sample(world: &World, journal: &Journal) {
     }
 }
 
-/// For each private register, the peers that another peer takes for members. `None` unless all peers of the firm answer.
+/// For each private register, the peers that another peer takes for members. `None` unless all peers of the
+/// firm answer.
 fn list_members(world: &World, firm: Firm) -> Option<BTreeMap<String, BTreeSet<String>>> {
     let mut registers = BTreeMap::<String, BTreeSet<String>>::new();
     for peer in world.peers().into_iter().filter(|peer| peer.firm() == firm) {

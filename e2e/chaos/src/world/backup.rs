@@ -1,4 +1,5 @@
-//! The backup's volume, and the writer that follows a peer. The backup is not encrypted, so that a search can find erased bodies in it.
+//! The backup's volume, and the writer that follows a peer. The backup is not encrypted, so that a search can
+//! find erased bodies in it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -101,7 +102,8 @@ impl Backup {
         *self.writer() = None;
     }
 
-    /// Covers the location with a folder of its parent's file system, which looks to the writer as if the volume were unmounted.
+    /// Covers the location with a folder of its parent's file system, which looks to the writer as if the
+    /// volume were unmounted.
     pub(super) fn hide_volume(&self) -> Result<()> {
         let [location, beneath] = self.folders();
         let mut mishaps = self.mishaps();
@@ -113,7 +115,8 @@ impl Backup {
         programs::run(Command::new("umount").arg("--lazy").arg(self.location()))?.ok().map(drop)
     }
 
-    /// Deletes a file, and returns its path. `None` if there is no file, or the writer has just deleted the chosen one.
+    /// Deletes a file, and returns its path. `None` if there is no file, or the writer has just deleted the
+    /// chosen one.
     pub(super) fn delete_file(&self, pick: usize) -> Result<Option<String>> {
         let files = self.list_files()?;
         let file = pick.checked_rem(files.len()).map(|index| files[index].clone());

@@ -1,4 +1,5 @@
-//! A peer's disk: a small file system at its state directory, which can fill up, be emptied, and be restored from a copy.
+//! A peer's disk: a small file system at its state directory, which can fill up, be emptied, and be restored
+//! from a copy.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
@@ -30,7 +31,8 @@ impl Disk {
         Ok(Self { directory, _mount: mount })
     }
 
-    /// Takes all free room until the returned file is dropped. The file has no name, so no search or copy meets it.
+    /// Takes all free room until the returned file is dropped. The file has no name, so no search or copy
+    /// meets it.
     pub(super) fn fill(&self) -> Result<File> {
         let mut filler = tempfile::tempfile_in(&self.directory)?;
         // Large writes keep this quick without optimisation. The other steps of the history wait meanwhile.

@@ -1,4 +1,5 @@
-//! Journals the starts and crashes of peers, from a file to which the launcher, the services and the operator append.
+//! Journals the starts and crashes of peers, from a file to which the launcher, the services and the operator
+//! append.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

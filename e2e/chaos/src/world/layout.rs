@@ -9,7 +9,8 @@ use sorcha_e2e::clock;
 
 use crate::cast::{Firm, Peer};
 
-/// Follows [`clock::LIBRARY`], and fails every `pread` while a file exists. A peer reads only its store with that call.
+/// Follows [`clock::LIBRARY`], and fails every `pread` while a file exists. A peer reads only its store with
+/// that call.
 const READ_ERRORS: &str = r#"
 #include <errno.h>
 

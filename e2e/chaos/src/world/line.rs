@@ -1,7 +1,7 @@
 //! A peer's place in the lab: its host and ports, and the firewall rules that cut it off.
 //!
-//! The bank's peers share one host, so an address does not identify a peer. Each peer therefore runs with a group id of its own, and the
-//! firewall marks the connections of that group.
+//! The bank's peers share one host, so an address does not identify a peer. Each peer therefore runs with a
+//! group id of its own, and the firewall marks the connections of that group.
 
 use anyhow::Result;
 use sorcha_e2e::lab::Host;

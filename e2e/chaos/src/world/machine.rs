@@ -26,9 +26,11 @@ use super::process::PeerProcess;
 use crate::cast::{Firm, IDEMPOTENCY_KEYS, Peer, RETENTION};
 use crate::journal::{Event, Impairment, Journal};
 
-/// How long a request, or the start of a peer, may hold up the harness. It is the default timeout of the product's commands.
+/// How long a request, or the start of a peer, may hold up the harness. It is the default timeout of the
+/// product's commands.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
-/// Advised commands have `sudo` because they use the machine's configuration. This stand-in adds the peer's file if they name none.
+/// Advised commands have `sudo` because they use the machine's configuration. This stand-in adds the peer's
+/// file if they name none.
 const SUDO: &str = r#"PATH="$PWD:$PATH"; sudo() { case "$*" in *" --config "*) "$@";; *) "$@" --config "$PWD/peer.yaml";; esac; }"#;
 const READ_ERRORS_FILE: &str = "read-errors";
 

@@ -1,7 +1,8 @@
 //! The machines and networks of a run, and the mishaps that strike them.
 //!
-//! The office, the depot, the bank's host and a workstation have public addresses in a lab, and each shop is behind its own NAT. The peers
-//! of both firms start through `launch.sh`, so every mishap works alike with and without the operator.
+//! The office, the depot, the bank's host and a workstation have public addresses in a lab, and each shop is
+//! behind its own NAT. The peers of both firms start through `launch.sh`, so every mishap works alike with
+//! and without the operator.
 
 mod acme;
 mod backup;
@@ -49,7 +50,8 @@ use crate::journal::{Event, Journal};
 
 /// The name under which a firm's applications use the port for applications.
 pub(crate) const APPLICATION: &str = "app";
-/// The links of a peer that is ready: a shop has one to each issuer, and a peer of the bank has one to each other peer.
+/// The links of a peer that is ready: a shop has one to each issuer, and a peer of the bank has one to each
+/// other peer.
 const LINKS_MIN: u64 = 2;
 
 /// Both firms, running. Dropping the world ends all its processes.
@@ -72,7 +74,8 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Starts both networks and the backup writer. The peers in `released` get the program of the latest release.
+    /// Starts both networks and the backup writer. The peers in `released` get the program of the latest
+    /// release.
     pub(crate) fn start(folder: &Path, released: &[Peer], journal: &Journal) -> Result<Self> {
         let layout = Layout::create(folder)?;
         let lab = Lab::new()?;
@@ -130,7 +133,8 @@ impl World {
         self.active().keys().copied().collect()
     }
 
-    /// Moves all wall clocks forward by a week, except those of the applications. A wrong clock stays as wrong as it is.
+    /// Moves all wall clocks forward by a week, except those of the applications. A wrong clock stays as
+    /// wrong as it is.
     pub(crate) fn pass_week(&self) -> Result<()> {
         self.journal.record(Event::WeekPassed);
         let mut clocks = self.machines.0.iter().map(|machine| &machine.clock).chain([&self.clock]);
@@ -142,7 +146,8 @@ impl World {
         Duration::from_secs(self.clock.ahead_seconds().unsigned_abs())
     }
 
-    /// The peers that have joined Acme's network, even if they were removed, and those that the operator runs.
+    /// The peers that have joined Acme's network, even if they were removed, and those that the operator
+    /// runs.
     pub(crate) fn peers(&self) -> Vec<Peer> {
         Firm::Acme.peers().filter(|peer| self.acme.has_joined(*peer)).chain(self.bank.peers()).collect()
     }

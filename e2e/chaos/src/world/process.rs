@@ -1,4 +1,5 @@
-//! Finds and signals a peer's process, which is the child of a service or of the operator. `launch.sh` is the other side of its files.
+//! Finds and signals a peer's process, which is the child of a service or of the operator. `launch.sh` is the
+//! other side of its files.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Who may use the service `Backup`: the administrator on the local API, and the operator's backup on the peer port.
+//! Who may use the service `Backup`: the administrator on the local API, and the operator's backup on the
+//! peer port.
 
 use std::path::Path;
 use std::process::Command;

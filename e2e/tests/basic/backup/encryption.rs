@@ -1,4 +1,5 @@
-//! An encrypted backup reveals nothing, its key can be replaced, and no writer adds unencrypted objects to it.
+//! An encrypted backup reveals nothing, its key can be replaced, and no writer adds unencrypted objects to
+//! it.
 
 use anyhow::ensure;
 use sorcha_e2e::client::{items, submit};

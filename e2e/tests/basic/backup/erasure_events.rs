@@ -1,4 +1,5 @@
-//! Subscribers that ask for erasures get an event, so that they can erase their copies. Others notice nothing.
+//! Subscribers that ask for erasures get an event, so that they can erase their copies. Others notice
+//! nothing.
 
 use std::process::Command;
 

@@ -30,7 +30,8 @@ fn sum_metric(peer: &Solo, name: &str) -> anyhow::Result<u64> {
     Ok(values.iter().sum())
 }
 
-/// Fails if a peer asks for the erased transactions during its next periodic comparisons, or compares more often than those.
+/// Fails if a peer asks for the erased transactions during its next periodic comparisons, or compares more
+/// often than those.
 fn ensure_not_asking(peer: &Solo) -> anyhow::Result<()> {
     let count_rounds = || sum_metric(peer, "sorcha_peer_sync_rounds_total");
     let count_bytes = || sum_metric(peer, "sorcha_peer_frames_sent_bytes_total");

@@ -16,7 +16,8 @@ use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::{store_files, wait};
 
-/// Timeout for anything, with a debug build on a busy machine. A peer pauses 20 s between two purges of erased bodies.
+/// Timeout for anything, with a debug build on a busy machine. A peer pauses 20 s between two purges of
+/// erased bodies.
 pub(crate) const SOON: Duration = Duration::from_secs(90);
 /// A private register.
 pub(crate) const ORDERS: &str = "solo.test/orders";
@@ -171,7 +172,8 @@ pub(crate) fn await_states(observer: &Solo, states: &[(&Solo, &str)]) -> anyhow:
     .map(drop)
 }
 
-/// Fails unless a peer has the headers of these transactions, refuses their bodies, and has [`MARKER`] in no file.
+/// Fails unless a peer has the headers of these transactions, refuses their bodies, and has [`MARKER`] in no
+/// file.
 pub(crate) fn ensure_erased(peer: &Solo, ids: &[String]) -> anyhow::Result<()> {
     let files = find_marker(peer)?;
     ensure!(files.is_empty(), "{} keeps erased bytes in {files:?}", peer.uri());

@@ -1,4 +1,5 @@
-//! `register leave`: a member discards its copy, stays out against owners, restarts and restores, and can come back.
+//! `register leave`: a member discards its copy, stays out against owners, restarts and restores, and can
+//! come back.
 
 use anyhow::ensure;
 use sorcha_e2e::client::{await_answer, await_count, get, items, request, run_register_command, submit};

@@ -1,4 +1,5 @@
-//! A network that `init` created comes back from its backup: with the recovery code, or with an old archive of one machine.
+//! A network that `init` created comes back from its backup: with the recovery code, or with an old archive
+//! of one machine.
 
 use std::fs;
 
@@ -80,7 +81,8 @@ fn await_member(observer: &Solo, name: &str, state: &str) -> anyhow::Result<()> 
     .with_context(|| observer.log())
 }
 
-/// A network with two issuers, `office` and `laptop`. Only the root of `laptop` verifies the transaction of `kiosk`.
+/// A network with two issuers, `office` and `laptop`. Only the root of `laptop` verifies the transaction of
+/// `kiosk`.
 struct Offices {
     /// Its folder `archive` is a copy of its state from before the second issuer and all transactions.
     office: Solo,

@@ -1,4 +1,5 @@
-//! A restore brings back the transactions of an unknown root once it is confirmed, and those that a revoked peer had signed earlier.
+//! A restore brings back the transactions of an unknown root once it is confirmed, and those that a revoked
+//! peer had signed earlier.
 
 use std::time::{Duration, Instant};
 
@@ -57,7 +58,8 @@ fn a_network_with_a_new_ca_restores_once_the_old_root_is_confirmed() -> anyhow::
         owner.log().contains("loaded new certificate files").then_some(())
     })?;
     location.restore(owner, &[])?;
-    // The member gets the root late. It must not wait the minute after which the owner offers the register again.
+    // The member gets the root late. It must not wait the minute after which the owner offers the register
+    // again.
     wait::until("the member refuses the declaration", SOON, || {
         member.log().contains("refused a declaration").then_some(())
     })?;

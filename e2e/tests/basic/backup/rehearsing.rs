@@ -1,4 +1,5 @@
-//! A drill, and a test network that is filled from production's backup, restore everything and change nothing in that backup.
+//! A drill, and a test network that is filled from production's backup, restore everything and change nothing
+//! in that backup.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;

@@ -86,7 +86,8 @@ fn submit_until(stop: &AtomicBool, peers: [&Solo; 2]) -> anyhow::Result<usize> {
     Ok(count)
 }
 
-/// Kills writers during their first run or a later one. Each leaves a whole backup with all that it has reported.
+/// Kills writers during their first run or a later one. Each leaves a whole backup with all that it has
+/// reported.
 fn kill_writers(location: &Location, peer: &Solo) -> anyhow::Result<()> {
     let mut random = Random(SEED);
     for round in 1..=KILLS {
@@ -143,7 +144,8 @@ fn interrupt_server(location: &mut Location, peer: &Solo) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Cuts a pack short, deletes it, and flips one of its bits. The writer repairs the last once the object is removed, as `verify` advises.
+/// Cuts a pack short, deletes it, and flips one of its bits. The writer repairs the last once the object is
+/// removed, as `verify` advises.
 fn damage_and_repair(location: &Location, peer: &Solo, path: &str, content: &[u8]) -> anyhow::Result<()> {
     let ensure_only_problem = |kind: &str, at: &str, part: &str| {
         let report = location.verify()?;

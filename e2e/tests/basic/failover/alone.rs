@@ -1,4 +1,5 @@
-//! What peers tell an application so that it can choose among them: that a peer is alone, and that a cursor is in use.
+//! What peers tell an application so that it can choose among them: that a peer is alone, and that a cursor
+//! is in use.
 
 use anyhow::ensure;
 use sorcha_e2e::{client, wait};

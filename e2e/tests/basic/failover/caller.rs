@@ -1,4 +1,5 @@
-//! An application that uses the cursor `c` on either API, so that one test covers local cursors and cursors that fail over.
+//! An application that uses the cursor `c` on either API, so that one test covers local cursors and cursors
+//! that fail over.
 
 use std::collections::BTreeSet;
 
@@ -96,7 +97,8 @@ impl Caller {
         peer.cli(&words)
     }
 
-    /// Publishes one transaction to each of these registers at `p-0`, in order. Returns their ids once all running peers hold the last one.
+    /// Publishes one transaction to each of these registers at `p-0`, in order. Returns their ids once all
+    /// running peers hold the last one.
     pub(crate) fn publish(&self, registers: &[&str]) -> anyhow::Result<Vec<String>> {
         let header = if self.api == Api::Local { "authorization: Bearer admin\r\n" } else { "" };
         let holders = self.running.iter().flatten().count() - 1;
@@ -113,7 +115,8 @@ impl Caller {
         Ok(published)
     }
 
-    /// Posts `/v1/cursors/c/ACTION` to the peer that serves the cursor. Waits while the consumers of an earlier filter still count.
+    /// Posts `/v1/cursors/c/ACTION` to the peer that serves the cursor. Waits while the consumers of an
+    /// earlier filter still count.
     pub(crate) fn post(&mut self, action: &str) -> anyhow::Result<Value> {
         let mut last = String::new();
         let answer = wait::until(action, STEP_MAX, || {
@@ -152,7 +155,8 @@ impl Caller {
         wait::until(&format!("a batch of {count} events"), STEP_MAX, || attempt().transpose())?
     }
 
-    /// Acknowledges batches until `is_complete` is true of all batches so far and no further event comes. Returns the batches.
+    /// Acknowledges batches until `is_complete` is true of all batches so far and no further event comes.
+    /// Returns the batches.
     pub(crate) fn process_until(
         &mut self,
         query: &str,

@@ -19,8 +19,8 @@ enum Outage {
     Restart,
 }
 
-/// Reads orders, then refunds by mistake, and orders again after each kind of outage. `select` makes the cursor read one register, and
-/// returns the query for that.
+/// Reads orders, then refunds by mistake, and orders again after each kind of outage. `select` makes the
+/// cursor read one register, and returns the query for that.
 fn slip_and_return(
     caller: &mut Caller,
     select: impl Fn(&Caller, &str) -> anyhow::Result<String>,

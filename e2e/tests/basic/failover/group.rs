@@ -1,4 +1,5 @@
-//! Peers that serve one application, set up with `sorcha-peer application init`, and a consumer that follows their redirects.
+//! Peers that serve one application, set up with `sorcha-peer application init`, and a consumer that follows
+//! their redirects.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -128,7 +129,8 @@ impl Consumer<'_> {
         Ok(())
     }
 
-    /// Processes batches until `count` transactions have come and no further one does. Returns their ids, and fails if one comes twice.
+    /// Processes batches until `count` transactions have come and no further one does. Returns their ids, and
+    /// fails if one comes twice.
     pub(crate) fn process(&mut self, count: usize, query: &str) -> anyhow::Result<BTreeSet<String>> {
         let mut all = BTreeSet::new();
         loop {

@@ -11,7 +11,8 @@ use sorcha_e2e::{programs, skip};
 
 use crate::machines::SOON;
 
-/// Passes the queries that arrive at 127.0.0.2 to the host's own DNS server, late. Ends when none has come for a long time.
+/// Passes the queries that arrive at 127.0.0.2 to the host's own DNS server, late. Ends when none has come
+/// for a long time.
 fn forward_slowly(host: &Host) -> anyhow::Result<()> {
     let (front, back) = host.enter(|| (UdpSocket::bind("127.0.0.2:53"), UdpSocket::bind("127.0.0.1:0")))?;
     let front = front?;
@@ -71,7 +72,8 @@ fn a_service_name_is_found_at_a_slow_company_server_beside_a_fast_public_one() -
     Ok(())
 }
 
-/// Creates `ca/` with the subject `$0`. The lines in `$1` are the directory name that it permits, if there are any.
+/// Creates `ca/` with the subject `$0`. The lines in `$1` are the directory name that it permits, if there
+/// are any.
 const CREATE_CA: &str = r#"rm -r ca; mkdir ca
 cat >openssl.cnf <<END
 [req]

@@ -1,4 +1,5 @@
-//! The peer on an ordinary Linux machine as its administrator runs it: with sudo, any umask, a proxy, systemd, a company's DNS and CA.
+//! The peer on an ordinary Linux machine as its administrator runs it: with sudo, any umask, a proxy,
+//! systemd, a company's DNS and CA.
 
 mod company;
 mod hand_written;

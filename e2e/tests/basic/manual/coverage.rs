@@ -1,4 +1,5 @@
-//! Lists the commands that build or install software. The tests of the pages skip these commands, and run all others.
+//! Lists the commands that build or install software. The tests of the pages skip these commands, and run all
+//! others.
 
 use anyhow::ensure;
 use sorcha_e2e::cluster::clone;

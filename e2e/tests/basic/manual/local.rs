@@ -24,7 +24,8 @@ fn start_quickstart(terminal: &Terminal) -> anyhow::Result<Network> {
     Ok(network)
 }
 
-/// Replaces a peer's default API address with its actual address, because other tests may have taken the default ports.
+/// Replaces a peer's default API address with its actual address, because other tests may have taken the
+/// default ports.
 fn replace_address(command: &str, network: &Network) -> anyhow::Result<String> {
     for index in 0..network.endpoints()?.len() {
         let default = format!("127.0.0.1:{}", 7451 + 20 * index);

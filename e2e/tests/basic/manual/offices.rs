@@ -1,4 +1,5 @@
-//! Follows docs/start/offices.md with two peers on loopback. `e2e/tests/extended/packages/` covers the package and its service.
+//! Follows docs/start/offices.md with two peers on loopback. `e2e/tests/extended/packages/` covers the
+//! package and its service.
 
 use anyhow::{Context as _, bail};
 use sorcha_e2e::office::SOON;

@@ -1,7 +1,7 @@
 //! Extracts commands, example programs and expected output from a Markdown page.
 //!
-//! Commands are indented lines. A `python` or `sh` block is a program whose first line is a comment with its file name. A `text` block
-//! is output.
+//! Commands are indented lines. A `python` or `sh` block is a program whose first line is a comment with its
+//! file name. A `text` block is output.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! Application tokens: each application writes and reads only the registers that `listen.applicationsFile` gives it.
+//! Application tokens: each application writes and reads only the registers that `listen.applicationsFile`
+//! gives it.
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::client::{SOON, items, run_register_command};

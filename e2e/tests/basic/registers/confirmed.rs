@@ -11,7 +11,8 @@ use sorcha_e2e::released_programs;
 
 use crate::registers::harness::{ORDERS, await_delivered, contains_peer, create, stored_ids};
 
-/// The laptop publishes while only the shop runs. Returns the confirmed transactions; all three peers are stopped then.
+/// The laptop publishes while only the shop runs. Returns the confirmed transactions; all three peers are
+/// stopped then.
 fn confirm_at_shop([office, shop, laptop]: [&Solo; 3]) -> anyhow::Result<[String; 2]> {
     let [office_runs, shop_runs, laptop_runs] = start_linked([office, shop, laptop])?;
     create(office, ORDERS, &[shop, laptop])?;

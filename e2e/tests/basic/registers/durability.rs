@@ -1,4 +1,5 @@
-//! Each change through the local API is on disk before its answer: the peer is killed as soon as it has answered.
+//! Each change through the local API is on disk before its answer: the peer is killed as soon as it has
+//! answered.
 
 use anyhow::ensure;
 use serde_json::{Value, json};
@@ -12,7 +13,8 @@ use crate::registers::harness::{ORDERS, ensure_refused};
 /// Without the wait for the disk, three of four bans are lost.
 const ROUNDS: usize = 4;
 
-/// Starts the peer, sends one request, and kills the peer at once. Returns what `view` shows after the next start.
+/// Starts the peer, sends one request, and kills the peer at once. Returns what `view` shows after the next
+/// start.
 fn change_and_kill(
     peer: &Solo,
     (method, path, body): (&str, &str, &str),

@@ -1,4 +1,5 @@
-//! The limit of erasures counts for each trust domain, and a peer that cannot follow an erasure serves nothing of its register.
+//! The limit of erasures counts for each trust domain, and a peer that cannot follow an erasure serves
+//! nothing of its register.
 
 use anyhow::ensure;
 use serde_json::json;
@@ -16,7 +17,8 @@ const DEALS: &str = "b.test/deals";
 fn fill_register(owner: &Solo, name: &str, member: &Solo) -> anyhow::Result<()> {
     create(owner, name, &[member])?;
     let zeros = "0".repeat(48);
-    // An unoptimised peer indexes ids faster if they differ in their first bytes and sort before those that it has.
+    // An unoptimised peer indexes ids faster if they differ in their first bytes and sort before those that
+    // it has.
     for erasure in (1..=250).rev() {
         let ids: Vec<String> = (0..1000).map(|number| format!("{erasure:08x}{number:08x}{zeros}")).collect();
         let body = json!({"ids": ids, "reason": "yearly", "force": true}).to_string();

@@ -57,7 +57,8 @@ fn tail(peer: &Solo, name: &str, args: &[&str]) -> anyhow::Result<Vec<Value>> {
     Ok(output.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }
 
-/// Waits until a subscriber of a register has got exactly these transactions, and returns them in the order of delivery.
+/// Waits until a subscriber of a register has got exactly these transactions, and returns them in the order
+/// of delivery.
 pub(crate) fn await_delivered(peer: &Solo, name: &str, ids: &[String]) -> anyhow::Result<Vec<Value>> {
     let delivered = tail(peer, name, &["--count", &ids.len().to_string()])?;
     let stored = stored_ids(peer, name)?;
@@ -66,7 +67,8 @@ pub(crate) fn await_delivered(peer: &Solo, name: &str, ids: &[String]) -> anyhow
     Ok(delivered)
 }
 
-/// As [`await_delivered`]; the numbers of each start of each origin must also count from 1, in order and without gaps.
+/// As [`await_delivered`]; the numbers of each start of each origin must also count from 1, in order and
+/// without gaps.
 pub(crate) fn await_in_order(peer: &Solo, name: &str, ids: &[String]) -> anyhow::Result<()> {
     let mut last: BTreeMap<String, u64> = BTreeMap::new();
     for transaction in await_delivered(peer, name, ids)? {

@@ -1,4 +1,5 @@
-//! What registers cost: disk and traffic of a partial peer, memory for many registers, and the rate of a private one.
+//! What registers cost: disk and traffic of a partial peer, memory for many registers, and the rate of a
+//! private one.
 //!
 //! Small and with loose limits by default; with `SORCHA_MEASURE=1` at full size against the targets.
 
@@ -65,7 +66,8 @@ fn directory_bytes(peer: &Solo) -> anyhow::Result<u64> {
     Ok(files_below(&peer.state())?.iter().map(|(_, metadata)| metadata.len()).sum())
 }
 
-/// Stops a peer, and returns its stored bytes, its traffic in both directions, and the size of its state directory beyond `empty`.
+/// Stops a peer, and returns its stored bytes, its traffic in both directions, and the size of its state
+/// directory beyond `empty`.
 fn stop_and_measure(peer: &Solo, running: Running, empty: u64) -> anyhow::Result<[u64; 3]> {
     let stored = metric_sum(peer, "sorcha_peer_store_live_bytes")?;
     let traffic = metric_sum(peer, "sorcha_peer_frames_received_bytes_total")?

@@ -1,4 +1,5 @@
-//! A mistyped name, a missing root or an empty disk may refuse a submission to a private register, and never publishes it.
+//! A mistyped name, a missing root or an empty disk may refuse a submission to a private register, and never
+//! publishes it.
 
 use anyhow::ensure;
 use sorcha_e2e::client::{await_answer, get, submit, try_submit};
@@ -10,7 +11,8 @@ use crate::registers::harness::{ORDERS, contains_text, create, ensure_refused};
 const FOUNDED: &str = "founder.test/orders";
 const UNRELATED: &str = "weather.example/today";
 
-/// A founder, and two peers of a partner that are members of its register. All are stopped, and the last has lost its disk.
+/// A founder, and two peers of a partner that are members of its register. All are stopped, and the last has
+/// lost its disk.
 fn after_a_lost_disk() -> anyhow::Result<[Solo; 3]> {
     let founder = Solo::prepare_in("founder.test", "founder")?;
     let member = Solo::prepare_in("partner.test", "member")?;
@@ -32,7 +34,8 @@ fn after_a_lost_disk() -> anyhow::Result<[Solo; 3]> {
     Ok([founder, member, restored])
 }
 
-/// Submits without a pause from the start of a peer until it has a link, and once more. Fails unless all is refused.
+/// Submits without a pause from the start of a peer until it has a link, and once more. Fails unless all is
+/// refused.
 fn ensure_refused_from_the_start(peer: &Solo) -> anyhow::Result<()> {
     let is_refused = |label| try_submit(peer, label, b"secret").is_ok_and(|answer| answer.code == 409);
     await_answer(peer, "/v1/status", |status| status["peersLinked"] != 0 || !is_refused(FOUNDED))?;

@@ -1,4 +1,5 @@
-//! Several firms in one network: naming their peers, renewing certificates, and a firm that leaves (docs/operating/partners.md).
+//! Several firms in one network: naming their peers, renewing certificates, and a firm that leaves
+//! (docs/operating/partners.md).
 
 use std::fs;
 
@@ -78,7 +79,8 @@ fn a_later_member_reports_missing_transactions_of_a_firm_that_left_until_its_roo
     leaver.cli(&["drain", "--leave"])?.ok()?;
     retire(owner, leaver)?;
     distrust(owner, leaver)?;
-    // The auditor only drops the root. The leaver cannot come back, which shows that both have read their files.
+    // The auditor only drops the root. The leaver cannot come back, which shows that both have read their
+    // files.
     distrust(auditor, leaver)?;
     leaver.cli(&["resume"])?.ok()?;
     for peer in [owner, auditor] {
@@ -160,7 +162,8 @@ fn renewing_a_certificate_keeps_the_other_roots() -> anyhow::Result<()> {
     ensure!(certify_network(own)?.text().contains("1 certificate issued"));
     assert_eq!(fs::read_to_string(&file)?, annotated);
 
-    // While the firm replaces its CA, its old root stays too. Once that is retired, the old CA renews nothing that is good.
+    // While the firm replaces its CA, its old root stays too. Once that is retired, the old CA renews nothing
+    // that is good.
     own.create_ca("next")?;
     own.issue("next", &[])?;
     let roots = fs::read_to_string(&file)?;

@@ -1,4 +1,5 @@
-//! The ways to say "private or not at all": a route, two methods, an option, a right of an application and a setting.
+//! The ways to say "private or not at all": a route, two methods, an option, a right of an application and a
+//! setting.
 
 use anyhow::ensure;
 use sorcha_e2e::client::{SOON, get, submit, try_submit};

@@ -77,7 +77,8 @@ fn remove_writer(owner: &Solo, member: &Solo, writer: &Solo) -> anyhow::Result<(
     await_register(member, ORDERS, |known| !contains_peer(&known["members"], writer)).map(drop)
 }
 
-/// The removed writer is back: its `late` transactions return to its outbox, and reach the members only when it is added again.
+/// The removed writer is back: its `late` transactions return to its outbox, and reach the members only when
+/// it is added again.
 fn ensure_returned_until_added(peers: [&Solo; 3], first: &str, late: &[String]) -> anyhow::Result<()> {
     let [owner, member, writer] = peers;
     let reason = format!("{} removed this peer as a writer of register {ORDERS}", owner.uri());

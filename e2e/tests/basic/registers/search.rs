@@ -47,7 +47,8 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    /// For a register whose bodies are made by [`secret_body`]. Ids are given in hex, and searched for raw too.
+    /// For a register whose bodies are made by [`secret_body`]. Ids are given in hex, and searched for raw
+    /// too.
     pub(crate) fn new(full_name: &str, register_id: &str, transactions: &[String]) -> anyhow::Result<Self> {
         let (_, name) = full_name.split_once('/').context("a full name has a trust domain")?;
         let mut patterns = vec![(Trace::Name, name.as_bytes().to_vec()), (Trace::Body, MARK.to_vec())];
@@ -112,7 +113,8 @@ pub(crate) fn disk_of(peer: &Solo) -> anyhow::Result<Vec<u8>> {
     Ok(all)
 }
 
-/// The writable memory of a peer that this test has started: heap, stacks and buffers, with what was freed and not yet overwritten.
+/// The writable memory of a peer that this test has started: heap, stacks and buffers, with what was freed
+/// and not yet overwritten.
 pub(crate) fn memory_of(peer: &Running) -> anyhow::Result<Vec<u8>> {
     let process = format!("/proc/{}", peer.pid());
     let memory = File::open(format!("{process}/mem")).context("a test may read the memory of its child")?;
@@ -135,7 +137,8 @@ pub(crate) fn memory_of(peer: &Running) -> anyhow::Result<Vec<u8>> {
     Ok(all)
 }
 
-/// What a peer answers to the requests that name nothing, its metrics, and the bodies of all its transactions.
+/// What a peer answers to the requests that name nothing, its metrics, and the bodies of all its
+/// transactions.
 pub(crate) fn answers_of(peer: &Solo) -> anyhow::Result<Vec<u8>> {
     let paths = [
         "status",

@@ -1,4 +1,5 @@
-//! A command that deletes or hides data, or gives access to it, can show its effect first, and asks if its input is doubtful.
+//! A command that deletes or hides data, or gives access to it, can show its effect first, and asks if its
+//! input is doubtful.
 
 use anyhow::ensure;
 use sorcha_e2e::client::{SOON, id_of};

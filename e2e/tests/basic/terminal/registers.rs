@@ -1,4 +1,5 @@
-//! A slip with a private register gets a question on a terminal. In a script it gets a delay, a problem or a failure.
+//! A slip with a private register gets a question on a terminal. In a script it gets a delay, a problem or a
+//! failure.
 
 use anyhow::ensure;
 use serde_json::json;

@@ -1,4 +1,5 @@
-//! Two replicas publish and handle orders while the network changes under them. Each order is handled once, and no pause is long.
+//! Two replicas publish and handle orders while the network changes under them. Each order is handled once,
+//! and no pause is long.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use super::shop::Shop;
 use crate::{cluster_or_skip, node_or_skip};
 
 const ORDERS: usize = 50_000;
-/// The rate at which the orders last for ten minutes. The phases take half of that, most of it waiting for the kubelet while the CA is replaced.
+/// The rate at which the orders last for ten minutes. The phases take half of that, most of it waiting for
+/// the kubelet while the CA is replaced.
 const ORDERS_PER_SECOND: usize = 80;
 /// The longest pause that an orderly change may cause.
 const ORDERLY_PAUSE_MAX_MS: i64 = 2_000;
@@ -62,7 +64,8 @@ fn consumers_and_acknowledged_submissions_leave_a_peer_that_is_cut_off() -> anyh
     check_orders(test, &network, &shop, CUT_ORDERS, cut_off_each_peer(&network, &shop))
 }
 
-/// Lets the shop finish its `total` orders, prints the pauses of each phase, and checks them and the database.
+/// Lets the shop finish its `total` orders, prints the pauses of each phase, and checks them and the
+/// database.
 fn check_orders(
     test: &str,
     network: &ClusterNetwork,
@@ -118,7 +121,8 @@ fn await_first_orders(shop: &Shop<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Begins with the peer that serves the cursor. The Service may have given the publishers any peer, so the other peers follow.
+/// Begins with the peer that serves the cursor. The Service may have given the publishers any peer, so the
+/// other peers follow.
 fn cut_off_each_peer(network: &ClusterNetwork, shop: &Shop<'_>) -> anyhow::Result<Vec<Phase>> {
     await_first_orders(shop)?;
     let mut peers = network.peers(3);

@@ -1,4 +1,5 @@
-//! Runs the commands of docs/start/kubernetes.md and of the README as they stand there, from `helm install` to a first transaction.
+//! Runs the commands of docs/start/kubernetes.md and of the README as they stand there, from `helm install`
+//! to a first transaction.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Reads what the program of `../shop/` prints about its orders. Times are Unix milliseconds of the node's clock.
+//! Reads what the program of `../shop/` prints about its orders. Times are Unix milliseconds of the node's
+//! clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

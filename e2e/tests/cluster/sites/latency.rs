@@ -1,4 +1,5 @@
-//! Reads when each peer has stored each transaction. Reconciliation delivers everything in the end, so only these times show broken pushes.
+//! Reads when each peer has stored each transaction. Reconciliation delivers everything in the end, so only
+//! these times show broken pushes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,7 +13,8 @@ use sorcha_e2e::wait;
 use super::site::{NAMES, Site};
 
 const OBSERVED: Duration = Duration::from_secs(8);
-/// Beyond the line's delay, for three hops of unoptimised peers on a busy machine. Reconciliation takes seconds.
+/// Beyond the line's delay, for three hops of unoptimised peers on a busy machine. Reconciliation takes
+/// seconds.
 const SLACK_MS: u64 = 150;
 /// Of one site in a period.
 const TRANSACTIONS_MIN: usize = 10;

@@ -1,4 +1,5 @@
-//! One network over three clusters, each with its own API server and operator, and with the delays of real regions between them.
+//! One network over three clusters, each with its own API server and operator, and with the delays of real
+//! regions between them.
 //!
 //! | site | pods | reached by |
 //! |---|---|---|

@@ -34,7 +34,8 @@ pub(crate) struct Administrator {
 }
 
 impl Administrator {
-    /// Runs a command for the register `id`. A refusal is no error, because the advice may be out of date by now.
+    /// Runs a command for the register `id`. A refusal is no error, because the advice may be out of date by
+    /// now.
     pub(crate) fn run(&mut self, site: &Site, id: &str, command: &str) -> anyhow::Result<()> {
         let args: Vec<&str> = command.split(' ').take_while(|word| *word != ">>").collect();
         let validator = &site.installation.validator;

@@ -67,7 +67,8 @@ fn shapes() -> [(&'static str, Value); 8] {
     ]
 }
 
-/// Fails where a value is missing or of another kind. A whole number may stand for one with decimals, not the other way round.
+/// Fails where a value is missing or of another kind. A whole number may stand for one with decimals, not the
+/// other way round.
 fn fit(value: &Value, shape: &Value, path: &str) -> anyhow::Result<()> {
     match (value, shape) {
         (Value::Object(fields), Value::Object(wanted)) => {
@@ -100,7 +101,8 @@ fn play(bridge: &Bridge, installation: &Installation) -> anyhow::Result<()> {
     let address = &installation.bridge_grpc;
     let (status, peers) = grpc::get_peer_list(address)?;
     ensure!(status == OK, "GetPeerList: {status}");
-    // Field 6 of a peer would make it a validator whose vote is waited for. Its key is 0x32, which no other field has here.
+    // Field 6 of a peer would make it a validator whose vote is waited for. Its key is 0x32, which no other
+    // field has here.
     ensure!(!has_capabilities(&peers)?, "a peer would be asked to vote");
 
     let (status, answer) = grpc::send_message(address, &vec![b'x'; 8 << 20])?;

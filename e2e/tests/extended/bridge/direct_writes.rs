@@ -1,5 +1,5 @@
-//! The bridge reports transactions that Sorcha stores outside the dockets. The events follow Sorcha's source; no real service has
-//! confirmed them.
+//! The bridge reports transactions that Sorcha stores outside the dockets. The events follow Sorcha's source;
+//! no real service has confirmed them.
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};

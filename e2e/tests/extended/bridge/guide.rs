@@ -1,4 +1,5 @@
-//! Runs the commands of docs/guides/sorcha.md. Processes stand in for the containers of the Compose file, with its commands and variables.
+//! Runs the commands of docs/guides/sorcha.md. Processes stand in for the containers of the Compose file,
+//! with its commands and variables.
 
 use std::process::Command;
 
@@ -104,7 +105,8 @@ impl Machine {
         }
     }
 
-    /// Types the commands below a heading, and returns the output of the last. As a user would, it repeats one that comes too early.
+    /// Types the commands below a heading, and returns the output of the last. As a user would, it repeats
+    /// one that comes too early.
     fn follow(&mut self, heading: &str) -> anyhow::Result<String> {
         let mut printed = String::new();
         for line in commands(heading)? {

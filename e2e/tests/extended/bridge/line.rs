@@ -1,6 +1,7 @@
 //! The lines between peers, which tests cut. Each peer advertises a port that forwards to its own.
 //!
-//! A cut line stalls every connection from or to its peer, as an outage does; the peer and its local API keep running.
+//! A cut line stalls every connection from or to its peer, as an outage does; the peer and its local API keep
+//! running.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};

@@ -36,5 +36,6 @@ use std::time::Duration;
 const REGISTER: &str = "0f6d2c1e8b5a4d3f9e7c6b5a49382716";
 /// Guess: far longer than anything here takes on a busy machine.
 const SOON: Duration = Duration::from_secs(40);
-/// How long a test watches for what must not happen: two polls of the Register Service, or two of the scaled heartbeats.
+/// How long a test watches for what must not happen: two polls of the Register Service, or two of the scaled
+/// heartbeats.
 const A_WHILE: Duration = Duration::from_secs(2);

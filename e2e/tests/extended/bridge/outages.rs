@@ -1,4 +1,5 @@
-//! A bridge serves while its peer is down, and its states say only what it knows after restarts and during cuts.
+//! A bridge serves while its peer is down, and its states say only what it knows after restarts and during
+//! cuts.
 
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
@@ -164,7 +165,8 @@ fn a_copy_says_since_when_its_home_is_not_heard_and_the_home_shows_how_far_each_
 
         let register = copy.bridge.await_state(REGISTER, "unheard").context(outage)?;
         let heard_at = register["homeHeardUnixMs"].as_i64().context("it says since when")?;
-        // A busy peer may receive the last heartbeat after the outage has begun. The state follows 2.5 heartbeats later.
+        // A busy peer may receive the last heartbeat after the outage has begun. The state follows 2.5
+        // heartbeats later.
         let heard_at_max = jiff::Timestamp::now().as_millisecond() - 2_500;
         ensure!(
             (lost_at - 10_000..=heard_at_max).contains(&heard_at) && copy.height(REGISTER) == 3,
@@ -226,7 +228,8 @@ fn a_bridge_that_reconnects_misses_no_offer_although_its_peers_clock_is_behind()
     let [home, copy] = &mut sites;
     copy.await_offer(REGISTER)?;
 
-    // The restart of the peer ends the bridge's subscriptions, and the changed offer arrives before the bridge can subscribe again.
+    // The restart of the peer ends the bridge's subscriptions, and the changed offer arrives before the
+    // bridge can subscribe again.
     let process = copy.bridge.process.id().context("the bridge runs")?.cast_signed();
     network::kill(process, Signal::STOP);
     copy.peer.start()?;

@@ -1,4 +1,5 @@
-//! Sorcha's routes for peers do what they say, with Sorcha's answers and rights, and unknown routes are not found.
+//! Sorcha's routes for peers do what they say, with Sorcha's answers and rights, and unknown routes are not
+//! found.
 
 use anyhow::ensure;
 use serde_json::{Value, json};

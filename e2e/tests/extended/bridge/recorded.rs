@@ -1,4 +1,5 @@
-//! The stand-ins give the answers that Sorcha's services gave (e2e/fixtures/sorcha), and bridges copy the recorded registers.
+//! The stand-ins give the answers that Sorcha's services gave (e2e/fixtures/sorcha), and bridges copy the
+//! recorded registers.
 
 use std::collections::BTreeMap;
 
@@ -158,7 +159,8 @@ fn registers_are_hashed_stored_and_returned_as_recorded() -> anyhow::Result<()> 
             let transactions = items(&entry["transactions"]);
             ensure!(get(format!("/dockets/{number}"))? == *recorded, "{recorded}");
             ensure!(get(format!("/dockets/{number}/transactions"))? == entry["transactions"], "{recorded}");
-            // A transaction that an earlier docket has is not stored again, so this docket's hash cannot be computed.
+            // A transaction that an earlier docket has is not stored again, so this docket's hash cannot be
+            // computed.
             let [transaction] = transactions else { continue };
             let built = docket::build(
                 id,

@@ -1,4 +1,5 @@
-//! Bridges and peers of the releases work beside new bridges, and can be replaced by them while submissions are on their way.
+//! Bridges and peers of the releases work beside new bridges, and can be replaced by them while submissions
+//! are on their way.
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
@@ -32,7 +33,8 @@ fn await_refused(copy: &Site, id: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// New dockets arrive, a repeated submission is sealed once, and a wrong one is refused with the validator's reason.
+/// New dockets arrive, a repeated submission is sealed once, and a wrong one is refused with the validator's
+/// reason.
 fn ensure_working(home: &Site, copy: &Site) -> anyhow::Result<()> {
     home.seal(REGISTER, 2);
     copy.await_copy_of(home, REGISTER)?;

@@ -1,4 +1,5 @@
-//! After a restore of the home or of a copy, no sealed docket is lost, a fork shows at both ends, and no advice destroys data.
+//! After a restore of the home or of a copy, no sealed docket is lost, a fork shows at both ends, and no
+//! advice destroys data.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -274,7 +275,8 @@ fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> 
     home.peer.process.kill();
     clock.set(0)?;
     home.peer.start()?;
-    // What has expired is removed at once when the retention is lifted, and otherwise only after the clock was stable for a while.
+    // What has expired is removed at once when the retention is lifted, and otherwise only after the clock
+    // was stable for a while.
     for age in ["10m", "none"] {
         home.peer.solo.cli(&["register", "set", dockets, "--retention-age", age, "--yes"])?.ok()?;
     }
@@ -291,7 +293,8 @@ fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> 
     copy.await_copy_of(home, REGISTER)
 }
 
-/// Restores the home, whose validator seals before the bridge can look. `sealed`: registers, each with its number of new dockets.
+/// Restores the home, whose validator seals before the bridge can look. `sealed`: registers, each with its
+/// number of new dockets.
 fn fork(home: &Site, backup: &Backup, sealed: &[(&str, usize)]) -> anyhow::Result<()> {
     let registers = &home.installation.registers;
     registers.server.stop();

@@ -1,4 +1,5 @@
-//! Each route and command demands what the service that it replaces demands, without exhausting the Tenant Service.
+//! Each route and command demands what the service that it replaces demands, without exhausting the Tenant
+//! Service.
 
 use anyhow::ensure;
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! Every way of submitting that the Compose files set up leads to the bridge, and so to the one validator that seals.
+//! Every way of submitting that the Compose files set up leads to the bridge, and so to the one validator
+//! that seals.
 
 use anyhow::{Context as _, ensure};
 

@@ -24,7 +24,8 @@ fn ensure_submission_refused(site: &Site) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Seals a docket, and checks that `member` gets it and `excluded` does not, in its installation or in its peer.
+/// Seals a docket, and checks that `member` gets it and `excluded` does not, in its installation or in its
+/// peer.
 fn ensure_excluded(home: &Site, member: Option<&Site>, excluded: &Site) -> anyhow::Result<()> {
     let before = excluded.height(REGISTER);
     let number = home.height(REGISTER);
@@ -46,7 +47,8 @@ fn ensure_excluded(home: &Site, member: Option<&Site>, excluded: &Site) -> anyho
     Ok(())
 }
 
-/// Publishes a submission on the register's open label, past the bridge, and checks that the home's validator does not get it.
+/// Publishes a submission on the register's open label, past the bridge, and checks that the home's validator
+/// does not get it.
 fn ensure_open_label_ignored(home: &Site, sender: &Site, member: &Site) -> anyhow::Result<()> {
     let body = valid(REGISTER);
     let label = format!("sorcha/{REGISTER}/submissions");
@@ -164,7 +166,8 @@ fn a_register_that_was_made_private_does_not_become_public_by_itself() -> anyhow
     home.bridge.start()?;
     ensure_excluded(home, None, outsider).context("the setting was removed")?;
 
-    // With an empty disk, the peer first hears only the outsider, which has the choice to share publicly and not the later one.
+    // With an empty disk, the peer first hears only the outsider, which has the choice to share publicly and
+    // not the later one.
     home.bridge.cli(&["share", REGISTER, "--with", "berlin"])?;
     berlin.await_copy_of(home, REGISTER)?;
     home.bridge.process.kill();

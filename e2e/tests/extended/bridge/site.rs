@@ -1,4 +1,5 @@
-//! Sites of one network: each has a stand-in installation, a real bridge, a real peer, and a line that can be cut.
+//! Sites of one network: each has a stand-in installation, a real bridge, a real peer, and a line that can be
+//! cut.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -188,7 +189,8 @@ impl Site {
         self.bridge.cli(&["subscribe", id]).map(drop)
     }
 
-    /// Submits to the bridge as the Blueprint Service does, and returns the id. Fails unless the submission is accepted.
+    /// Submits to the bridge as the Blueprint Service does, and returns the id. Fails unless the submission
+    /// is accepted.
     pub(crate) fn submit(&self, submission: &Value) -> anyhow::Result<String> {
         self.installation.blueprints.submit(submission)
     }

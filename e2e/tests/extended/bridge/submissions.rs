@@ -1,4 +1,5 @@
-//! A transaction that is submitted at a copy is sealed once at the home, or shown as refused with the reason, and holds up no other.
+//! A transaction that is submitted at a copy is sealed once at the home, or shown as refused with the reason,
+//! and holds up no other.
 
 use std::time::Duration;
 

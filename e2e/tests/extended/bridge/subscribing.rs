@@ -1,4 +1,5 @@
-//! Sorcha's own routes and the bridge's commands find registers, subscribe and unsubscribe, and a copy's record follows its home.
+//! Sorcha's own routes and the bridge's commands find registers, subscribe and unsubscribe, and a copy's
+//! record follows its home.
 
 use anyhow::ensure;
 use serde_json::{Value, json};
@@ -77,7 +78,8 @@ fn sorchas_routes_list_a_register_and_subscribe_to_it() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A home and its copy. A copy refuses a purge after 2.5 heartbeats of silence, so that time must outlast a stall of a busy machine.
+/// A home and its copy. A copy refuses a purge after 2.5 heartbeats of silence, so that time must outlast a
+/// stall of a busy machine.
 fn start_for_purging(sharing: Sharing) -> anyhow::Result<[Site; 2]> {
     let mut sites = site::prepare(["home", "copy"])?;
     for site in &mut sites {

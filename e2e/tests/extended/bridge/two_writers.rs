@@ -1,4 +1,5 @@
-//! One validator seals a register. Where a second one has sealed, both sides say so, and following `status` repairs the register.
+//! One validator seals a register. Where a second one has sealed, both sides say so, and following `status`
+//! repairs the register.
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::{plain, wait};
@@ -11,7 +12,8 @@ use crate::bridge::installation::submission::{self, valid};
 use crate::bridge::site::{self, Sharing, Site};
 use crate::bridge::{REGISTER, SOON};
 
-/// Waits until a site has a problem with these words, and checks that the command line and the metrics show it too.
+/// Waits until a site has a problem with these words, and checks that the command line and the metrics show
+/// it too.
 fn await_problem(site: &Site, code: &str, words: &str) -> anyhow::Result<()> {
     site.bridge.await_register(REGISTER, &format!("{} says '{words}'", site.name), |status| {
         find_problem(status, code).is_some_and(|problem| text(&problem["message"]).contains(words))
@@ -23,7 +25,8 @@ fn await_problem(site: &Site, code: &str, words: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs the commands that `status` advises, until all sites are healthy and have the same home and the same dockets.
+/// Runs the commands that `status` advises, until all sites are healthy and have the same home and the same
+/// dockets.
 fn follow_advice(home: &Site, copies: &[&Site]) -> anyhow::Result<Administrator> {
     let mut administrator = Administrator::default();
     let sites = [copies, &[home]].concat();

@@ -1,4 +1,5 @@
-//! The home makes the blueprints that are sealed in a register known to its validator, so that workflows complete at a copy.
+//! The home makes the blueprints that are sealed in a register known to its validator, so that workflows
+//! complete at a copy.
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};

@@ -40,7 +40,8 @@ impl Client {
         Self::build(language, test, CURRENT, &repository(), &repository())
     }
 
-    /// The worker of the source tree `worker` with the library of the tree `library`. Each `variant` is built once.
+    /// The worker of the source tree `worker` with the library of the tree `library`. Each `variant` is built
+    /// once.
     pub(crate) fn build(
         language: Language,
         test: &'static str,
@@ -64,7 +65,8 @@ impl Client {
                 ("DOTNET_EnableDiagnostics", "0".to_owned()),
                 // Each start would otherwise compile the library and the packages again.
                 ("PYTHONDONTWRITEBYTECODE", String::new()),
-                // Node.js would parse this machine's root certificates at each start. The tests bring their own.
+                // Node.js would parse this machine's root certificates at each start. The tests bring their
+                // own.
                 ("NODE_EXTRA_CA_CERTS", String::new()),
             ];
             let program = sources.build(language, &directory, variant)?;
@@ -95,7 +97,8 @@ impl Client {
         self.start(["handle", address, "main", &options.to_string()])
     }
 
-    /// Runs a shell script with the worker's variables. `$PROGRAM` is what runs the worker, and `$BUILT` has today's build.
+    /// Runs a shell script with the worker's variables. `$PROGRAM` is what runs the worker, and `$BUILT` has
+    /// today's build.
     pub(crate) fn run_script(&self, script: &str, directory: &Path) -> anyhow::Result<ProgramOutput> {
         let mut shell = Command::new("sh");
         shell.args(["-ec", script]).current_dir(directory).envs(self.variables.clone());
@@ -159,7 +162,8 @@ pub(crate) fn await_line(worker: &mut Worker, prefix: &str) -> anyhow::Result<()
     waited.with_context(|| format!("the worker has printed: {:.2000}", worker.output()))
 }
 
-/// The complete lines of these workers' output that begin with `prefix`. A worker may write a line in several parts.
+/// The complete lines of these workers' output that begin with `prefix`. A worker may write a line in several
+/// parts.
 pub(crate) fn printed(workers: &[Worker], prefix: &str) -> Vec<String> {
     let outputs: Vec<String> = workers.iter().map(Worker::output).collect();
     let complete = outputs.iter().filter_map(|output| Some(output.rsplit_once('\n')?.0));

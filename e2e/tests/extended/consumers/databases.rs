@@ -13,7 +13,8 @@ use crate::consumers::once::{administer, submit_events};
 /// Seconds. This is more than the day for which a peer remembers idempotency keys.
 const PRUNE_AGE: u32 = 2 * 86_400;
 
-/// Lets two cursors process four events into the empty table `handled`, and prunes their records. `query` runs a statement.
+/// Lets two cursors process four events into the empty table `handled`, and prunes their records. `query`
+/// runs a statement.
 pub(crate) fn consume_and_prune(
     client: &Client,
     peer: &Solo,

@@ -145,8 +145,8 @@ enum Disturbance {
     Freeze,
 }
 
-/// Waits until each worker has printed `STEADY_LINES` more lines after `is_disturbed`. Returns the longest pause of any, in real time
-/// and without the machine's load.
+/// Waits until each worker has printed `STEADY_LINES` more lines after `is_disturbed`. Returns the longest
+/// pause of any, in real time and without the machine's load.
 fn measure_pause(
     workers: &mut [Worker],
     mut is_disturbed: impl FnMut() -> bool,

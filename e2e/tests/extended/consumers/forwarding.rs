@@ -26,7 +26,8 @@ fn start(serve: impl Fn(usize, &TcpStream) -> io::Result<()> + Send + 'static) -
     Ok(address)
 }
 
-/// Starts a proxy that gives each new connection to the next of these peers, like a Service of Kubernetes. Returns its address.
+/// Starts a proxy that gives each new connection to the next of these peers, like a Service of Kubernetes.
+/// Returns its address.
 pub(crate) fn start_service(peers: Vec<String>) -> anyhow::Result<String> {
     start(move |number, client| {
         let peer = TcpStream::connect(&peers[number % peers.len()])?;

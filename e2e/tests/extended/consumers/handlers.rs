@@ -1,4 +1,5 @@
-//! `consume`: a handler that returns acknowledges its transaction, one that raises fails it, and cancelling waits for running handlers.
+//! `consume`: a handler that returns acknowledges its transaction, one that raises fails it, and cancelling
+//! waits for running handlers.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ use crate::consumers::parking::{count_different, list_parked};
 /// Seconds. Such a lease does not end within a test.
 const ENDLESS_LEASE: u32 = 3_000;
 
-/// Runs the job `handle` until it prints a line that begins with `last`, and cancels it. Returns what its handlers have printed.
+/// Runs the job `handle` until it prints a line that begins with `last`, and cancels it. Returns what its
+/// handlers have printed.
 pub(crate) fn handle_until(
     client: &Client,
     address: &str,

@@ -1,6 +1,7 @@
 //! Publishers, consumers and peers are killed, and each event is handled once.
 //!
-//! The events are published in rounds. Each kill waits for progress of its victim, so that a slow machine has the same kills as a fast one.
+//! The events are published in rounds. Each kill waits for progress of its victim, so that a slow machine has
+//! the same kills as a fast one.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -90,7 +91,8 @@ pub(crate) fn each_event_is_handled_once_while_everything_is_killed(client: &Cli
     let network = Network::start(&format!("{:?}", client.language).to_lowercase(), 3)?;
     network.await_linked(3)?;
     let mut workers = Workers { client, network: &network, publishers: Vec::new(), consumers: Vec::new() };
-    // The database of the worker in TypeScript keeps the lock of a killed process, which only a single consumer can remove.
+    // The database of the worker in TypeScript keeps the lock of a killed process, which only a single
+    // consumer can remove.
     for _ in 0..if client.language == Language::TypeScript { 1 } else { 2 } {
         workers.start_consumer()?;
     }
@@ -107,7 +109,8 @@ pub(crate) fn each_event_is_handled_once_while_everything_is_killed(client: &Cli
         let victim = (round % PUBLISHERS) as usize;
         workers.await_progress("the publisher has begun", |workers| workers.published(victim) > begin)?;
         workers.restart_publisher(victim, end)?;
-        // Ever more rarely, because the supervisor waits ever longer before it restarts a peer that ends again and again.
+        // Ever more rarely, because the supervisor waits ever longer before it restarts a peer that ends
+        // again and again.
         let kills_peers = round.is_power_of_two();
         if kills_peers {
             kill(network.endpoint("-0")?.pid, Signal::KILL);

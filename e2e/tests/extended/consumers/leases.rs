@@ -1,4 +1,5 @@
-//! A consumer keeps its batch while it works, saves its progress, and says when it has lost the batch or failed.
+//! A consumer keeps its batch while it works, saves its progress, and says when it has lost the batch or
+//! failed.
 
 use anyhow::ensure;
 use serde_json::{Value, json};

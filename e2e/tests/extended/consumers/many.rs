@@ -36,8 +36,8 @@ fn make_orders(count: usize) -> Vec<Value> {
     (0..count).map(|number| json!({"body": format!("order-{number} "), "register": "events"})).collect()
 }
 
-/// Submits the orders, of which it makes the second one that the peer refuses, and the last a duplicate of the first. Returns the
-/// result of the second.
+/// Submits the orders, of which it makes the second one that the peer refuses, and the last a duplicate of
+/// the first. Returns the result of the second.
 fn check_results_and_order(
     client: &Client,
     peer: &Solo,

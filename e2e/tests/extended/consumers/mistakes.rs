@@ -1,4 +1,5 @@
-//! A program that is written the obvious way loses nothing: with a wrong body, a failure within `once`, or a loop that it enters again.
+//! A program that is written the obvious way loses nothing: with a wrong body, a failure within `once`, or a
+//! loop that it enters again.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -44,7 +45,8 @@ pub(crate) fn a_loop_that_is_entered_again_gets_what_it_had_not_finished(
     Ok(())
 }
 
-/// Lets the job `bill` fail once in each of its ways, with a cursor for each. Returns how many rows the database must have then.
+/// Lets the job `bill` fail once in each of its ways, with a cursor for each. Returns how many rows the
+/// database must have then.
 pub(crate) fn bill_with_failures(client: &Client, database: &str) -> anyhow::Result<u32> {
     let mut ways = vec!["rollback", "continue", "stop", "batch", "late", "savepoint"];
     // Go cannot observe a loop over a slice. Only two libraries take a connection that has no transaction.

@@ -33,7 +33,8 @@ impl Mock {
         Ok(mock)
     }
 
-    /// Delivers one batch of `events`. When that is acknowledged, it delivers the empty transaction at which workers end.
+    /// Delivers one batch of `events`. When that is acknowledged, it delivers the empty transaction at which
+    /// workers end.
     pub(crate) fn with_batch(events: Vec<Value>, body_answer: String) -> anyhow::Result<Self> {
         let batch = |name: &str, events: &[Value]| answer("200 OK", &batch(name, events));
         Self::start(move |request| {

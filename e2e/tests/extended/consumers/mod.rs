@@ -1,7 +1,7 @@
 //! One suite of cases that runs against each client library, through the programs in `e2e/tests/clients/`.
 //!
-//! `SORCHA_TEST_LANGUAGE` (`python`, `typescript`, `go` or `dotnet`) limits the tests of the module `all` to one language.
-//! docs/internals/benchmarks.md says how to run it as a measurement.
+//! `SORCHA_TEST_LANGUAGE` (`python`, `typescript`, `go` or `dotnet`) limits the tests of the module `all` to
+//! one language. docs/internals/benchmarks.md says how to run it as a measurement.
 
 mod bodies;
 mod client;
@@ -39,7 +39,8 @@ use sorcha_e2e::libraries::Language;
 
 use crate::consumers::client::Client;
 
-/// The deadline of each step. Guess: a client's retry backoff is up to 30 s, and a busy machine is several times slower than an idle one.
+/// The deadline of each step. Guess: a client's retry backoff is up to 30 s, and a busy machine is several
+/// times slower than an idle one.
 const STEP_MAX: Duration = Duration::from_secs(180);
 
 /// Makes a test of each case in each language. A case gets today's worker with today's library.

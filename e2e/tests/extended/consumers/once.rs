@@ -34,8 +34,8 @@ pub(crate) fn submit_events(peer: &Solo, numbers: std::ops::Range<u32>) -> anyho
 
 /// Events in a worker's database, and how many of them are different.
 pub(crate) fn count_handled(client: &Client, database: &Path) -> anyhow::Result<(u32, u32)> {
-    // The SQLite of worker.mjs has locks of its own. A reader of the original files would take a running commit for a crashed one, and
-    // roll it back.
+    // The SQLite of worker.mjs has locks of its own. A reader of the original files would take a running
+    // commit for a crashed one, and roll it back.
     let directory = tempfile::tempdir()?;
     for suffix in ["", "-journal", "-wal"] {
         if let Ok(bytes) = std::fs::read(format!("{}{suffix}", database.display())) {
@@ -48,8 +48,8 @@ pub(crate) fn count_handled(client: &Client, database: &Path) -> anyhow::Result<
     Ok((all.parse()?, different.parse()?))
 }
 
-/// Lets a new cursor process all events into the database of this test, and deletes it. `cursor` is `NAME` or `APPLICATION:NAME`. Returns
-/// the events in the database, and the worker's standard error.
+/// Lets a new cursor process all events into the database of this test, and deletes it. `cursor` is `NAME` or
+/// `APPLICATION:NAME`. Returns the events in the database, and the worker's standard error.
 pub(crate) fn consume(client: &Client, peer: &Solo, cursor: &str) -> anyhow::Result<(u32, String)> {
     let database = peer.path().join("handled.db");
     let path = format!("/v1/cursors/{cursor}");
@@ -62,7 +62,8 @@ pub(crate) fn consume(client: &Client, peer: &Solo, cursor: &str) -> anyhow::Res
     });
     let errors = worker.errors();
     ensure!(is_done.with_context(|| errors.clone())?, "the worker has ended: {errors}");
-    // A deletion ends only a consumer that is waiting. One that is between two requests creates the cursor again.
+    // A deletion ends only a consumer that is waiting. One that is between two requests creates the cursor
+    // again.
     administer(peer, "DELETE", &path, "")?;
     wait::until("the worker ends", STEP_MAX, || {
         let has_ended = !matches!(worker.status(), Ok(None));
@@ -126,7 +127,8 @@ pub(crate) fn a_driver_that_counts_no_rows_is_an_error(client: &Client) -> anyho
     Ok(())
 }
 
-/// Delivers a batch twice, of which `once` must leave `first`, `reused`, `other` and `keyless`, and waits until both are acknowledged.
+/// Delivers a batch twice, of which `once` must leave `first`, `reused`, `other` and `keyless`, and waits
+/// until both are acknowledged.
 pub(crate) fn consume_duplicates(client: &Client, cursor: &str, database: &str) -> anyhow::Result<()> {
     let began = 1_800_000_000_000_i64;
     let all = [

@@ -1,4 +1,5 @@
-//! Real peers that serve the application `shop` at their ports for applications, and take over from each other.
+//! Real peers that serve the application `shop` at their ports for applications, and take over from each
+//! other.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

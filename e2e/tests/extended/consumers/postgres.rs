@@ -149,7 +149,8 @@ fn consume_through_outage(
     Ok(())
 }
 
-/// Two cursors get the same transactions at the same time, in opposite orders, as they may from different peers.
+/// Two cursors get the same transactions at the same time, in opposite orders, as they may from different
+/// peers.
 fn consume_in_opposite_orders(client: &Client, postgres: &Postgres, url: &str) -> anyhow::Result<()> {
     // Slow inserts make the two database transactions overlap.
     postgres.query(

@@ -105,7 +105,8 @@ pub(crate) fn answers_that_end_early_are_requested_again(client: &Client) -> any
     Ok(())
 }
 
-/// Lets the client read events of 200 bytes in batches. A measurement reads them three times, and checks the median rate.
+/// Lets the client read events of 200 bytes in batches. A measurement reads them three times, and checks the
+/// median rate.
 pub(crate) fn batches_are_read_at_a_measured_rate(client: &Client) -> anyhow::Result<()> {
     let is_measured = std::env::var_os("SORCHA_MEASURE").is_some();
     let (wanted, rounds) = if is_measured { (events()?, 3) } else { (UNMEASURED_EVENTS, 1) };

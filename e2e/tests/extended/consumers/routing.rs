@@ -100,7 +100,8 @@ pub(crate) fn peers_with_a_wrong_certificate_or_stale_tokens_are_passed_over(
     let client = pool.connect(client, 0).with("SORCHA_API", &urls.join(","));
     let state = pool.peers[0].path().join("order").display().to_string();
     client.run(["publish", "env", &state, "20"])?.ok()?;
-    // On a busy machine a timeout may send the client through its addresses again, but not for each submission.
+    // On a busy machine a timeout may send the client through its addresses again, but not for each
+    // submission.
     ensure!(forbidding.requests().len() < 10, "the client does not stay at the peer that works");
     handle_until(&client, "env", "main", json!({}), "done order-19")?;
 

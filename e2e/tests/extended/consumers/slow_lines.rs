@@ -27,7 +27,8 @@ fn run_on_host(
     host.script(
         "ip link set lo mtu 1500 gso_max_segs 1; echo 4096 1000000 4000000 >/proc/sys/net/ipv4/tcp_wmem",
     )?;
-    // BBR loses a sixth of all packets in this small buffer, so that a second connection can take any time to open.
+    // BBR loses a sixth of all packets in this small buffer, so that a second connection can take any time to
+    // open.
     host.script("echo reno >/proc/sys/net/ipv4/tcp_congestion_control")?;
     host.enter(|| {
         let pool = Pool::prepare(1)?;

@@ -202,7 +202,8 @@ pub(crate) fn a_slow_pipe_is_submitted_whole(client: &Client) -> anyhow::Result<
     programs::run(Command::new("mkfifo").arg(&pipe))?.ok()?;
     let options = json!({"register": "events", "wait": 0.1, "patience": 20}).to_string();
     let worker = pool.connect(client, 0).start(["submit", "env", &options, &pipe.display().to_string()])?;
-    // It takes longer than the peer may be silent. The thread is left behind if the worker does not open the pipe.
+    // It takes longer than the peer may be silent. The thread is left behind if the worker does not open the
+    // pipe.
     std::thread::spawn(move || -> std::io::Result<()> {
         let mut writer = std::fs::File::options().write(true).open(pipe)?;
         writer.write_all(b"an ")?;

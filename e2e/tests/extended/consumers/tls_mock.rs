@@ -1,4 +1,5 @@
-//! A root with certificates for the port for applications, and a scripted server with TLS that keeps its connections.
+//! A root with certificates for the port for applications, and a scripted server with TLS that keeps its
+//! connections.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write};
 use std::net::{TcpListener, TcpStream};
@@ -103,7 +104,8 @@ impl TlsMock {
         self.traffic.connections.load(Ordering::Relaxed)
     }
 
-    /// The connections that have carried no request, such as those whose handshake took too long for the client.
+    /// The connections that have carried no request, such as those whose handshake took too long for the
+    /// client.
     pub(crate) fn unused_connections(&self) -> usize {
         self.traffic.accepted.load(Ordering::Relaxed).saturating_sub(self.connections())
     }

@@ -1,5 +1,5 @@
-//! Each view of both dashboards, healthy and broken, fits a desk and a phone. It also works with a keyboard, a screen reader and large
-//! type: axe-core, which checks WCAG 2.2, finds nothing serious in light and dark.
+//! Each view of both dashboards, healthy and broken, fits a desk and a phone. It also works with a keyboard,
+//! a screen reader and large type: axe-core, which checks WCAG 2.2, finds nothing serious in light and dark.
 //!
 //! With `SORCHA_SCREENSHOTS=DIRECTORY`, the test saves a picture of each view there.
 

@@ -19,7 +19,8 @@ use super::NO_BROWSER;
 const LOADED: Duration = Duration::from_secs(3);
 /// The same for programs as tests build them, beside other tests.
 const LOADED_SOMETIME: Duration = Duration::from_secs(20);
-/// Until all peers of a network have told the page of themselves: with a thousand on one machine that takes a while.
+/// Until all peers of a network have told the page of themselves: with a thousand on one machine that takes a
+/// while.
 const ANSWERED_SOMETIME: Duration = Duration::from_secs(60);
 const ANSWERED: &str = "!document.getElementById('where')?.textContent.includes('not answered yet')";
 /// The number of peers that match the filter.
@@ -27,7 +28,8 @@ const COUNTED: &str = "parseInt(document.getElementById('peers-count').textConte
 /// What the page's script holds after collection.
 const HEAP_BYTES: f64 = 100e6;
 
-/// More peers than this run in a few processes: the standing links of so many processes are more than a small machine bears.
+/// More peers than this run in a few processes: the standing links of so many processes are more than a small
+/// machine bears.
 const APART_MAX: u32 = 300;
 /// `ROWS_PER_PAGE` in `common/web/files/table.js`.
 const ROWS_PER_PAGE: u32 = 25;
@@ -36,9 +38,9 @@ const ROWS_MAX: u32 = 500;
 /// Time limit for the page to handle a user action.
 const DONE: Duration = Duration::from_secs(1);
 
-/// How many peers, and until when they are to be there. A measurement:
-/// `SORCHA_DASHBOARD_PEERS=200 SORCHA_BIN_DIR=target/release cargo test --workspace --test extended dashboard::large`; with 1000 the examples `bench`
-/// and `page_of_crowd` must be built too.
+/// How many peers, and until when they are to be there. A measurement: `SORCHA_DASHBOARD_PEERS=200
+/// SORCHA_BIN_DIR=target/release cargo test --workspace --test extended
+/// dashboard::large`; with 1000 the examples `bench` and `page_of_crowd` must be built too.
 fn asked_for() -> (u32, Duration) {
     let peers = std::env::var("SORCHA_DASHBOARD_PEERS").ok().and_then(|text| text.parse().ok());
     peers.map_or((20, LOADED_SOMETIME), |peers| (peers, LOADED))

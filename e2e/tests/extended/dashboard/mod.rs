@@ -68,7 +68,8 @@ fn park_next(api: &str, reason: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until an expression is true in the page. The time that the machine's load costs does not count towards `limit`.
+/// Waits until an expression is true in the page. The time that the machine's load costs does not count
+/// towards `limit`.
 fn await_shown(
     browser: &Browser,
     description: &str,

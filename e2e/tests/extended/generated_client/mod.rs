@@ -1,4 +1,5 @@
-//! Generates a client from a peer's OpenAPI document with openapi-python-client, and uses it as an application would.
+//! Generates a client from a peer's OpenAPI document with openapi-python-client, and uses it as an
+//! application would.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +14,8 @@ const GENERATOR_VERSION: &str = "0.29.1";
 /// For an installation on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Installs the generator into `$VENV`, which is kept between runs. The generator's hooks would only format the client.
+/// Installs the generator into `$VENV`, which is kept between runs. The generator's hooks would only format
+/// the client.
 const SCRIPT: &str = r#"python="$VENV/bin/python"
     "$python" -c 'import openapi_python_client' || {
         python3 -m venv --clear "$VENV"

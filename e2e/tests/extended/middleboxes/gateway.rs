@@ -1,4 +1,5 @@
-//! Peers that share one address behind Traefik, which passes TLS through and chooses the peer by the server name (SNI).
+//! Peers that share one address behind Traefik, which passes TLS through and chooses the peer by the server
+//! name (SNI).
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};

@@ -1,4 +1,5 @@
-//! Peers behind corporate network equipment: real proxies with typical configurations, and simulated middleboxes.
+//! Peers behind corporate network equipment: real proxies with typical configurations, and simulated
+//! middleboxes.
 
 mod gateway;
 mod http_proxy;
@@ -66,7 +67,8 @@ fn still_stands(peer: &Solo, before: &Value) -> anyhow::Result<Value> {
     Ok(now)
 }
 
-/// Each peer submits `count` transactions. Waits until both hold them all, in addition to the `before` earlier ones.
+/// Each peer submits `count` transactions. Waits until both hold them all, in addition to the `before`
+/// earlier ones.
 fn exchange(alice: &Solo, bob: &Solo, before: u64, count: u64) -> anyhow::Result<()> {
     for number in 0..count {
         for peer in [alice, bob] {

@@ -1,4 +1,5 @@
-//! Middleboxes that reset, cut or delay connections. They are simulated in user space, because real appliances are not available to tests.
+//! Middleboxes that reset, cut or delay connections. They are simulated in user space, because real
+//! appliances are not available to tests.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -14,8 +15,9 @@ use crate::middleboxes::{
     apart, await_rung, await_rung_within, each_once, exchange, link, settle, still_stands,
 };
 
-/// Timeout for a link to move to a better transport once the obstacle is gone. The peer waits 45 s (`links.climbAfter`), twice as
-/// long if a better link has just broken, and then tests an idle connection for 10 s.
+/// Timeout for a link to move to a better transport once the obstacle is gone. The peer waits 45 s
+/// (`links.climbAfter`), twice as long if a better link has just broken, and then tests an idle connection
+/// for 10 s.
 const CLIMBS: Duration = Duration::from_secs(120);
 
 /// What a middlebox does.

@@ -27,7 +27,8 @@ fn submit_until(stop: &AtomicBool, api: &str) -> u64 {
     accepted
 }
 
-/// Fails if a peer or the network's dashboard lists a problem. Returns whether all of them have answered that the network works.
+/// Fails if a peer or the network's dashboard lists a problem. Returns whether all of them have answered that
+/// the network works.
 fn check_lists(network: &Network, dashboard: &str) -> anyhow::Result<bool> {
     let peers = network.endpoints()?;
     let of_peers = peers.iter().map(|peer| (peer.api.as_str(), "/v1/problems?all=true"));

@@ -12,7 +12,8 @@ use sorcha_e2e::peers::await_linked;
 use super::scenario::Scenario;
 use super::shell::{INPUT_FILE, ensure_says, find_command, run};
 
-/// Runs `init` or `join` for a peer that listens on loopback and never asks a router for a port. Returns the output too.
+/// Runs `init` or `join` for a peer that listens on loopback and never asks a router for a port. Returns the
+/// output too.
 fn set_up(name: &str, arguments: &str) -> anyhow::Result<(Solo, String)> {
     let mut machine = Solo::prepare_in("solo", name)?;
     machine.set_environment(vec![("SORCHA_NAT_PORT_MAPPING".to_owned(), "false".to_owned())]);
@@ -28,7 +29,8 @@ fn set_up(name: &str, arguments: &str) -> anyhow::Result<(Solo, String)> {
     Ok((machine, printed))
 }
 
-/// The first machine creates the network and invites the others. Each administrator has the recovery code ready.
+/// The first machine creates the network and invites the others. Each administrator has the recovery code
+/// ready.
 fn start_machines<const N: usize>(
     scenario: &mut Scenario<'_>,
     names: [&str; N],

@@ -1,7 +1,8 @@
-//! Mishaps on real peers. For each, `status`, the dashboard and the metric name the same problem, and its next step ends it.
+//! Mishaps on real peers. For each, `status`, the dashboard and the metric name the same problem, and its
+//! next step ends it.
 //!
-//! Some problems appear only after a minute, so all mishaps run side by side, each on its own peers. `SORCHA_MISHAP=cursors` runs only
-//! those with that text in their name.
+//! Some problems appear only after a minute, so all mishaps run side by side, each on its own peers.
+//! `SORCHA_MISHAP=cursors` runs only those with that text in their name.
 
 mod backups;
 mod certificates;

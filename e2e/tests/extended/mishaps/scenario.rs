@@ -91,7 +91,8 @@ impl<'a> Scenario<'a> {
         let selector =
             format!("#problems [data-code={code}][data-severity={severity}][data-subject='{subject}']");
         let item = format!("document.querySelector({})", json!(selector));
-        // The page selects its peer in the commands that are meant for that peer, and shows the text between backticks as code.
+        // The page selects its peer in the commands that are meant for that peer, and shows the text between
+        // backticks as code.
         let program = format!("sorcha-peer --api {}", peer.api());
         let shown_command = match command.strip_prefix("sorcha-peer ") {
             Some(arguments) if code != "PeerAway" => format!("{program} {arguments}"),
@@ -112,7 +113,8 @@ impl<'a> Scenario<'a> {
         Ok(Problem { code, step: step.to_owned(), command: command.to_owned() })
     }
 
-    /// Waits until the peer has no problem at all. The dashboard, which shows the whole network, must no longer have this one.
+    /// Waits until the peer has no problem at all. The dashboard, which shows the whole network, must no
+    /// longer have this one.
     pub(super) fn await_cure(&self, peer: &Solo, problem: &Problem) -> anyhow::Result<()> {
         let Problem { code, step, command } = problem;
         await_list(peer, <[Value]>::is_empty).with_context(|| format!("not cured by: {step} {command}"))?;

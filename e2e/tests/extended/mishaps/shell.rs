@@ -8,12 +8,13 @@ use sorcha_e2e::programs::{self, ProgramOutput};
 
 /// The file in a peer's directory with what the administrator types at a prompt.
 pub(super) const INPUT_FILE: &str = "input";
-/// Commands have `sudo` because they use the machine's configuration. This stand-in gives them no rights, and the peer's file unless
-/// they name one.
+/// Commands have `sudo` because they use the machine's configuration. This stand-in gives them no rights, and
+/// the peer's file unless they name one.
 const SUDO: &str =
     r#"sudo() { case "$*" in *" --config "*) "$@";; *) "$@" --config "$PWD/peer.yaml";; esac; }"#;
 
-/// Runs the line in the peer's directory. A `sorcha-peer` in that directory, which has the peer's clock, takes precedence.
+/// Runs the line in the peer's directory. A `sorcha-peer` in that directory, which has the peer's clock,
+/// takes precedence.
 pub(super) fn try_run(peer: &Solo, line: &str) -> anyhow::Result<ProgramOutput> {
     ensure!(line.trim_start_matches("sudo ").starts_with("sorcha-peer "), "`{line}` is not our program");
     let mut shell = programs::command_of(Path::new("/bin/sh"));

@@ -1,5 +1,5 @@
-//! A real Prometheus scrapes real peers. Every panel has data, no alert fires on a healthy network, and faults that can be caused within a
-//! minute fire their alerts.
+//! A real Prometheus scrapes real peers. Every panel has data, no alert fires on a healthy network, and
+//! faults that can be caused within a minute fire their alerts.
 
 use std::process::Command;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use sorcha_e2e::{plain, programs, skip, wait};
 /// Timeout for an alert to fire on a busy machine, with its `for` duration shortened to seconds.
 const FIRES: Duration = Duration::from_secs(90);
 
-/// Alerts that may rightly fire: a build machine's disk may be slow, nearly full, or filling up with other processes' files.
+/// Alerts that may rightly fire: a build machine's disk may be slow, nearly full, or filling up with other
+/// processes' files.
 const TRUE_OF_THIS_MACHINE: [&str; 3] =
     ["SorchaPeerStoreSlow", "SorchaPeerDiskNearlyFull", "SorchaPeerDiskFillsUp"];
 
@@ -149,7 +150,8 @@ fn faults_of_peers_are_reported() -> anyhow::Result<()> {
     result
 }
 
-/// Starts a peer that is isolated from another running peer of its network, then fills its disk. Checks the alerts for both.
+/// Starts a peer that is isolated from another running peer of its network, then fills its disk. Checks the
+/// alerts for both.
 fn full_disk(full: &Solo, prometheus: &Prometheus) -> anyhow::Result<()> {
     let _running = full.start()?;
     prometheus.fires("SorchaNetworkPartitionSuspected", "network", "solo", FIRES)?;

@@ -1,4 +1,5 @@
-//! Every metric named in alerts, dashboards and docs, and every command in the runbooks, exists in the programs.
+//! Every metric named in alerts, dashboards and docs, and every command in the runbooks, exists in the
+//! programs.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

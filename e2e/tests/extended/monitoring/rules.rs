@@ -10,7 +10,8 @@ use sorcha_e2e::{helm, skip};
 use crate::monitoring::{read, repository, rules};
 
 const TESTS: &str = "e2e/fixtures/monitoring/alerts.test.yaml";
-/// Problems of a peer that raise no alert. A laptop may be off for the night, so `SorchaMemberAway` waits for a day.
+/// Problems of a peer that raise no alert. A laptop may be off for the night, so `SorchaMemberAway` waits for
+/// a day.
 const NOT_ALERTING: [&str; 1] = ["PeerAway"];
 
 #[test]

@@ -10,7 +10,8 @@ use sorcha_e2e::{figure, programs, skip};
 
 use crate::nat::look;
 
-/// A lab with coturn on two addresses of each family. Also returns the server's primary IPv4 and IPv6 addresses.
+/// A lab with coturn on two addresses of each family. Also returns the server's primary IPv4 and IPv6
+/// addresses.
 fn lab_with_server() -> anyhow::Result<(Lab, Running, [String; 2])> {
     let lab = Lab::new()?;
     let host = lab.public.host()?;

@@ -18,7 +18,8 @@ fn connects(from: &Host, to: SocketAddr) -> anyhow::Result<bool> {
     Ok(from.enter(|| TcpStream::connect_timeout(&to, Duration::from_secs(1)))?.is_ok())
 }
 
-/// Retries once: on a busy machine the router may respond late, and the peer then correctly falls back to the next protocol.
+/// Retries once: on a busy machine the router may respond late, and the peer then correctly falls back to the
+/// next protocol.
 fn a_port_is_mapped_by(protocol: &str, with_pcp: bool, rules: &str) -> anyhow::Result<()> {
     map_by(protocol, with_pcp, rules).or_else(|error| {
         figure("nat::mapping", &format!("{protocol}: tried again after: {error:#}"))?;
@@ -62,7 +63,8 @@ fn a_port_is_mapped_reached_and_given_back() -> anyhow::Result<()> {
         skip!("nat::mapping", reason);
     }
     a_port_is_mapped_by("PCP", true, "")?;
-    // Simulates a router without PCP: it silently drops version 2 messages. NAT-PMP uses the same port with an earlier version.
+    // Simulates a router without PCP: it silently drops version 2 messages. NAT-PMP uses the same port with
+    // an earlier version.
     let without_pcp = "nft -f - <<'END'
         table inet old {
             chain in {

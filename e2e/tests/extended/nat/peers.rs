@@ -46,8 +46,9 @@ fn network(first: Host, address: &str, others: Vec<(&str, Host)>) -> anyhow::Res
     Ok(peers)
 }
 
-/// Prepares carol on a public host, and alice and bob behind two kinds of NAT. Bob's random ports prevent a direct link between them.
-/// Also returns the gateways, which exist until they are dropped, and carol's address.
+/// Prepares carol on a public host, and alice and bob behind two kinds of NAT. Bob's random ports prevent a
+/// direct link between them. Also returns the gateways, which exist until they are dropped, and carol's
+/// address.
 fn network_behind_two_nats(lab: &Lab) -> anyhow::Result<([Gateway; 2], String, Vec<Solo>)> {
     let home = lab.public.gateway(Ports::Kept)?;
     let carrier = lab.public.gateway(Ports::Random)?;

@@ -1,4 +1,5 @@
-//! The second year of a network without an operator: backups, lost disks, thieves, new addresses, wrong clocks and upgrades.
+//! The second year of a network without an operator: backups, lost disks, thieves, new addresses, wrong
+//! clocks and upgrades.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -141,7 +142,8 @@ fn a_shop_behind_a_nat_that_loses_its_store_finds_the_depot_while_the_office_is_
     depot.await_held(&before)?;
     let mut shop = office.admit("shop", gateway.lan.host()?)?;
     await_mesh(&[&office, &depot, &shop])?;
-    // The shop saves the address some time after it has dialled the depot. This result only explains a failure below.
+    // The shop saves the address some time after it has dialled the depot. This result only explains a
+    // failure below.
     let saved = wait::until("the shop saves the depot's address", SOON, || {
         let addresses = std::fs::read_to_string(shop.path("state/members/fallback-addresses")).ok()?;
         addresses.contains("depot ").then_some(addresses)

@@ -1,4 +1,5 @@
-//! The service of the Debian package writes the backup that its configuration names, within systemd's sandbox and across reboots.
+//! The service of the Debian package writes the backup that its configuration names, within systemd's sandbox
+//! and across reboots.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;

@@ -10,7 +10,8 @@ use sorcha_e2e::{programs, skip};
 
 use crate::packages::machine::{Machine, lacks, package};
 
-/// Builds `$0/released.deb` as the release did, from its packaging files below `$0`, its program `$1` and its version `$2`.
+/// Builds `$0/released.deb` as the release did, from its packaging files below `$0`, its program `$1` and its
+/// version `$2`.
 const BUILD_RELEASED: &str = r#"cd "$0"
 install -D -m 755 "$1" package/usr/bin/sorcha-peer
 install -D -m 644 -t package/usr/lib/systemd/system peer/packaging/sorcha-peer.service

@@ -1,5 +1,5 @@
-//! A Debian machine for a test: an overlay over this one in namespaces of its own, with or without systemd, so that nothing is installed
-//! here.
+//! A Debian machine for a test: an overlay over this one in namespaces of its own, with or without systemd,
+//! so that nothing is installed here.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -33,7 +33,8 @@ pub(crate) fn packages() -> PathBuf {
     programs::directory().join("../packages")
 }
 
-/// The package whose file name begins so, such as `sorcha-peer_`. Packages of earlier builds may lie beside it.
+/// The package whose file name begins so, such as `sorcha-peer_`. Packages of earlier builds may lie beside
+/// it.
 pub(crate) fn package(prefix: &str) -> anyhow::Result<PathBuf> {
     let checksums = std::fs::read_to_string(packages().join("SHA256SUMS"))?;
     let name = checksums.split_whitespace().find(|name| name.starts_with(prefix));
@@ -127,7 +128,8 @@ impl Machine {
         Self::boot_systemd(host, None)
     }
 
-    /// A machine that systemd has booted from this disk. Dropping the machine cuts its power, and the disk can then boot again.
+    /// A machine that systemd has booted from this disk. Dropping the machine cuts its power, and the disk
+    /// can then boot again.
     pub(crate) fn from_disk(host: &Host, disk: &Disk) -> anyhow::Result<Self> {
         Self::boot_systemd(host, Some(disk))
     }

@@ -1,4 +1,5 @@
-//! The packages of `cargo xtask package` on machines of their own: installed by dpkg, used as the start page says.
+//! The packages of `cargo xtask package` on machines of their own: installed by dpkg, used as the start page
+//! says.
 
 mod backup;
 mod lifecycle;

@@ -11,7 +11,8 @@ use sorcha_e2e::{programs, skip};
 
 use crate::packages::machine::{lacks, package, tarball};
 
-/// The crates of the registry, as `name-version`, whose source files a program names in its panics and log messages.
+/// The crates of the registry, as `name-version`, whose source files a program names in its panics and log
+/// messages.
 fn crates_named_in(program: &Path) -> anyhow::Result<BTreeSet<String>> {
     let mut grep = Command::new("grep");
     grep.env("LC_ALL", "C").args(["-aoE", "registry/src/[[:alnum:]._-]+/[[:alnum:].+_-]+"]).arg(program);

@@ -1,4 +1,5 @@
-//! `init` and `join` start a service that works under systemd's sandbox, whatever the administrator's shell was like.
+//! `init` and `join` start a service that works under systemd's sandbox, whatever the administrator's shell
+//! was like.
 
 use anyhow::ensure;
 use sorcha_e2e::lab::{self, Host, Lab};

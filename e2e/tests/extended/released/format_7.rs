@@ -14,7 +14,8 @@ const SOON: Duration = Duration::from_secs(60);
 /// The first transactions of the store, which the backup has too. The others are in the outbox.
 const BACKED_UP: usize = 288;
 
-/// The peer `stored-peers-0` with its store, and the backup beside it. It runs alone, so that no other peer can refill it.
+/// The peer `stored-peers-0` with its store, and the backup beside it. It runs alone, so that no other peer
+/// can refill it.
 fn unpack() -> anyhow::Result<Solo> {
     let peer = Solo::prepare_in("sorcha.local", "stored-peers-0")?;
     for archive in ["29e9f09/network-of-three.tar.xz", "29e9f09/backup.tar.xz"] {
@@ -39,7 +40,8 @@ fn read_lines(file: &str) -> anyhow::Result<Vec<Value>> {
     Ok(text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }
 
-/// Compares headers and bodies with `held`, and registers, erasures and parked transactions with the release's answers.
+/// Compares headers and bodies with `held`, and registers, erasures and parked transactions with the
+/// release's answers.
 fn check_contents(peer: &Solo, held: &[Value]) -> anyhow::Result<()> {
     let mut found = get(peer, "/v1/transactions?limit=1000")?.json()["transactions"].take();
     let bodies = peer.cli(&["tail", "--from", "earliest", "--no-follow", "--raw"])?.ok()?.out;

@@ -1,4 +1,5 @@
-//! Wire compatibility of gRPC messages and calls: between peers of all versions, and for applications with released descriptors.
+//! Wire compatibility of gRPC messages and calls: between peers of all versions, and for applications with
+//! released descriptors.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -47,7 +48,8 @@ pub(crate) fn compile(top: &Path) -> anyhow::Result<FileDescriptorSet> {
     Ok(protox::compile(files, [folder])?)
 }
 
-/// Lists a file's definitions as lines such as `Message.field = 3 repeated string` and `Service/Call(Request) -> stream Answer`.
+/// Lists a file's definitions as lines such as `Message.field = 3 repeated string` and
+/// `Service/Call(Request) -> stream Answer`.
 fn listed(file: &FileDescriptorProto) -> Vec<String> {
     let mut lines = Vec::new();
     for message in &file.message_type {

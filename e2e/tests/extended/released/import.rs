@@ -1,4 +1,5 @@
-//! The import of a store that a release wrote: it survives kills, works by way of another folder, and cannot be undone by mistake.
+//! The import of a store that a release wrote: it survives kills, works by way of another folder, and cannot
+//! be undone by mistake.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
@@ -47,7 +48,8 @@ impl Contents {
         })
     }
 
-    /// Starts the peer, and checks that it has the same, that it has met no damage, and that the old files are gone.
+    /// Starts the peer, and checks that it has the same, that it has met no damage, and that the old files
+    /// are gone.
     fn check_imported(&self, peer: &Solo) -> anyhow::Result<()> {
         let running = peer.start()?;
         let found = Self::read(peer)?;
@@ -68,7 +70,8 @@ impl Contents {
     }
 }
 
-/// Lets a release store `count` transactions, a cursor and an idempotency key, and kills it. Today's program runs the peer from then on.
+/// Lets a release store `count` transactions, a cursor and an idempotency key, and kills it. Today's program
+/// runs the peer from then on.
 fn fill_and_kill(released: &Released, count: usize) -> anyhow::Result<(Solo, Contents)> {
     let peer = Solo::prepare("imported")?.by(&released.peer);
     let running = peer.start()?;
@@ -118,7 +121,8 @@ fn released_programs_refuse_an_imported_store_and_change_nothing() -> anyhow::Re
                     run(programs::command_of(&released.peer).args(["store", command]).arg(peer.state()))?;
                 ensure!(output.code == Some(1), "{command} of {}: {output:?}", released.release);
             }
-            // The bytes of the marker may change: a released peer opens it for writing before it reads the format.
+            // The bytes of the marker may change: a released peer opens it for writing before it reads the
+            // format.
             store_files::check_unchanged(&folder, &before)?;
             assert_eq!(list_files(&peer.state())?, names);
         }
@@ -127,7 +131,8 @@ fn released_programs_refuse_an_imported_store_and_change_nothing() -> anyhow::Re
     Ok(())
 }
 
-/// Starts the peer and kills it ever later, until its new store has its final name. Returns the delay of each kill.
+/// Starts the peer and kills it ever later, until its new store has its final name. Returns the delay of each
+/// kill.
 fn kill_until_imported(peer: &Solo, seed: usize) -> anyhow::Result<Vec<Duration>> {
     let exists = |name: &str| peer.state().join(name).exists();
     let mut delays = Vec::new();

@@ -1,7 +1,8 @@
-//! Backward compatibility with the releases: their programs work with the current ones, their stored data opens, and every name that a
-//! script, dashboard or application may use still exists.
+//! Backward compatibility with the releases: their programs work with the current ones, their stored data
+//! opens, and every name that a script, dashboard or application may use still exists.
 //!
-//! Each program and commit describes its own interface, so the versions are compared without a hand-kept list.
+//! Each program and commit describes its own interface, so the versions are compared without a hand-kept
+//! list.
 
 /// Skips a test that calls [`extract`] on a machine that cannot unpack the archives.
 macro_rules! skip_without_xz {

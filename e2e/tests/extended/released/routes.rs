@@ -1,4 +1,5 @@
-//! Compares the local API's routes, parameters and responses, as all versions describe them at `/openapi.json`.
+//! Compares the local API's routes, parameters and responses, as all versions describe them at
+//! `/openapi.json`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -66,7 +67,8 @@ fn read_operation(found: &mut Schema, document: &Value, route: &str, operation: 
     }
 }
 
-/// A schema with its `$ref`s inlined. The deepest nesting is three references, for the transactions of a page.
+/// A schema with its `$ref`s inlined. The deepest nesting is three references, for the transactions of a
+/// page.
 fn resolved(document: &Value, schema: &Value, depth: usize) -> Value {
     let named = schema["$ref"].as_str().and_then(|name| document.pointer(name.trim_start_matches('#')));
     match named.unwrap_or(schema) {

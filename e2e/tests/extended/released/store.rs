@@ -1,4 +1,5 @@
-//! Stores written by the released version open intact: two peers that were killed resume with the current programs.
+//! Stores written by the released version open intact: two peers that were killed resume with the current
+//! programs.
 
 use std::process::Command;
 use std::time::Duration;

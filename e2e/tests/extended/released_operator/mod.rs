@@ -1,5 +1,5 @@
-//! The same manifests go to `render` of each released operator and of today's. What a release accepted is accepted and gives the same
-//! objects, and today's operator keeps the pods that a release made.
+//! The same manifests go to `render` of each released operator and of today's. What a release accepted is
+//! accepted and gives the same objects, and today's operator keeps the pods that a release made.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,8 +16,8 @@ const COMBINATIONS: usize = 60;
 /// Values in each of them.
 const COMBINED: usize = 6;
 
-/// Values of `podTemplate` that `render` of the first release read otherwise than an API server: it dropped `null`, and kept the
-/// fraction of `1.0`. The second release already reads them as an API server does.
+/// Values of `podTemplate` that `render` of the first release read otherwise than an API server: it dropped
+/// `null`, and kept the fraction of `1.0`. The second release already reads them as an API server does.
 const READ_OTHERWISE_BY_FIRST: [&str; 2] = [r#""fsGroup":null"#, r#""cpu":1.0"#];
 
 /// Objects by kind and name.
@@ -59,16 +59,16 @@ fn objects(rendered: &ProgramOutput) -> anyhow::Result<Objects> {
     Ok(list["items"].as_array().into_iter().flatten().map(named).collect())
 }
 
-/// Removes a StatefulSet's annotation with its template, and returns the digest in it. While an operator computes the same digest from
-/// the manifest, it keeps that template, whatever it would render itself.
+/// Removes a StatefulSet's annotation with its template, and returns the digest in it. While an operator
+/// computes the same digest from the manifest, it keeps that template, whatever it would render itself.
 fn take_digest(object: &mut Value) -> anyhow::Result<Value> {
     let annotation = object.pointer_mut("/metadata/annotations/sorcha.org~1rendered").map(Value::take);
     let Some(Value::String(text)) = annotation else { return Ok(Value::Null) };
     Ok(serde_json::from_str::<Value>(&text)?["inputs"].take())
 }
 
-/// Applies the intended differences to an object of a release. Those of a pod template reach only pods that a change of the
-/// manifest replaces.
+/// Applies the intended differences to an object of a release. Those of a pod template reach only pods that a
+/// change of the manifest replaces.
 fn apply_known_differences(release: Release, object: &mut Value, manifest: &Value) {
     for list in ["containers", "initContainers"] {
         let containers =
@@ -109,8 +109,8 @@ fn apply_known_differences(release: Release, object: &mut Value, manifest: &Valu
     }
 }
 
-/// Removes the line with the seeds of the network's other pools from a ConfigMap. No release wrote it, so their pools could stay apart.
-/// Peers read the file while they run.
+/// Removes the line with the seeds of the network's other pools from a ConfigMap. No release wrote it, so
+/// their pools could stay apart. Peers read the file while they run.
 fn remove_own_seeds(object: &mut Value, manifest: &Value) {
     let Some(text) = object["data"]["partners"].as_str() else { return };
     let domain = manifest["spec"]["tls"]["trustDomain"].as_str().unwrap_or("sorcha.local");
@@ -124,7 +124,8 @@ fn remove_own_seeds(object: &mut Value, manifest: &Value) {
     }
 }
 
-/// Removes the file that tells a lone peer to expect no other. No release wrote it, and released peers do not read it.
+/// Removes the file that tells a lone peer to expect no other. No release wrote it, and released peers do not
+/// read it.
 fn remove_vacant_seeds(object: &mut Value) {
     if let Some(files) = object.get_mut("data").and_then(Value::as_object_mut) {
         files.remove("vacant");

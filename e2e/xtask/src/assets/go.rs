@@ -1,4 +1,5 @@
-//! Go: which version is installed, and modules of our own in which programs of other people's modules are built.
+//! Go: which version is installed, and modules of our own in which programs of other people's modules are
+//! built.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -45,8 +46,8 @@ pub(super) fn command(work: &Path, args: &[&str]) -> Command {
     go
 }
 
-/// Writes a `go.mod` that requires these modules, each given with its version. An empty name is skipped. Kubernetes must be
-/// the first, because its text replaces what was written before.
+/// Writes a `go.mod` that requires these modules, each given with its version. An empty name is skipped.
+/// Kubernetes must be the first, because its text replaces what was written before.
 pub(super) fn write_module(work: &Path, modules: &[(&str, &str)], go: Version) -> Result<()> {
     let mut text = format!("module sorcha.org/assets\n\ngo {}.{}.0\n", go.0, go.1);
     for &(module, version) in modules {
@@ -78,8 +79,8 @@ pub(super) fn copy_data(work: &Path, module: &str, data: &str, to: &Path) -> Res
     Ok(())
 }
 
-/// `go.mod` of a module of our own in which Kubernetes can be built: the parts that lie in its own repository as
-/// `./staging/src/...` are taken from the modules under which they are released, v0.X.Y for v1.X.Y.
+/// `go.mod` of a module of our own in which Kubernetes can be built: the parts that lie in its own repository
+/// as `./staging/src/...` are taken from the modules under which they are released, v0.X.Y for v1.X.Y.
 fn kubernetes_module(version: &str, kubernetes: &str) -> Result<String> {
     let part = version.strip_prefix("1.").context("a version of Kubernetes begins with 1.")?;
     let mut text = String::from("module sorcha.org/assets\n\n");
@@ -93,7 +94,8 @@ fn kubernetes_module(version: &str, kubernetes: &str) -> Result<String> {
         let Some((name, path)) = line.split_once(" => ") else { continue };
         if path.starts_with("./staging/") {
             let name = name.trim().trim_start_matches("replace ");
-            // Go's cache knows a package by the required version, which would otherwise depend on the program that is built.
+            // Go's cache knows a package by the required version, which would otherwise depend on the program
+            // that is built.
             writeln!(text, "require {name} v0.{part}\nreplace {name} => {name} v0.{part}")?;
             parts += 1;
         }

@@ -1,4 +1,5 @@
-//! Programs for the tests that need a real Kubernetes, installed or built once and kept: API servers, Helm, a whole node.
+//! Programs for the tests that need a real Kubernetes, installed or built once and kept: API servers, Helm, a
+//! whole node.
 //!
 //! The tests find them through `e2e/src/apiserver.rs`.
 
@@ -34,8 +35,9 @@ pub(crate) struct Args {
     /// Also build what a whole node of the newest release needs: kubelet, scheduler, proxy, DNS.
     #[arg(long)]
     node: bool,
-    /// Where the programs are kept, a directory for each version [default: sorcha/assets below XDG_CACHE_HOME or ~/.cache]. Tests and other
-    /// commands look only in the default directory; for tests, set KUBEBUILDER_ASSETS to the directory of a version.
+    /// Where the programs are kept, a directory for each version [default: sorcha/assets below XDG_CACHE_HOME
+    /// or ~/.cache]. Tests and other commands look only in the default directory; for tests, set
+    /// KUBEBUILDER_ASSETS to the directory of a version.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }
@@ -139,7 +141,8 @@ pub(crate) fn find_actionlint() -> Option<PathBuf> {
     installed.or_else(|| debian::is_there("actionlint").then(|| "actionlint".into()))
 }
 
-/// Installs packages of conda-forge into a folder of the assets, and returns that folder. Returns `None` if micromamba is missing or fails.
+/// Installs packages of conda-forge into a folder of the assets, and returns that folder. Returns `None` if
+/// micromamba is missing or fails.
 pub(crate) fn install_from_conda(folder: &str, packages: &[&str]) -> Result<Option<PathBuf>> {
     let directory = default_directory()?.join(folder);
     // An installation that was interrupted has no marker, and is repeated.
@@ -158,7 +161,8 @@ pub(crate) fn install_from_conda(folder: &str, packages: &[&str]) -> Result<Opti
     Ok(None)
 }
 
-/// Builds the program of a Go module of this repository. Go's own cache makes that quick if nothing has changed.
+/// Builds the program of a Go module of this repository. Go's own cache makes that quick if nothing has
+/// changed.
 pub(crate) fn build_go_program(module: &Path, program: &Path) -> Result<()> {
     go::version("do without this command.")?;
     run_command(go::command(module, &["build", "-trimpath", "-o"]).arg(program))

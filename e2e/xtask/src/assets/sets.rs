@@ -14,8 +14,9 @@ use crate::shell::{human, print_line, run as run_command};
 /// Goes up whenever the same version is to be built in another way.
 const RECIPE: &str = "1";
 
-/// Flags for Go's compiler, by package. It writes no debug information, which the linker would drop anyway. It does not inline (`-l`) in
-/// the largest trees of packages (measured on samples of `k8s.io/api` and `client-go`: they compile a fifth faster).
+/// Flags for Go's compiler, by package. It writes no debug information, which the linker would drop anyway.
+/// It does not inline (`-l`) in the largest trees of packages (measured on samples of `k8s.io/api` and
+/// `client-go`: they compile a fifth faster).
 const COMPILER_FLAGS: [&str; 4] = [
     "-gcflags=all=-dwarf=false",
     "-gcflags=k8s.io/api/...=-dwarf=false -l",
@@ -183,8 +184,8 @@ const COREDNS: Set = Set {
     ..COMMON
 };
 
-/// These are built with the same versions of the packages that they have in common, so that Go compiles each package once.
-/// Kubernetes may thus get a newer version of a dependency than its release has.
+/// These are built with the same versions of the packages that they have in common, so that Go compiles each
+/// package once. Kubernetes may thus get a newer version of a dependency than its release has.
 const SHARING_PACKAGES: [&Set; 3] = [&NEWEST, &COREDNS, &CERT_MANAGER];
 
 /// What a node of the newest release needs beside its API server.
@@ -269,7 +270,8 @@ impl Set {
         for (package, program) in to_build {
             print_line(&format!("{what} {version}: building {program} (some minutes the first time)"));
             let started = Instant::now();
-            // Built aside and moved, so that no incomplete program is ever run, and none that runs is written over.
+            // Built aside and moved, so that no incomplete program is ever run, and none that runs is written
+            // over.
             let aside = work.join(program);
             let mut go = go::command(&work, &["build", "-mod=mod", "-trimpath", "-ldflags", &flags, "-o"]);
             run_command(go.arg(&aside).args(COMPILER_FLAGS).arg(package))?;

@@ -1,5 +1,6 @@
-//! `cargo xtask bench instructions`: counts the core's instructions with callgrind while `e2e/bench/instructions.rs` runs, and compares
-//! them with the committed counts. Unlike a time, a count does not depend on how busy the machine is.
+//! `cargo xtask bench instructions`: counts the core's instructions with callgrind while
+//! `e2e/bench/instructions.rs` runs, and compares them with the committed counts. Unlike a time, a count does
+//! not depend on how busy the machine is.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -23,8 +24,8 @@ const CHANGE_PERCENT_MAX: f64 = 10.0;
 /// The example's functions: the one whose count is dropped, and those whose counts are compared.
 const SET_UP: &str = "link_peers";
 const STEPS: [&str; 3] = ["submit", "relay", "deliver"];
-/// The types and methods of the core that are counted, with all that they call. None may call another of them, because callgrind would
-/// stop counting during that call.
+/// The types and methods of the core that are counted, with all that they call. None may call another of
+/// them, because callgrind would stop counting during that call.
 const ENTRY_POINTS: [(&str, &str); 7] = [
     ("peer::Peer", "handle"),
     ("peer::Peer", "poll_output"),

@@ -1,5 +1,5 @@
-//! `cargo xtask bench jetstream`: compares Sorcha with NATS JetStream under the same load. The Go program `e2e/bench/jetstream` measures; this
-//! module runs it, and checks its JSON report against the targets.
+//! `cargo xtask bench jetstream`: compares Sorcha with NATS JetStream under the same load. The Go program
+//! `e2e/bench/jetstream` measures; this module runs it, and checks its JSON report against the targets.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
-//! Runs the benchmarks of real peers and of the operator for `cargo xtask bench`. Each is a program that prints a JSON report, whose values
-//! are compared with the limits in `BENCHES`.
+//! Runs the benchmarks of real peers and of the operator for `cargo xtask bench`. Each is a program that
+//! prints a JSON report, whose values are compared with the limits in `BENCHES`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use super::{Args, Limit, Output, PEER, build_release};
 use crate::shell::{Workspace, output, print_line};
 
-/// In the `attacks` benchmark, peers and attackers get separate addresses in this /24, because clients with one address share limits.
+/// In the `attacks` benchmark, peers and attackers get separate addresses in this /24, because clients with
+/// one address share limits.
 const ISOLATED: &str = "10.77.0.1";
 
 /// The command that measures real peers: real processes, sockets, mutual TLS and disks.

@@ -1,4 +1,5 @@
-//! `cargo xtask bench line`: builds and starts `e2e/bench/line`, which has its own options, limits and tables.
+//! `cargo xtask bench line`: builds and starts `e2e/bench/line`, which has its own options, limits and
+//! tables.
 
 use std::process::Command;
 

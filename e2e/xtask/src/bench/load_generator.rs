@@ -1,5 +1,5 @@
-//! Builds the Go program `e2e/bench/jetstream`, which makes the loads of `bench jetstream` and `bench tenfold`, and the peer that it
-//! measures.
+//! Builds the Go program `e2e/bench/jetstream`, which makes the loads of `bench jetstream` and
+//! `bench tenfold`, and the peer that it measures.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,7 +31,8 @@ pub(super) fn prepare_command(workspace: &Workspace, subcommand: &str, args: &Ar
     Ok(command)
 }
 
-/// Runs `cargo xtask package` and unpacks the peer of its tarball into `directory`, so that what ships is measured.
+/// Runs `cargo xtask package` and unpacks the peer of its tarball into `directory`, so that what ships is
+/// measured.
 fn build_packaged_peer(directory: &Path) -> Result<PathBuf> {
     let platform = Platform::of_this_machine();
     let packages = directory.join("packages");

@@ -1,4 +1,5 @@
-//! `cargo xtask bench python`: gets the two servers and nats.py, which the script `e2e/bench/python/compare.py` needs.
+//! `cargo xtask bench python`: gets the two servers and nats.py, which the script
+//! `e2e/bench/python/compare.py` needs.
 
 use std::process::Command;
 

@@ -1,5 +1,6 @@
-//! `cargo xtask bench rivals`: compares Sorcha with the gossip libraries gossipsub and iroh-gossip. The separate workspace `e2e/bench/rivals`
-//! measures; this module builds and runs it, and reports where Sorcha is behind.
+//! `cargo xtask bench rivals`: compares Sorcha with the gossip libraries gossipsub and iroh-gossip. The
+//! separate workspace `e2e/bench/rivals` measures; this module builds and runs it, and reports where Sorcha
+//! is behind.
 
 use std::process::{Command, Stdio};
 
@@ -12,13 +13,15 @@ use crate::shell::{Workspace, print_line, run as run_command};
 /// Sorcha with durable storage, although the others store nothing.
 const OURS: &str = "sorcha-disk";
 const RIVALS: [&str; 3] = ["gossipsub", "gossipsub-mesh", "iroh"];
-/// Report field and description of the metrics in which Sorcha must beat every rival: the target of docs/internals/benchmarks.md.
+/// Report field and description of the metrics in which Sorcha must beat every rival: the target of
+/// docs/internals/benchmarks.md.
 const COMPARED: [(&str, &str); 3] = [
     ("lastP50Ms", "median time to the last peer, ms"),
     ("lastP95Ms", "p95 of it, ms"),
     ("wirePerPayload", "bytes on the wire per payload byte"),
 ];
-/// Sorcha's processor time per delivery may be this many times gossipsub's, for payloads up to [`SMALL_BYTES_MAX`].
+/// Sorcha's processor time per delivery may be this many times gossipsub's, for payloads up to
+/// [`SMALL_BYTES_MAX`].
 const CPU_RATIO_MAX: f64 = 1.2;
 const SMALL_BYTES_MAX: u64 = 4096;
 /// Rounds of which the median counts.
@@ -50,7 +53,8 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// One sentence, with the values, for each of `COMPARED` in which Sorcha is not ahead, and each excess over `CPU_RATIO_MAX`.
+/// One sentence, with the values, for each of `COMPARED` in which Sorcha is not ahead, and each excess over
+/// `CPU_RATIO_MAX`.
 fn find_behind(report: &Value) -> Result<Vec<String>> {
     let contenders = report["contenders"].as_array().context("the report lacks contenders")?;
     let payloads_of = |name: &str| {

@@ -1,4 +1,5 @@
-//! Runs the benchmarks of `cargo xtask bench` that the peer simulator measures. Conditions, limits and results are in its scenario files.
+//! Runs the benchmarks of `cargo xtask bench` that the peer simulator measures. Conditions, limits and
+//! results are in its scenario files.
 
 use std::process::Command;
 
@@ -9,12 +10,12 @@ use crate::shell::{Workspace, run as run_command};
 
 const DIRECTORY: &str = "peer/sim/scenarios";
 
-/// Makes jemalloc use transparent huge pages, because a simulation touches gigabytes of uncached memory (measured with 10,000 peers: a
-/// quarter faster).
+/// Makes jemalloc use transparent huge pages, because a simulation touches gigabytes of uncached memory
+/// (measured with 10,000 peers: a quarter faster).
 const LARGE_PAGES: (&str, &str) = ("_RJEM_MALLOC_CONF", "thp:always,metadata_thp:always");
 
-/// Builds the simulator and runs it over a directory of scenarios. The simulator prints the report and, with `--check`, fails if a limit is
-/// missed.
+/// Builds the simulator and runs it over a directory of scenarios. The simulator prints the report and, with
+/// `--check`, fails if a limit is missed.
 pub(super) fn run(workspace: &Workspace, verb: &str, directory: &str, args: &Args) -> Result<()> {
     let programs = build_release(workspace, &["--bin", SIMULATOR])?;
     let mut command = Command::new(programs.join(SIMULATOR));

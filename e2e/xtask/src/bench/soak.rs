@@ -1,5 +1,6 @@
-//! `cargo xtask bench soak`: runs a simulated network under random faults. It passes if no property is violated, the same seed gives the
-//! same trace, and the simulator's checker catches every bug that is injected on purpose (subcommand `plants`).
+//! `cargo xtask bench soak`: runs a simulated network under random faults. It passes if no property is
+//! violated, the same seed gives the same trace, and the simulator's checker catches every bug that is
+//! injected on purpose (subcommand `plants`).
 //!
 //! `sorcha-peer-sim` simulates, checks and injects (docs/internals/simulator.md).
 

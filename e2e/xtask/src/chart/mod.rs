@@ -1,5 +1,5 @@
-//! `cargo xtask chart`: builds Helm, fetches the Kubernetes schemas, and runs the Helm chart's tests (`e2e/tests/chart`). The submodules
-//! make the chart's generated files for `cargo xtask generate`.
+//! `cargo xtask chart`: builds Helm, fetches the Kubernetes schemas, and runs the Helm chart's tests
+//! (`e2e/tests/chart`). The submodules make the chart's generated files for `cargo xtask generate`.
 
 pub(crate) mod template;
 pub(crate) mod values;

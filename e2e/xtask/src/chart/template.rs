@@ -1,4 +1,5 @@
-//! Turns the custom resource definition of `SorchaPeerNetwork` into a template of the Helm chart, for `cargo xtask generate`.
+//! Turns the custom resource definition of `SorchaPeerNetwork` into a template of the Helm chart, for
+//! `cargo xtask generate`.
 
 use anyhow::{Context as _, Result, bail, ensure};
 
@@ -12,8 +13,9 @@ const HEAD: &str = r#"{{- /* Written by `cargo xtask generate`: the definition a
 {{- $fields := dig "metadata" "annotations" "SPEC_FIELDS" "0" $installed | atoi | max COUNT }}
 "#;
 
-/// Replaces the definition's own `metadata`. The annotations keep Helm, Argo CD and Flux from deleting it, and so every network.
-/// An installed definition with more fields stays, because Kubernetes would drop those fields from the networks.
+/// Replaces the definition's own `metadata`. The annotations keep Helm, Argo CD and Flux from deleting it,
+/// and so every network. An installed definition with more fields stays, because Kubernetes would drop those
+/// fields from the networks.
 const METADATA: &str = r#"metadata: {{- include "sorcha-operator.metadata" (dict "root" . "name" "NAME" "component" "definition" "annotations" (dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false" "kustomize.toolkit.fluxcd.io/prune" "disabled" "SPEC_FIELDS" (toString $fields))) | nindent 2 }}
 {{- if gt $fields COUNT }}
 spec: {{ toJson $installed.spec }}

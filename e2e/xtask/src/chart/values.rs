@@ -1,4 +1,5 @@
-//! Makes the Markdown reference of the Helm chart's values from the comments in `values.yaml`, for `cargo xtask generate`.
+//! Makes the Markdown reference of the Helm chart's values from the comments in `values.yaml`, for
+//! `cargo xtask generate`.
 //!
 //! In that file a comment stands right above each value, and each level is indented by two more spaces.
 

@@ -1,5 +1,5 @@
-//! Command lines and configuration files of the programs that make up the one-node test cluster (etcd, containerd, Kubernetes, DNS). They
-//! work with cgroup v1 or v2, in a network without outside access.
+//! Command lines and configuration files of the programs that make up the one-node test cluster (etcd,
+//! containerd, Kubernetes, DNS). They work with cgroup v1 or v2, in a network without outside access.
 
 use std::process::Command;
 
@@ -10,8 +10,8 @@ use super::layout::{
     API_PORT, BRIDGE, CGROUP, DNS_SERVICE, Layout, NODE, NODE_ADDRESS, PAUSE_IMAGE, PODS, SERVICES,
 };
 
-/// The command of each program, in start order. None waits for another: each retries until its dependencies are up. They run in the node's
-/// directory, so that paths may be relative.
+/// The command of each program, in start order. None waits for another: each retries until its dependencies
+/// are up. They run in the node's directory, so that paths may be relative.
 pub(super) fn commands(layout: &Layout) -> Vec<Command> {
     let program = |name: &str| Command::new(layout.program(name));
     let mut etcd = program("etcd");
@@ -20,7 +20,8 @@ pub(super) fn commands(layout: &Layout) -> Vec<Command> {
         "--listen-client-urls=http://127.0.0.1:2379",
         "--advertise-client-urls=http://127.0.0.1:2379",
         "--listen-peer-urls=http://127.0.0.1:2380",
-        // Without fsync a killed etcd still loses nothing, and the data need not survive a crash of the machine.
+        // Without fsync a killed etcd still loses nothing, and the data need not survive a crash of the
+        // machine.
         "--unsafe-no-fsync",
     ]);
     let mut containerd = Command::new("containerd");
@@ -161,7 +162,8 @@ fn kubelet(layout: &Layout) -> Value {
         "clusterDomain": "cluster.local",
         "podLogsDir": layout.text("logs/pods"),
         "serializeImagePulls": false,
-        // No eviction and no image garbage collection: the disk belongs to the host, and a deleted image cannot be pulled again.
+        // No eviction and no image garbage collection: the disk belongs to the host, and a deleted image
+        // cannot be pulled again.
         "evictionHard": {"memory.available": "0%", "nodefs.available": "0%", "imagefs.available": "0%",
                          "nodefs.inodesFree": "0%", "imagefs.inodesFree": "0%"},
         "imageGCHighThresholdPercent": 100,
@@ -184,7 +186,8 @@ fn kube_proxy(layout: &Layout) -> Value {
     })
 }
 
-/// The DNS server's configuration: it resolves the cluster's names, and answers NXDOMAIN for all others, since there is no outside access.
+/// The DNS server's configuration: it resolves the cluster's names, and answers NXDOMAIN for all others,
+/// since there is no outside access.
 fn corefile(layout: &Layout) -> String {
     format!(
         "cluster.local in-addr.arpa {{

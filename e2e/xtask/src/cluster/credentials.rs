@@ -1,4 +1,5 @@
-//! Creates the certificates, tokens and kubeconfig files of the one-node test cluster. `cluster up` writes new ones for each node.
+//! Creates the certificates, tokens and kubeconfig files of the one-node test cluster. `cluster up` writes
+//! new ones for each node.
 
 use std::fmt::Write as _;
 
@@ -11,7 +12,8 @@ use sha2::{Digest as _, Sha256};
 
 use super::layout::{API_FROM_HERE, API_PORT, API_SERVICE, Layout, NODE, NODE_ADDRESS};
 
-/// Name of the kubeconfig file, user and group. The API server has built-in RBAC rules for most of these users.
+/// Name of the kubeconfig file, user and group. The API server has built-in RBAC rules for most of these
+/// users.
 const USERS: [(&str, &str, &str); 5] = [
     ("admin", "admin", "system:masters"),
     ("controllers", "system:kube-controller-manager", ""),

@@ -1,5 +1,5 @@
-//! `cargo xtask cluster down`: kills the test node's outermost process, which ends all its others. Then removes what the kernel may leave
-//! behind: the network interface, the cgroups and the node's directory.
+//! `cargo xtask cluster down`: kills the test node's outermost process, which ends all its others. Then
+//! removes what the kernel may leave behind: the network interface, the cgroups and the node's directory.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,8 @@ use super::packages;
 use crate::processes;
 use crate::shell::{print_line, retry};
 
-/// How long processes, interface and cgroups may take to go (a guess: they go within a second on an idle machine).
+/// How long processes, interface and cgroups may take to go (a guess: they go within a second on an idle
+/// machine).
 const GONE_MAX: Duration = Duration::from_secs(30);
 
 /// Between two attempts to remove something.
@@ -24,7 +25,8 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
     end(layout)?;
     let root = &layout.root;
     if root.exists() {
-        // The marker file proves that the directory is a node's: only `up` creates it, and only in an empty directory.
+        // The marker file proves that the directory is a node's: only `up` creates it, and only in an empty
+        // directory.
         let is_own = layout.path(MARK).exists();
         ensure!(
             is_own,
@@ -55,7 +57,8 @@ pub(super) fn end(layout: &Layout) -> Result<()> {
     retry(GONE_MAX, PAUSE, || {
         let exists = || Path::new("/sys/class/net").join(LINK_HERE).exists();
         if exists() {
-            // A failure is ignored: the interface may vanish with the node's network namespace at the same moment.
+            // A failure is ignored: the interface may vanish with the node's network namespace at the same
+            // moment.
             let _gone = Command::new("ip").args(["link", "delete", LINK_HERE]).output();
         }
         ensure!(!exists(), "the interface {LINK_HERE} cannot be removed");

@@ -1,5 +1,5 @@
-//! File paths, names and network addresses of the one-node test cluster. In names, "here" is the host, and "there" is inside the node's
-//! network namespace.
+//! File paths, names and network addresses of the one-node test cluster. In names, "here" is the host, and
+//! "there" is inside the node's network namespace.
 
 use std::path::PathBuf;
 
@@ -14,8 +14,8 @@ pub(super) const NODE_ADDRESS: &str = "10.244.0.1";
 pub(super) const SERVICES: &str = "10.96.0.0/16";
 pub(super) const API_SERVICE: &str = "10.96.0.1";
 pub(super) const DNS_SERVICE: &str = "10.96.0.10";
-/// The veth pair that is the only connection between the host and the node. Its addresses are from the range reserved for benchmarks (RFC
-/// 2544, C.2.2), which no other network uses.
+/// The veth pair that is the only connection between the host and the node. Its addresses are from the range
+/// reserved for benchmarks (RFC 2544, C.2.2), which no other network uses.
 pub(super) const LINK_HERE: &str = "sorcha-node";
 pub(super) const LINK_THERE: &str = "outside";
 pub(super) const LINK_HERE_ADDRESS: &str = "198.18.53.1/30";
@@ -61,7 +61,8 @@ impl Layout {
     /// Id of the node's outermost process, if it runs.
     pub(super) fn running_pid(&self) -> Option<i32> {
         let pid: i32 = std::fs::read_to_string(self.pid()).ok()?.trim().parse().ok()?;
-        // Check the command line, because the id may have been reused. A process that has ended has an empty one.
+        // Check the command line, because the id may have been reused. A process that has ended has an empty
+        // one.
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line);
         (line.starts_with("unshare") && line.contains(&*self.root.to_string_lossy())).then_some(pid)

@@ -31,7 +31,8 @@ pub(super) fn check(layout: &Layout) -> Result<()> {
     check_file_system(&layout.root)
 }
 
-/// With cgroup v2, the node's cgroup has only the controllers that its parent `top` delegates. A container delegates none.
+/// With cgroup v2, the node's cgroup has only the controllers that its parent `top` delegates. A container
+/// delegates none.
 fn check_controllers(top: &Path) -> Result<()> {
     // cgroup v1 has no such file.
     let Ok(offered) = std::fs::read_to_string(top.join("cgroup.controllers")) else { return Ok(()) };

@@ -1,6 +1,8 @@
-//! `cargo xtask cluster`: runs a complete one-node Kubernetes cluster ("the node") on this machine, to test on.
+//! `cargo xtask cluster`: runs a complete one-node Kubernetes cluster ("the node") on this machine, to test
+//! on.
 //!
-//! The node has its own Linux namespaces and keeps its files below one directory, so that `down` leaves nothing, also after a crash.
+//! The node has its own Linux namespaces and keeps its files below one directory, so that `down` leaves
+//! nothing, also after a crash.
 
 mod components;
 mod credentials;

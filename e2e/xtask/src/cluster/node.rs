@@ -1,5 +1,6 @@
-//! The init process of the one-node test cluster, which `cluster up` starts in new Linux namespaces. It sets up mounts, cgroups and the
-//! network, starts the Kubernetes programs, and restarts any that exits. When it ends, so do they, and its mounts and interfaces vanish.
+//! The init process of the one-node test cluster, which `cluster up` starts in new Linux namespaces. It sets
+//! up mounts, cgroups and the network, starts the Kubernetes programs, and restarts any that exits. When it
+//! ends, so do they, and its mounts and interfaces vanish.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,14 +15,15 @@ use super::components;
 use super::layout::{BRIDGE, CGROUP, LINK_THERE, LINK_THERE_ADDRESS, Layout, NODE_ADDRESS, SERVICES};
 use crate::shell::{print_line, retry, run as run_command};
 
-/// The pause before a program that has exited is restarted, one at a time (a guess: long enough to avoid a busy loop, short beside the
-/// seconds that the programs take to start).
+/// The pause before a program that has exited is restarted, one at a time (a guess: long enough to avoid a
+/// busy loop, short beside the seconds that the programs take to start).
 const RESTART_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long to wait for `cluster up` to add the node's network interface.
 const LINK_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// Fixed paths that the programs use outside the node's directory. Each gets an empty tmpfs that only the node sees.
+/// Fixed paths that the programs use outside the node's directory. Each gets an empty tmpfs that only the
+/// node sees.
 const OWN_DIRECTORIES: [&str; 3] = ["/run", "/var/log", "/var/lib/cni"];
 
 /// Runs until it is killed.
@@ -36,7 +38,8 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
 }
 
 fn prepare_mounts() -> Result<()> {
-    // Shared propagation lets containers see mounts that are made later; none is visible outside this namespace.
+    // Shared propagation lets containers see mounts that are made later; none is visible outside this
+    // namespace.
     run_command(Command::new("mount").args(["--make-rshared", "/"]))?;
     for directory in OWN_DIRECTORIES {
         std::fs::create_dir_all(directory)?;
@@ -53,7 +56,8 @@ fn prepare_cgroups() -> Result<()> {
     }
     let processors = Path::new("/sys/fs/cgroup/cpuset").join(CGROUP);
     if processors.is_dir() {
-        // A new cpuset cgroup has no CPUs and no memory nodes, so copy those of its parent (cgroup-v1/cpusets).
+        // A new cpuset cgroup has no CPUs and no memory nodes, so copy those of its parent
+        // (cgroup-v1/cpusets).
         for file in ["cpuset.cpus", "cpuset.mems"] {
             let all = std::fs::read_to_string(Path::new("/sys/fs/cgroup/cpuset").join(file))?;
             std::fs::write(processors.join(file), all.trim())?;
@@ -89,13 +93,15 @@ fn prepare_network() -> Result<()> {
     if bridged.exists() {
         std::fs::write(bridged, "1")?;
     }
-    // Pods reach only one another and the node. There is no route to the outside; this rule blocks it should one appear.
+    // Pods reach only one another and the node. There is no route to the outside; this rule blocks it should
+    // one appear.
     let mut rule = Command::new("iptables");
     rule.args(["-A", "FORWARD", "-i", BRIDGE, "!", "-o", BRIDGE, "-m", "conntrack", "--ctstate", "NEW"]);
     run_command(rule.args(["-j", "REJECT"]))
 }
 
-/// Starts all programs and restarts any that exits. As the first process of its PID namespace it also reaps orphans.
+/// Starts all programs and restarts any that exits. As the first process of its PID namespace it also reaps
+/// orphans.
 fn watch(layout: &Layout) -> Result<()> {
     let mut running = BTreeMap::new();
     for mut command in components::commands(layout) {

@@ -1,4 +1,5 @@
-//! Installs the Debian packages that the one-node test cluster needs, and records them so that `cluster down` can say how to remove them.
+//! Installs the Debian packages that the one-node test cluster needs, and records them so that `cluster down`
+//! can say how to remove them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -50,7 +51,8 @@ pub(super) fn install() -> Result<()> {
     debian::install(&missing)
 }
 
-/// The path of the file that lists the packages installed for a node, one per line. Like them, it outlives the node.
+/// The path of the file that lists the packages installed for a node, one per line. Like them, it outlives
+/// the node.
 fn record() -> Result<PathBuf> {
     Ok(assets::default_directory()?.join("packages"))
 }

@@ -1,4 +1,5 @@
-//! `cargo xtask cluster test`: runs the tests that need a Kubernetes cluster, on the local one-node cluster or on the user's own.
+//! `cargo xtask cluster test`: runs the tests that need a Kubernetes cluster, on the local one-node cluster
+//! or on the user's own.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,8 @@ pub(super) struct Args {
     kubeconfig: Option<PathBuf>,
 }
 
-/// `PATH`, followed by the directories of the clients that `cargo xtask assets` builds, for a machine that has none.
+/// `PATH`, followed by the directories of the clients that `cargo xtask assets` builds, for a machine that
+/// has none.
 fn programs_path() -> Result<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let all = std::env::split_paths(&path).chain(assets::clients()?);
@@ -63,8 +65,8 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
     } else {
         check_cluster(&kubeconfig)?;
     }
-    // The tests run these programs on this machine. Selected from the whole workspace, as by `cargo xtask test`, so that
-    // features are the same and nothing is compiled twice.
+    // The tests run these programs on this machine. Selected from the whole workspace, as by
+    // `cargo xtask test`, so that features are the same and nothing is compiled twice.
     let client =
         ["--bin", "sorcha-peer", "--bin", "sorcha-operator", "--bin", "kubectl-sorcha", "--test", "cluster"];
     run_command(workspace.cargo(["build", "--workspace"]).args(client))?;

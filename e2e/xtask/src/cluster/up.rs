@@ -1,5 +1,5 @@
-//! `cargo xtask cluster up`: starts the one-node test cluster in new Linux namespaces, waits until it is ready, and adds a DNS Service, a
-//! storage class and the project's images.
+//! `cargo xtask cluster up`: starts the one-node test cluster in new Linux namespaces, waits until it is
+//! ready, and adds a DNS Service, a storage class and the project's images.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -87,7 +87,8 @@ fn start(layout: &Layout, programs: &[PathBuf]) -> Result<()> {
     components::write_files(layout)?;
 
     let log = File::create(layout.path("node.log"))?;
-    // When the first process of a PID namespace ends, all others are killed, and the node's mounts and interfaces vanish.
+    // When the first process of a PID namespace ends, all others are killed, and the node's mounts and
+    // interfaces vanish.
     let child = Command::new("setsid")
         .args(["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
         .arg(layout.program("xtask"))

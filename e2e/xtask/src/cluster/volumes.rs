@@ -1,7 +1,9 @@
-//! The volume provisioner of the one-node test cluster. It gives each claim a directory of the node, as a `local` volume, so that the
-//! directory gets the owner that the pod asks for. It grows the volume with the claim, and removes it with the claim.
+//! The volume provisioner of the one-node test cluster. It gives each claim a directory of the node, as a
+//! `local` volume, so that the directory gets the owner that the pod asks for. It grows the volume with the
+//! claim, and removes it with the claim.
 //!
-//! It watches claims through `kubectl`, exits when the API server does, and is restarted like the node's other programs.
+//! It watches claims through `kubectl`, exits when the API server does, and is restarted like the node's
+//! other programs.
 
 use std::process::Stdio;
 

@@ -1,4 +1,5 @@
-//! Builds the applications that the cluster tests deploy, which are programs in Go, and imports their images into the test node.
+//! Builds the applications that the cluster tests deploy, which are programs in Go, and imports their images
+//! into the test node.
 
 use std::process::Command;
 

@@ -1,5 +1,5 @@
-//! Updates the fuzzing corpora that are committed in `e2e/fuzz/corpora`. Each has all findings (inputs that made its target fail), and a
-//! few small inputs that cover much code.
+//! Updates the fuzzing corpora that are committed in `e2e/fuzz/corpora`. Each has all findings (inputs that
+//! made its target fail), and a few small inputs that cover much code.
 //!
 //! Each target has one text file: an input per line, in Base64, and remarks that begin with `#`.
 
@@ -13,7 +13,8 @@ use super::FUZZ;
 use super::run::{Target, files};
 use crate::shell::{Workspace, print_error, print_line};
 
-/// The line that separates the findings, which people and runs add, from the other inputs, which `--keep` replaces.
+/// The line that separates the findings, which people and runs add, from the other inputs, which `--keep`
+/// replaces.
 const REST: &str = "# What reaches much with little, by `cargo xtask fuzz --keep`:";
 /// Limit for the total size of a target's chosen inputs, so that all corpora are a few hundred KB.
 const BYTES_MAX: usize = 12 * 1024;
@@ -53,7 +54,8 @@ pub(super) fn add_finding(workspace: &Workspace, target: &Target, finding: &Path
     write(&file, &format!("{findings}# A {kind}.\n{line}\n"), &rest)
 }
 
-/// Replaces all inputs but the findings by the smallest of a minimal set with the coverage of this machine's runs, up to `BYTES_MAX`.
+/// Replaces all inputs but the findings by the smallest of a minimal set with the coverage of this machine's
+/// runs, up to `BYTES_MAX`.
 pub(super) fn rewrite(workspace: &Workspace, target: &Target) -> Result<()> {
     let chosen = target.corpus.with_file_name("chosen");
     let _none = std::fs::remove_dir_all(&chosen);

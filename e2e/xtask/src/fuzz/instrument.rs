@@ -1,8 +1,9 @@
-//! Lets xtask act as a `rustc` wrapper (`RUSTC_WORKSPACE_WRAPPER`) during `cargo xtask fuzz`: it adds libFuzzer's coverage instrumentation
-//! to the crates of the workspace only.
+//! Lets xtask act as a `rustc` wrapper (`RUSTC_WORKSPACE_WRAPPER`) during `cargo xtask fuzz`: it adds
+//! libFuzzer's coverage instrumentation to the crates of the workspace only.
 //!
-//! The hundreds of dependencies are thus shared with every other build, and the first build takes only a few minutes. The flags are those
-//! of cargo-fuzz, without a sanitizer: there is no unsafe code here, and a sanitizer needs a nightly compiler.
+//! The hundreds of dependencies are thus shared with every other build, and the first build takes only a few
+//! minutes. The flags are those of cargo-fuzz, without a sanitizer: there is no unsafe code here, and a
+//! sanitizer needs a nightly compiler.
 
 use std::ffi::OsString;
 use std::process::{Command, ExitCode};
@@ -12,9 +13,9 @@ use crate::shell::print_error;
 /// The environment variable that tells xtask that cargo calls it as the compiler's wrapper.
 pub(super) const VARIABLE: &str = "SORCHA_FUZZ_RUSTC";
 
-/// Edge counters with their addresses, and tracing of comparisons. Light optimisation makes the slowest targets several times as fast;
-/// debug assertions and overflow checks stay on. Cargo does not see these flags: after changing them run `cargo clean -p sorcha-peer-core`,
-/// on which all instrumented crates depend.
+/// Edge counters with their addresses, and tracing of comparisons. Light optimisation makes the slowest
+/// targets several times as fast; debug assertions and overflow checks stay on. Cargo does not see these
+/// flags: after changing them run `cargo clean -p sorcha-peer-core`, on which all instrumented crates depend.
 const FLAGS: [&str; 8] = [
     "-Copt-level=1",
     "-Cdebug-assertions=on",
@@ -26,8 +27,8 @@ const FLAGS: [&str; 8] = [
     "-Cllvm-args=-sanitizer-coverage-trace-compares",
 ];
 
-/// If cargo has called xtask as a wrapper, runs the real compiler, with `FLAGS` for code that is linked into a fuzz target. Otherwise
-/// returns `None`.
+/// If cargo has called xtask as a wrapper, runs the real compiler, with `FLAGS` for code that is linked into
+/// a fuzz target. Otherwise returns `None`.
 pub(crate) fn as_compiler() -> Option<ExitCode> {
     std::env::var_os(VARIABLE)?;
     let mut args = std::env::args_os().skip(1);
@@ -47,7 +48,8 @@ pub(crate) fn as_compiler() -> Option<ExitCode> {
     })
 }
 
-/// Whether this compiler call builds code for a fuzz target. Build scripts and procedural macros run without libFuzzer linked in.
+/// Whether this compiler call builds code for a fuzz target. Build scripts and procedural macros run without
+/// libFuzzer linked in.
 fn goes_into_a_target(args: &[OsString]) -> bool {
     let follows = |name: &str, value: &str| args.windows(2).any(|pair| pair[0] == name && pair[1] == value);
     let is_named = args.iter().any(|arg| arg == "--crate-name");

@@ -1,7 +1,8 @@
-//! `cargo xtask fuzz`: runs the targets of `e2e/fuzz` under libFuzzer, one after the other, and prints the results in a table.
+//! `cargo xtask fuzz`: runs the targets of `e2e/fuzz` under libFuzzer, one after the other, and prints the
+//! results in a table.
 //!
-//! Inputs that reach new code stay in cargo's target directory, so that the next run continues from there; `--keep` writes a small
-//! selection of them into the repository.
+//! Inputs that reach new code stay in cargo's target directory, so that the next run continues from there;
+//! `--keep` writes a small selection of them into the repository.
 
 mod corpora;
 mod instrument;
@@ -122,8 +123,8 @@ fn list_targets(workspace: &Workspace) -> Result<Vec<(String, String)>> {
     Ok(found)
 }
 
-/// Builds the targets and returns the name and path of each. They are built as tests of the whole workspace, so that dependencies have the
-/// same features as in `cargo xtask test`, and none is compiled a second time.
+/// Builds the targets and returns the name and path of each. They are built as tests of the whole workspace,
+/// so that dependencies have the same features as in `cargo xtask test`, and none is compiled a second time.
 fn build(workspace: &Workspace, wanted: &[&str]) -> Result<Vec<(String, PathBuf)>> {
     let mut cargo =
         workspace.cargo(["test", "--no-run", "--workspace", "--features", "sorcha-fuzz/libfuzzer"]);

@@ -1,5 +1,6 @@
-//! Runs one fuzz target under libFuzzer for `cargo xtask fuzz`: prepares its directories, builds its command line, and parses its output. A
-//! finding is an input that makes the target crash, time out or exceed its memory.
+//! Runs one fuzz target under libFuzzer for `cargo xtask fuzz`: prepares its directories, builds its command
+//! line, and parses its output. A finding is an input that makes the target crash, time out or exceed its
+//! memory.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

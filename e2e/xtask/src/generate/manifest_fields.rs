@@ -1,6 +1,8 @@
-//! Generates docs/reference/manifest-fields.md from the output of `sorcha-operator schema`: the CRD's schema and example specs, as JSON.
+//! Generates docs/reference/manifest-fields.md from the output of `sorcha-operator schema`: the CRD's schema
+//! and example specs, as JSON.
 //!
-//! A field's description may end in `Limits: ….` and `Default: ….`, in this order. The page shows these two parts as list items.
+//! A field's description may end in `Limits: ….` and `Default: ….`, in this order. The page shows these two
+//! parts as list items.
 
 use std::fmt::Write as _;
 
@@ -35,7 +37,8 @@ To check a manifest without a cluster, run `sorcha-operator render -f FILE`.
 - The examples show the syntax, not recommended values. Most come from [everything.yaml](../../crds/examples/everything.yaml).
 ";
 
-/// Fields that embed a Kubernetes type, with a link to the type's documentation. The page does not list their inner fields.
+/// Fields that embed a Kubernetes type, with a link to the type's documentation. The page does not list their
+/// inner fields.
 const KUBERNETES_TYPES: [(&str, &str); 2] = [
     ("podTemplate", "[PodTemplateSpec](https://pkg.go.dev/k8s.io/api/core/v1#PodTemplateSpec)"),
     (
@@ -44,7 +47,8 @@ const KUBERNETES_TYPES: [(&str, &str); 2] = [
     ),
 ];
 
-/// Returns the page. Fails if a field has no description, or if a field of `spec` lacks an example or a default.
+/// Returns the page. Fails if a field has no description, or if a field of `spec` lacks an example or a
+/// default.
 pub(super) fn reference(json: &str) -> Result<String> {
     let input: Value = serde_json::from_str(json)?;
     let examples: Vec<&Value> = input["examples"].as_array().into_iter().flatten().collect();
@@ -66,7 +70,8 @@ fn link(part: &str, name: &str) -> String {
     format!("[`{part}.{name}`](#{part}{})", name.to_lowercase())
 }
 
-/// Writes a section for each field below `parent`. `root` is the schema of `spec` or `status`, and `examples` are values of `parent`.
+/// Writes a section for each field below `parent`. `root` is the schema of `spec` or `status`, and `examples`
+/// are values of `parent`.
 fn write_fields(
     page: &mut String,
     root: &Value,
@@ -136,7 +141,8 @@ fn split_off<'a>(description: &'a str, label: &str) -> (&'a str, Option<&'a str>
         .map_or((description, None), |(text, value)| (text, Some(value.trim_end_matches('.'))))
 }
 
-/// Turns paths such as `docs/reference/manifest.md` into links. Descriptions use plain paths because `kubectl explain` prints them too.
+/// Turns paths such as `docs/reference/manifest.md` into links. Descriptions use plain paths because
+/// `kubectl explain` prints them too.
 fn link_pages(text: &str) -> String {
     let words = text.split(' ').map(|word| {
         let path = word.trim_matches(['(', ')', '.', ',']);
@@ -187,7 +193,8 @@ fn yaml_field(name: &str, value: &Value) -> String {
     }
 }
 
-/// Formats an example as YAML, with certificates shortened. xtask has no YAML library, so that it builds quickly.
+/// Formats an example as YAML, with certificates shortened. xtask has no YAML library, so that it builds
+/// quickly.
 fn yaml_value(value: &Value) -> String {
     let lines: Vec<String> = match value {
         Value::Object(fields) if !fields.is_empty() => {

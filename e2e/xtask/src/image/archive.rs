@@ -1,7 +1,8 @@
-//! Writes container images as tar archives for `cargo xtask image`. The same content always gives the same bytes.
+//! Writes container images as tar archives for `cargo xtask image`. The same content always gives the same
+//! bytes.
 //!
-//! An archive follows the OCI image layout 1.0, which containerd, Podman and registries' tools take, and has the index of
-//! `docker save` besides, which Docker before 25 needs.
+//! An archive follows the OCI image layout 1.0, which containerd, Podman and registries' tools take, and has
+//! the index of `docker save` besides, which Docker before 25 needs.
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
@@ -12,7 +13,8 @@ use crate::static_programs::Platform;
 /// User and group id of all files that the image's program does not write to.
 pub(crate) const ROOT: u32 = 0;
 
-/// An entry of a tar archive: name (ending with `/` for a directory), mode, id of both user and group, content.
+/// An entry of a tar archive: name (ending with `/` for a directory), mode, id of both user and group,
+/// content.
 pub(crate) type Entry<'a> = (&'a str, u32, u32, &'a [u8]);
 
 /// Archives these entries, without times and names of users.
@@ -53,7 +55,8 @@ fn descriptor(kind: &str, blob: &[u8]) -> Value {
 
 /// Returns an image's id (the digest that `docker images` and `crictl images` show) and its archive.
 ///
-/// `config` is the `config` object of the image's configuration: user, entrypoint, labels (OCI image-spec 1.0, config.md).
+/// `config` is the `config` object of the image's configuration: user, entrypoint, labels (OCI image-spec
+/// 1.0, config.md).
 pub(super) fn image(
     (name, tag): (&str, &str),
     platform: Platform,

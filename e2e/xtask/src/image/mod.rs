@@ -1,5 +1,5 @@
-//! `cargo xtask image`: builds the container images of the programs without a container engine. Each has a static program and CA roots,
-//! nothing else.
+//! `cargo xtask image`: builds the container images of the programs without a container engine. Each has a
+//! static program and CA roots, nothing else.
 
 pub(crate) mod archive;
 
@@ -89,7 +89,8 @@ fn program_image(name: &str, tag: &str, binary: &[u8], platform: Platform) -> Re
         ("etc/ssl/certs/ca-certificates.crt", 0o644, ROOT, roots.as_bytes()),
     ];
     if matches!(name, "sorcha-peer" | "sorcha-bridge") {
-        // These write to `var/lib/sorcha`. A new volume that a container engine mounts there takes that directory's owner.
+        // These write to `var/lib/sorcha`. A new volume that a container engine mounts there takes that
+        // directory's owner.
         files.extend([("var/", 0o755, ROOT, &[][..]), ("var/lib/", 0o755, ROOT, &[])]);
         files.push(("var/lib/sorcha/", 0o750, USER, &[]));
     }

@@ -79,7 +79,8 @@ impl Package<'_> {
         )
     }
 
-    /// The files that Debian Policy § 12.5 and § 12.7 require, and the reason for linking statically, which § 10.1 asks for.
+    /// The files that Debian Policy § 12.5 and § 12.7 require, and the reason for linking statically, which §
+    /// 10.1 asks for.
     fn documents(&self, build: &Build<'_>) -> Result<Vec<File>> {
         let name = self.name;
         let maintainer = build.maintainer;

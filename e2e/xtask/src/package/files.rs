@@ -42,7 +42,8 @@ const BEST_COMPRESSION_BYTES_MAX: usize = 1 << 20;
 
 /// Compresses with gzip, leaving out name and time so that the result is reproducible.
 pub(super) fn gzip(content: &[u8]) -> Result<Vec<u8>> {
-    // Debian's policy asks for -9 in manual pages. Programs take over twice as long with it, and shrink by under 1 %.
+    // Debian's policy asks for -9 in manual pages. Programs take over twice as long with it, and shrink by
+    // under 1 %.
     let level = if content.len() <= BEST_COMPRESSION_BYTES_MAX { "-9" } else { "-6" };
     let mut gzip = Command::new("gzip")
         .args([level, "--no-name", "--stdout"])

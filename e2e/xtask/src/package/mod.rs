@@ -1,5 +1,5 @@
-//! `cargo xtask package`: builds packages for machines without Rust: a tarball, Debian packages, a manifest for krew (the plugin manager of
-//! kubectl), a bill of materials for each program, and checksums.
+//! `cargo xtask package`: builds packages for machines without Rust: a tarball, Debian packages, a manifest
+//! for krew (the plugin manager of kubectl), a bill of materials for each program, and checksums.
 
 mod deb;
 mod files;
@@ -51,7 +51,8 @@ pub(crate) struct Args {
     /// Directory to write to [default: packages in cargo's target directory]
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
-    /// Build nothing, take the static programs of this directory. The bills of materials assume that they were built together from this clone
+    /// Build nothing, take the static programs of this directory. The bills of materials assume that they
+    /// were built together from this clone
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
     /// Build a faster peer with `cargo xtask pgo`. It differs from build to build
@@ -60,7 +61,8 @@ pub(crate) struct Args {
     /// Processors that the packages are for
     #[arg(long, value_enum, default_value_t)]
     target: Platform,
-    /// Where the tarball will be published: writes it into the manifest for krew, the package manager of kubectl
+    /// Where the tarball will be published: writes it into the manifest for krew, the package manager of
+    /// kubectl
     #[arg(long, value_name = "URL")]
     url: Option<String>,
     /// The maintainer that the Debian packages name
@@ -187,7 +189,8 @@ fn debian_packages<'a>(peer: &'a [File], operator: &'a [File], bridge: &'a [File
     ]
 }
 
-/// What only the tarball has. It is unpacked into `/usr/local`, and runs no script: `init` and `join` create the service's user.
+/// What only the tarball has. It is unpacked into `/usr/local`, and runs no script: `init` and `join` create
+/// the service's user.
 fn tarball_files() -> Vec<File> {
     let licences = PROGRAMS.map(|(_, name)| File::plain(format!("share/doc/{name}/copyright"), LICENCE));
     let service = File::plain(SERVICE_PATH, SERVICE.replace("=/usr/bin/", "=/usr/local/bin/"));

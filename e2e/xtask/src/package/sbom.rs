@@ -1,7 +1,9 @@
-//! The software bill of materials (SBOM) of a packaged program, in CycloneDX 1.6 (cyclonedx.org/docs/1.6/json).
+//! The software bill of materials (SBOM) of a packaged program, in CycloneDX 1.6
+//! (cyclonedx.org/docs/1.6/json).
 //!
-//! It lists what the linker is given: the crates for the target, with the features of the build, and the libraries of the toolchain.
-//! Macros, build scripts and the dependencies of tests are left out. It holds no path, random number or time of the build.
+//! It lists what the linker is given: the crates for the target, with the features of the build, and the
+//! libraries of the toolchain. Macros, build scripts and the dependencies of tests are left out. It holds no
+//! path, random number or time of the build.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -29,7 +31,8 @@ struct Crate {
     dependencies: BTreeSet<String>,
 }
 
-/// Versions of the libraries that the toolchain links into every static program. Unknown for programs that were built elsewhere.
+/// Versions of the libraries that the toolchain links into every static program. Unknown for programs that
+/// were built elsewhere.
 #[derive(Default)]
 pub(super) struct Toolchain {
     rust: Option<String>,
@@ -46,8 +49,8 @@ pub(super) struct Program<'a> {
 }
 
 impl CrateGraph {
-    /// Resolves these programs, each given as its package and its name. Name all that are built together: cargo gives a crate the
-    /// features that any of them asks for, and features add dependencies.
+    /// Resolves these programs, each given as its package and its name. Name all that are built together:
+    /// cargo gives a crate the features that any of them asks for, and features add dependencies.
     pub(super) fn resolve(
         workspace: &Workspace,
         platform: Platform,

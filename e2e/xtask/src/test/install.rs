@@ -1,4 +1,5 @@
-//! `cargo xtask test --install`: installs and builds what tests would otherwise be skipped for. A second call has little to do.
+//! `cargo xtask test --install`: installs and builds what tests would otherwise be skipped for. A second call
+//! has little to do.
 
 use std::process::Command;
 
@@ -72,9 +73,11 @@ const GATEWAY_API_MODULE: &str = "sigs.k8s.io/gateway-api@v1.5.1";
 /// A part of what the tests need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Part {
-    /// Debian packages, axe-core from npm, .NET, Traefik and SeaweedFS from conda-forge, and actionlint for `cargo xtask lint`.
+    /// Debian packages, axe-core from npm, .NET, Traefik and SeaweedFS from conda-forge, and actionlint for
+    /// `cargo xtask lint`.
     Tools,
-    /// API servers, a node, Helm, grpcurl, kstatus and cert-manager (`cargo xtask assets --node`), and the definitions of Gateway API.
+    /// API servers, a node, Helm, grpcurl, kstatus and cert-manager (`cargo xtask assets --node`), and the
+    /// definitions of Gateway API.
     Kubernetes,
     /// The schemas for the tests of the chart (`cargo xtask chart --prepare`).
     Schemas,
@@ -84,7 +87,8 @@ pub(super) enum Part {
     Images,
 }
 
-/// Installs these parts, or all if none is named. A part that this machine cannot have is left out with a note.
+/// Installs these parts, or all if none is named. A part that this machine cannot have is left out with a
+/// note.
 pub(super) fn install(workspace: &Workspace, parts: &[Part]) -> Result<()> {
     let parts = if parts.is_empty() { <Part as clap::ValueEnum>::value_variants() } else { parts };
     for part in parts {

@@ -1,4 +1,5 @@
-//! `cargo xtask test`: runs the tests of the workspace, and ends with a summary of what ran, for how long, and what was skipped.
+//! `cargo xtask test`: runs the tests of the workspace, and ends with a summary of what ran, for how long,
+//! and what was skipped.
 
 mod install;
 mod programs;
@@ -29,8 +30,8 @@ The last line reads `N passed, N failed, N skipped`.")]
 pub(crate) struct Args {
     /// Only tests whose name contains this.
     filter: Option<String>,
-    /// Also test every language, Kubernetes version, release, package and network lab. First installs what they need, with apt-get, and
-    /// with sudo unless you are root.
+    /// Also test every language, Kubernetes version, release, package and network lab. First installs what
+    /// they need, with apt-get, and with sudo unless you are root.
     #[arg(long)]
     all: bool,
     /// Only the tests inside the crates.

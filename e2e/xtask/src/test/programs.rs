@@ -14,16 +14,18 @@ use super::suites::Suite;
 use crate::processes;
 use crate::shell::{human, remove_package_variables};
 
-/// A test program without output for this long hangs. Guess: the slowest test prints within 3 minutes on two busy cores.
+/// A test program without output for this long hangs. Guess: the slowest test prints within 3 minutes on two
+/// busy cores.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
 /// Is 1 in the basic run, in which tests play fewer seeds and use no other software (`e2e/test-size`).
 const BASIC_VARIABLE: &str = "SORCHA_BASIC_TESTS";
 /// The suites whose tests wait for clusters or for restarts much of their time.
 const WAITING_SUITES: [&str; 2] = ["e2e operator", "e2e consumers"];
-/// How many of their tests run at once for each processor. With 3, the processors were overloaded and tests missed deadlines.
+/// How many of their tests run at once for each processor. With 3, the processors were overloaded and tests
+/// missed deadlines.
 const WAITING_TESTS_PER_PROCESSOR: usize = 2;
-/// The value of `GOGC`. API servers, kubectl and Helm take a third of the tests' processor time; with this they collect garbage less often
-/// than by Go's default.
+/// The value of `GOGC`. API servers, kubectl and Helm take a third of the tests' processor time; with this
+/// they collect garbage less often than by Go's default.
 const GO_HEAP_GROWTH_PERCENT: &str = "400";
 /// Capacity of the queue of output lines between the reading thread and its consumer.
 const LINES_QUEUED_MAX: usize = 1024;
@@ -34,13 +36,15 @@ pub(super) struct Run {
     pub(super) name: String,
     pub(super) lines: Vec<String>,
     pub(super) took: Duration,
-    /// With that of the processes that it has waited for, which shared API servers are not. Zero on other systems than Linux.
+    /// With that of the processes that it has waited for, which shared API servers are not. Zero on other
+    /// systems than Linux.
     pub(super) processor_time: Duration,
     /// Whether its exit code was 0.
     pub(super) is_ok: bool,
 }
 
-/// Runs the suites, and passes the output of each to `report` when it has ended. The tests find the workspace's programs in `built`.
+/// Runs the suites, and passes the output of each to `report` when it has ended. The tests find the
+/// workspace's programs in `built`.
 pub(super) fn run(suites: Vec<Suite>, is_basic: bool, built: &Path, report: impl FnMut(Run)) -> Result<()> {
     let work = |suite: Suite| {
         let mut command = Command::new(&suite.program);
@@ -63,7 +67,8 @@ pub(super) fn run_to_end(name: String, mut command: Command) -> Result<Run> {
     let (reader, writer) = std::io::pipe().context("no pipe for the tests' output")?;
     command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
     let mut child = command.spawn().with_context(|| format!("{name} does not start"))?;
-    // `command` still holds the pipe's write ends, and the reader sees the end of the output only once all are closed.
+    // `command` still holds the pipe's write ends, and the reader sees the end of the output only once all
+    // are closed.
     drop(command);
     let lines = collect_lines(&mut child, &read_lines(reader));
     let processor_time = await_processor_time(&child).unwrap_or_default();
@@ -75,7 +80,8 @@ pub(super) fn run_to_end(name: String, mut command: Command) -> Result<Run> {
 fn await_processor_time(child: &Child) -> Option<Duration> {
     waitid(WaitId::Pid(Pid::from_child(child)), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).ok()?;
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
-    // Fields 14 to 17 are utime, stime, cutime and cstime. Field 2 ends with the last parenthesis (proc_pid_stat(5)).
+    // Fields 14 to 17 are utime, stime, cutime and cstime. Field 2 ends with the last parenthesis
+    // (proc_pid_stat(5)).
     let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(4);
     let ticks: f64 = times.filter_map(|ticks| ticks.parse::<f64>().ok()).sum();
     Some(Duration::from_secs_f64(ticks / schedule::TICKS_PER_SECOND))

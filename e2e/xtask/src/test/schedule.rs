@@ -1,11 +1,13 @@
-//! Runs test programs side by side: one for each processor, and more while processors are idle, because many wait more than they work.
+//! Runs test programs side by side: one for each processor, and more while processors are idle, because many
+//! wait more than they work.
 
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-/// The limit for each processor. Guess: enough to keep it busy, and few enough to meet deadlines when all of them start to work at once.
+/// The limit for each processor. Guess: enough to keep it busy, and few enough to meet deadlines when all of
+/// them start to work at once.
 const JOBS_PER_PROCESSOR_MAX: usize = 3;
 /// Idle time is measured over this long. Guess: a program that has just started is at work by then.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
@@ -18,8 +20,8 @@ pub(super) fn processors() -> usize {
     std::thread::available_parallelism().map_or(2, usize::from)
 }
 
-/// The idle time of all processors since boot, in seconds, with the time of processes that yield to others (`nice`).
-/// Always 0 on other systems than Linux.
+/// The idle time of all processors since boot, in seconds, with the time of processes that yield to others
+/// (`nice`). Always 0 on other systems than Linux.
 pub(super) fn read_idle_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     // The line is `cpu user nice system idle iowait ...`.
@@ -28,7 +30,8 @@ pub(super) fn read_idle_seconds() -> f64 {
     ticks / TICKS_PER_SECOND
 }
 
-/// Starts `work` for each job in order, and passes each result to `report`. After an error no further job starts.
+/// Starts `work` for each job in order, and passes each result to `report`. After an error no further job
+/// starts.
 pub(super) fn run<J: Send, R: Send>(
     jobs: Vec<J>,
     idle_seconds: impl Fn() -> f64,
@@ -73,7 +76,8 @@ mod tests {
 
     use super::*;
 
-    /// Runs one job more than there are processors. Each ends when all run at once, or after `patience`. Returns the most that ran at once.
+    /// Runs one job more than there are processors. Each ends when all run at once, or after `patience`.
+    /// Returns the most that ran at once.
     fn count_concurrent(idle_seconds: impl Fn() -> f64, patience: Duration) -> usize {
         let jobs = processors() + 1;
         let running = AtomicUsize::new(0);

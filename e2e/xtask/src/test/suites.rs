@@ -15,7 +15,8 @@ const E2E: &str = "sorcha-e2e";
 const BASIC_E2E_PROGRAM: &str = "basic";
 /// The only example that the tests of the basic run start.
 pub(crate) const BASIC_EXAMPLE: &str = "stand_in_peer";
-/// Each top module of these programs is a suite, so that the modules run side by side and have ports of their own.
+/// Each top module of these programs is a suite, so that the modules run side by side and have ports of their
+/// own.
 const DIVIDED_PROGRAMS: [&str; 3] = [BASIC_E2E_PROGRAM, "extended", "integration"];
 /// The suites that take longest, and therefore start first.
 const SLOWEST_SUITES: [&str; 4] = ["e2e operator", "e2e consumers", "e2e bridge", "e2e registers"];
@@ -34,7 +35,8 @@ pub(super) struct Selection<'a> {
 /// Tests of one program that run in one process.
 #[derive(Debug)]
 pub(super) struct Suite {
-    /// The folder of its crate and the name of its program or module, such as `peer/store lib` or `e2e chaos`.
+    /// The folder of its crate and the name of its program or module, such as `peer/store lib` or
+    /// `e2e chaos`.
     pub(super) name: String,
     pub(super) program: PathBuf,
     /// The folder of its crate, in which cargo would run it.
@@ -45,7 +47,8 @@ pub(super) struct Suite {
 
 /// Builds the product and the selected tests. Returns their suites in the order in which they should start.
 pub(super) fn build(workspace: &Workspace, selection: Selection<'_>) -> Result<Vec<Suite>> {
-    // Both calls select the whole workspace and a target with dev-dependencies, so that they resolve the same features.
+    // Both calls select the whole workspace and a target with dev-dependencies, so that they resolve the same
+    // features.
     let examples: &[&str] = if selection.is_basic { &["--example", BASIC_EXAMPLE] } else { &["--examples"] };
     run(workspace.cargo(["build", "--workspace", "--bins"]).args(examples))?;
     let mut cargo =
@@ -64,7 +67,8 @@ pub(super) fn build(workspace: &Workspace, selection: Selection<'_>) -> Result<V
             tests,
         }));
     }
-    // End-to-end tests come before the others: they wait most, so they would leave processors idle at the end.
+    // End-to-end tests come before the others: they wait most, so they would leave processors idle at the
+    // end.
     suites.sort_by_cached_key(|Suite { name, .. }| {
         let rank = SLOWEST_SUITES.iter().position(|slow| slow == name).unwrap_or(SLOWEST_SUITES.len());
         (rank, !name.starts_with("e2e "), name.clone())

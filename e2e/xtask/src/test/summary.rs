@@ -1,7 +1,8 @@
-//! Parses the output of the test binaries, and makes the closing summary of `cargo xtask test`: passed, failed and skipped tests.
+//! Parses the output of the test binaries, and makes the closing summary of `cargo xtask test`: passed,
+//! failed and skipped tests.
 //!
-//! A test that cannot run on this machine prints `SKIPPED: <test>: <reason>`, bypassing the harness's output capture, and passes. It is
-//! counted as skipped, and so is a test with `#[ignore]`.
+//! A test that cannot run on this machine prints `SKIPPED: <test>: <reason>`, bypassing the harness's output
+//! capture, and passes. It is counted as skipped, and so is a test with `#[ignore]`.
 
 use std::time::Duration;
 
@@ -30,7 +31,8 @@ struct SuiteResult {
 /// Results of all test programs.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
-    /// The tests that need more than Rust, gcc and make are no part of this run, and so are not counted as skipped.
+    /// The tests that need more than Rust, gcc and make are no part of this run, and so are not counted as
+    /// skipped.
     is_basic: bool,
     /// In the order in which they ended.
     suites: Vec<SuiteResult>,
@@ -107,7 +109,8 @@ impl Summary {
         self.suites.iter().map(|suite| suite.count.failed).sum()
     }
 
-    /// Suites with their times, the costliest last; then skips with their reasons. Failures come last, where a reader of a long log looks.
+    /// Suites with their times, the costliest last; then skips with their reasons. Failures come last, where
+    /// a reader of a long log looks.
     pub(super) fn report(&self) -> Vec<String> {
         let mut suites: Vec<_> = self.suites.iter().filter(|suite| suite.count != Count::default()).collect();
         suites.sort_by_key(|suite| suite.processor_time);
@@ -158,7 +161,8 @@ fn excerpt(lines: &[String]) -> Vec<String> {
 
 /// Parses the harness's line `test result: ok. 3 passed; 0 failed; 1 ignored; …`.
 fn result(line: &str) -> Option<Count> {
-    // Search the whole line: a test that bypasses the output capture may have printed text without a newline before it.
+    // Search the whole line: a test that bypasses the output capture may have printed text without a newline
+    // before it.
     let (_, rest) = line.split_once("test result: ")?;
     let number = |word: &str| {
         let before = rest.split(word).next()?.trim_end();

@@ -1,5 +1,5 @@
-//! Reads the map in ARCHITECTURE.md, and checks it for `cargo xtask tidy`: the table "Crates" names exactly the crates of the workspace
-//! with their folders, every path exists, and the section stays short.
+//! Reads the map in ARCHITECTURE.md, and checks it for `cargo xtask tidy`: the table "Crates" names exactly
+//! the crates of the workspace with their folders, every path exists, and the section stays short.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -106,7 +106,8 @@ impl<'a> Architecture<'a> {
     }
 }
 
-/// Whether text in backticks names a file or folder of the repository. Commands have spaces, and routes begin with a slash.
+/// Whether text in backticks names a file or folder of the repository. Commands have spaces, and routes begin
+/// with a slash.
 fn is_path(code: &str) -> bool {
     let is_like_path = code.contains('/') || Path::new(code).extension() == Some("rs".as_ref());
     is_like_path && !code.contains(' ') && !code.starts_with('/')

@@ -1,5 +1,6 @@
-//! The dependency rules of `cargo xtask tidy`: a crate may depend only on crates of lower layers, a crate in common/ on none in peer/ or
-//! operator/, and no crate may pull in the libraries that `NEVER` bans for it, even indirectly.
+//! The dependency rules of `cargo xtask tidy`: a crate may depend only on crates of lower layers, a crate in
+//! common/ on none in peer/ or operator/, and no crate may pull in the libraries that `NEVER` bans for it,
+//! even indirectly.
 //!
 //! The layers are those of the table in ARCHITECTURE.md, "Crates".
 

@@ -1,5 +1,5 @@
-//! The rules of `cargo xtask tidy` for a single Rust file: length, opening comment, comments on public items, no unfinished work, no
-//! commented-out code, no lint disabled without a reason.
+//! The rules of `cargo xtask tidy` for a single Rust file: length, opening comment, comments on public items,
+//! no unfinished work, no commented-out code, no lint disabled without a reason.
 
 use super::source::{Source, has_word};
 
@@ -9,7 +9,8 @@ pub(super) const LINES_LONG: usize = 400;
 /// A longer file gives its reason in a line `//! Size: …`.
 const LINES_MAX: usize = 600;
 
-/// The core's top-level file, which must only dispatch inputs to subsystems. No stated reason lifts its line limit.
+/// The core's top-level file, which must only dispatch inputs to subsystems. No stated reason lifts its line
+/// limit.
 const DISPATCHER: &str = "peer/core/src/peer.rs";
 const DISPATCHER_LINES_MAX: usize = 400;
 
@@ -23,7 +24,8 @@ const UNFINISHED: [&str; 3] = [concat!("TO", "DO"), concat!("FIX", "ME"), concat
 const STATEMENTS: [&str; 10] =
     ["let ", "fn ", "pub ", "use ", "if ", "for ", "match ", "return ", "impl ", "struct "];
 
-/// Public items of these kinds need a comment. rustc's `missing_docs` would also demand one on every field and variant.
+/// Public items of these kinds need a comment. rustc's `missing_docs` would also demand one on every field
+/// and variant.
 const DOCUMENTED_KINDS: [&str; 8] =
     ["fn ", "async ", "struct ", "enum ", "trait ", "type ", "const ", "static "];
 

@@ -1,5 +1,5 @@
-//! The import rules of `cargo xtask tidy` (ARCHITECTURE.md, invariant 7): no cycles between the modules of a crate, and a subsystem of
-//! peer/core imports only the subsystems that `SUBSYSTEMS` allows it.
+//! The import rules of `cargo xtask tidy` (ARCHITECTURE.md, invariant 7): no cycles between the modules of a
+//! crate, and a subsystem of peer/core imports only the subsystems that `SUBSYSTEMS` allows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

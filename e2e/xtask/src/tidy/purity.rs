@@ -1,5 +1,6 @@
-//! A rule of `cargo xtask tidy`: the crates that must be deterministic ("pure") use no clock, entropy, environment, file, socket or thread
-//! (ARCHITECTURE.md, invariant 1). It searches their code for the banned names.
+//! A rule of `cargo xtask tidy`: the crates that must be deterministic ("pure") use no clock, entropy,
+//! environment, file, socket or thread (ARCHITECTURE.md, invariant 1). It searches their code for the banned
+//! names.
 //!
 //! `crates.rs` checks the same of their dependencies.
 

@@ -1,11 +1,13 @@
-//! Splits a Rust file into code and comments, so that the rules of `cargo xtask tidy` can search one without matching the other.
+//! Splits a Rust file into code and comments, so that the rules of `cargo xtask tidy` can search one without
+//! matching the other.
 
 use std::ops::Range;
 
 use anyhow::{Result, anyhow};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-/// A file and its parts. In each part blanks stand in place of everything else, so that lines and columns are those of the text.
+/// A file and its parts. In each part blanks stand in place of everything else, so that lines and columns are
+/// those of the text.
 #[derive(Debug)]
 pub(super) struct Source {
     /// The path, relative to the root of the repository.

@@ -1,5 +1,5 @@
-//! The rules of `cargo xtask tidy` for every text file: no absolute path that exists on one machine only, no broken link or anchor in
-//! Markdown, and a section for unreleased changes in the changelog.
+//! The rules of `cargo xtask tidy` for every text file: no absolute path that exists on one machine only, no
+//! broken link or anchor in Markdown, and a section for unreleased changes in the changelog.
 
 use std::path::Path;
 

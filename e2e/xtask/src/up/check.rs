@@ -1,5 +1,5 @@
-//! `cargo xtask up --check`: a smoke test of what the README promises. It starts a network, submits transactions, kills a peer and waits
-//! for its return, restarts the network, and prints one line of timings.
+//! `cargo xtask up --check`: a smoke test of what the README promises. It starts a network, submits
+//! transactions, kills a peer and waits for its return, restarts the network, and prints one line of timings.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -83,8 +83,8 @@ fn time_spread(network: &Network, peers: &[Peer]) -> Result<Vec<Duration>> {
     Ok(times)
 }
 
-/// Kills the last peer and submits at the first. Returns the time until the killed peer is back and holds both the new transaction and the
-/// earlier one with the id `before`.
+/// Kills the last peer and submits at the first. Returns the time until the killed peer is back and holds
+/// both the new transaction and the earlier one with the id `before`.
 fn kill_and_return(network: &Network, before: &str) -> Result<Duration> {
     let peers = network.peers()?;
     let origin = &peers[0];

@@ -15,7 +15,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// Size limit of a response; status pages take less than a tenth.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 
-/// The JSON that the server answers, or an error with its status code. `request` is a method and a path: `GET /v1/status`.
+/// The JSON that the server answers, or an error with its status code. `request` is a method and a path:
+/// `GET /v1/status`.
 pub(super) fn ask(address: &str, request: &str, body: &str) -> Result<Value> {
     let socket: SocketAddr =
         address.parse().with_context(|| format!("'{address}' is no address of a local API"))?;

@@ -1,5 +1,5 @@
-//! `cargo xtask up`: runs a network of real peers on this machine. It builds the programs, then hands over to `sorcha-operator local`,
-//! which starts the peers as processes.
+//! `cargo xtask up`: runs a network of real peers on this machine. It builds the programs, then hands over to
+//! `sorcha-operator local`, which starts the peers as processes.
 
 mod check;
 mod http;

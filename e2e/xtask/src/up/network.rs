@@ -1,5 +1,6 @@
-//! Starts, observes and stops a network for `cargo xtask up --check`. `sorcha-operator local` runs the peers as processes of this machine;
-//! this module sees them only through the operator's files and the peers' REST APIs.
+//! Starts, observes and stops a network for `cargo xtask up --check`. `sorcha-operator local` runs the peers
+//! as processes of this machine; this module sees them only through the operator's files and the peers' REST
+//! APIs.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -70,7 +71,8 @@ impl Network {
         Ok(Self { operator, started, programs, state, errors })
     }
 
-    /// Polls `look` until it returns a value, for at most `WAIT_MAX`. Fails at once if the operator has ended or a peer cannot be started.
+    /// Polls `look` until it returns a value, for at most `WAIT_MAX`. Fails at once if the operator has ended
+    /// or a peer cannot be started.
     pub(super) fn wait_for<T>(&self, description: &str, mut look: impl FnMut() -> Option<T>) -> Result<T> {
         let began = Instant::now();
         loop {
@@ -105,7 +107,8 @@ impl Network {
         Ok(peers.iter().map(peer).collect())
     }
 
-    /// Waits until every peer says that it is linked to all others. Returns the time since the operator's start.
+    /// Waits until every peer says that it is linked to all others. Returns the time since the operator's
+    /// start.
     pub(super) fn wait_until_linked(&self) -> Result<Duration> {
         self.wait_for("all peers are linked to one another", || {
             let peers = self.peers().ok()?;

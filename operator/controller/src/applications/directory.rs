@@ -1,5 +1,5 @@
-//! The Secret that the peers of a pool mount as `listen.applicationsDirectory`. All files are in one Secret, so that the kubelet replaces
-//! them together.
+//! The Secret that the peers of a pool mount as `listen.applicationsDirectory`. All files are in one Secret,
+//! so that the kubelet replaces them together.
 
 use k8s_openapi::api::core::v1::Secret;
 use sha2::{Digest as _, Sha256};

@@ -1,8 +1,9 @@
-//! Reads and writes the Secrets behind `spec.applications`: the root by which applications trust the peers, the directory that the peers of
-//! each serving pool mount, and the users' Secrets with tokens. A reconcile calls `Applications::observe`, plans, and then calls
-//! `Applications::ensure`.
+//! Reads and writes the Secrets behind `spec.applications`: the root by which applications trust the peers,
+//! the directory that the peers of each serving pool mount, and the users' Secrets with tokens. A reconcile
+//! calls `Applications::observe`, plans, and then calls `Applications::ensure`.
 //!
-//! A Secret is read again only when it has changed. No private key and no token outlives the call that needs it.
+//! A Secret is read again only when it has changed. No private key and no token outlives the call that needs
+//! it.
 
 mod directory;
 mod root;
@@ -61,8 +62,8 @@ impl Applications {
         Self { client, secrets, cluster_keys, queue }
     }
 
-    /// Reads what the plan needs; nothing if no pool serves applications. `watched` are the names and resource versions of the Secrets
-    /// with the network's labels.
+    /// Reads what the plan needs; nothing if no pool serves applications. `watched` are the names and
+    /// resource versions of the Secrets with the network's labels.
     pub(crate) async fn observe(
         &self,
         cache: &mut ApplicationCache,
@@ -115,8 +116,8 @@ impl Applications {
         })
     }
 
-    /// Writes the root's Secret or the directories as planned, and returns the number of writes. After a write the caller observes and
-    /// plans again.
+    /// Writes the root's Secret or the directories as planned, and returns the number of writes. After a
+    /// write the caller observes and plans again.
     pub(crate) async fn ensure(
         &self,
         cache: &mut ApplicationCache,

@@ -1,5 +1,5 @@
-//! The Secret with the root by which applications trust the peers. `kubectl sorcha application root` replaces the root by changing this
-//! Secret; the operator only follows it.
+//! The Secret with the root by which applications trust the peers. `kubectl sorcha application root` replaces
+//! the root by changing this Secret; the operator only follows it.
 
 use std::collections::BTreeMap;
 

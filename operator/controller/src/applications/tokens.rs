@@ -1,5 +1,5 @@
-//! Follows the Secrets that `tokenSecret` names. They belong to users and have none of the operator's labels, so each gets a watch of its
-//! own, by name and for metadata only. Of a token only the digest is kept.
+//! Follows the Secrets that `tokenSecret` names. They belong to users and have none of the operator's labels,
+//! so each gets a watch of its own, by name and for metadata only. Of a token only the digest is kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use crate::ca::secret::{Secrets, StoredSecret};
 use crate::observe::WATCH_SECONDS;
 use crate::queue::Queue;
 
-/// Accepted length of a token in bytes. The port may be open to the internet, so short ones are refused; peers accept no longer ones.
+/// Accepted length of a token in bytes. The port may be open to the internet, so short ones are refused;
+/// peers accept no longer ones.
 const TOKEN_BYTES: std::ops::RangeInclusive<usize> = 16..=4096;
 
 /// The digest of a token, or why the Secret has none.
@@ -77,7 +78,8 @@ impl Tokens {
         }
     }
 
-    /// The digests of the tokens, and those of the next tokens. A failed request ends the reconcile, so that it withdraws no token.
+    /// The digests of the tokens, and those of the next tokens. A failed request ends the reconcile, so that
+    /// it withdraws no token.
     pub(super) async fn read(
         &mut self,
         secrets: &Secrets,

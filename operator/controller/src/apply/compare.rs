@@ -1,16 +1,17 @@
 //! Compares a planned object with the existing one, in the fields that the operator owns.
 //!
-//! Defaults of the API server and fields of other managers are ignored. An owned field that is no longer planned is a difference, and so is
-//! a planned field that another manager has taken over. `metadata.managedFields` lists the owners (structured-merge-diff's `FieldsV1`: `f:`
-//! a field, `k:` an element of a list by its keys, `v:` an element of a set, `.` the value itself).
+//! Defaults of the API server and fields of other managers are ignored. An owned field that is no longer
+//! planned is a difference, and so is a planned field that another manager has taken over.
+//! `metadata.managedFields` lists the owners (structured-merge-diff's `FieldsV1`: `f:` a field, `k:` an
+//! element of a list by its keys, `v:` an element of a set, `.` the value itself).
 
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 use sorcha_crds::Size;
 use sorcha_operator_plan::names::MANAGER;
 
-/// Annotation with a digest of the last applied object. It shows whether the plan has changed, even if defaults of the API server make the
-/// objects differ.
+/// Annotation with a digest of the last applied object. It shows whether the plan has changed, even if
+/// defaults of the API server make the objects differ.
 pub(crate) const ANNOTATION_APPLIED: &str = "sorcha.org/applied";
 
 /// Length of the digest in hex characters: 64 bits, enough to tell two versions of an object apart.
@@ -56,8 +57,8 @@ fn owned_fields(live: &Value) -> Option<&Value> {
     ours.get("fieldsV1")
 }
 
-/// The path of the first difference within a value; empty if the value itself differs. `quantity` is true inside a field that holds
-/// Quantities.
+/// The path of the first difference within a value; empty if the value itself differs. `quantity` is true
+/// inside a field that holds Quantities.
 fn value(wanted: &Value, live: Option<&Value>, owned: Option<&Value>, quantity: bool) -> Option<String> {
     // The API server drops empty values.
     if is_empty(wanted) && live.is_none_or(is_empty) {
@@ -108,7 +109,8 @@ fn elements(wanted: &[Value], live: &[Value], owned: &Map<String, Value>, quanti
     (found < wanted.len()).then(String::new)
 }
 
-/// Whether an element has these keys. A missing key matches, because the API server defaults it, such as `protocol: TCP`.
+/// Whether an element has these keys. A missing key matches, because the API server defaults it, such as
+/// `protocol: TCP`.
 fn has_keys(element: &Value, keys: &Value) -> bool {
     let Some(keys) = keys.as_object() else { return false };
     keys.iter().all(|(key, value)| element.get(key).is_none_or(|it| it == value))

@@ -1,5 +1,5 @@
-//! Decides whether an existing Kubernetes object belongs to a network, so that the operator never overwrites another owner's object that
-//! has a planned name.
+//! Decides whether an existing Kubernetes object belongs to a network, so that the operator never overwrites
+//! another owner's object that has a planned name.
 
 use serde_json::Value;
 use sorcha_operator_plan::names::{LABEL_NETWORK, MANAGER};

@@ -1,5 +1,5 @@
-//! Executes the steps of a plan that check, patch or delete existing Kubernetes objects. Deletions carry the object's uid as a
-//! precondition, so that a newer object of the same name is not deleted.
+//! Executes the steps of a plan that check, patch or delete existing Kubernetes objects. Deletions carry the
+//! object's uid as a precondition, so that a newer object of the same name is not deleted.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use tracing::info;
 use super::{ApplyError, Executor};
 use crate::observe::{CachedClaim, has_served, read_answer};
 
-/// Longest wait for the deletion of a StatefulSet. Its controller needs milliseconds to orphan the pods (a guess).
+/// Longest wait for the deletion of a StatefulSet. Its controller needs milliseconds to orphan the pods (a
+/// guess).
 pub(super) const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Poll interval while waiting for the deletion.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,8 +42,8 @@ pub(crate) async fn recreate_set(
     Err(ApplyError::StillExists(set.to_owned()))
 }
 
-/// Reads the pod from the API server, because the watch may lag. Fails if the pod was replaced, or its peer may have accepted
-/// transactions.
+/// Reads the pod from the API server, because the watch may lag. Fails if the pod was replaced, or its peer
+/// may have accepted transactions.
 pub(crate) async fn confirm_unused(executor: &Executor<'_>, pod: &str, uid: &str) -> Result<(), ApplyError> {
     let live = executor.objects.get(Kind::Pod, &executor.key.namespace, pod).await?;
     let is_unused = live.is_none_or(|live| live["metadata"]["uid"] == uid && !has_served(&live));
@@ -57,7 +58,8 @@ pub(crate) async fn confirm_gone(executor: &Executor<'_>, claim: &str) -> Result
     live.is_none().then_some(()).ok_or_else(outdated)
 }
 
-/// Merge-patches a volume claim and records the change in the cache. A missing claim is not an error: it holds no transactions.
+/// Merge-patches a volume claim and records the change in the cache. A missing claim is not an error: it
+/// holds no transactions.
 pub(crate) async fn change_claim(
     executor: &Executor<'_>,
     claim: &str,

@@ -1,4 +1,5 @@
-//! Reads and writes the Secret with which a backup's writer calls its peer: a certificate, its key, and the network's roots.
+//! Reads and writes the Secret with which a backup's writer calls its peer: a certificate, its key, and the
+//! network's roots.
 
 use jiff::Timestamp;
 use sorcha_operator_kube::{ApiError, Kind};

@@ -1,7 +1,9 @@
-//! Observes and runs the writer of a network's backup: its Deployment, and the Secret with its certificate. A reconcile calls
-//! `Backups::observe`, plans, executes the rest of the plan, and then calls `Backups::execute`.
+//! Observes and runs the writer of a network's backup: its Deployment, and the Secret with its certificate. A
+//! reconcile calls `Backups::observe`, plans, executes the rest of the plan, and then calls
+//! `Backups::execute`.
 //!
-//! No failure here ends a reconcile. Deployments are not watched, so that an operator whose role lacks them still runs all networks.
+//! No failure here ends a reconcile. Deployments are not watched, so that an operator whose role lacks them
+//! still runs all networks.
 
 mod certificate;
 mod deployment;
@@ -35,7 +37,8 @@ pub(crate) struct BackupCache {
     last_completed: Option<(String, i64)>,
     /// From the last successful read of the Deployment.
     source: Option<SourceRecord>,
-    /// Why this reconcile could not read the Deployment. It is not written then, because a plan without its record may move the writer.
+    /// Why this reconcile could not read the Deployment. It is not written then, because a plan without its
+    /// record may move the writer.
     read_error: Option<BackupError>,
     /// The value of [`ANNOTATION_ROOTS`] that the pods have got.
     refreshed_roots: Option<String>,
@@ -52,7 +55,8 @@ impl Backups {
         Self { secrets: Secrets::new(client), authorities }
     }
 
-    /// Sets `observed.backup`, after the peers' reports were read. Sends no request for a network without a backup.
+    /// Sets `observed.backup`, after the peers' reports were read. Sends no request for a network without a
+    /// backup.
     pub(crate) async fn observe(
         &self,
         cache: &mut BackupCache,
@@ -108,8 +112,8 @@ impl Backups {
         cache.last_completed = BackupState::of(network, observed).and_then(|state| state.last_completed());
     }
 
-    /// Executes the plan, and notes in `observed` what it has changed or what is refused. Returns whether it has written or should be
-    /// tried again soon.
+    /// Executes the plan, and notes in `observed` what it has changed or what is refused. Returns whether it
+    /// has written or should be tried again soon.
     pub(crate) async fn execute(
         &self,
         cache: &mut BackupCache,

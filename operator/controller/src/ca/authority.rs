@@ -1,5 +1,6 @@
-//! Creates, parses and rotates the Secret that holds a network's root: the certificate of its certificate authority, with the private key.
-//! The functions only build values; the parent module sends them to the API server.
+//! Creates, parses and rotates the Secret that holds a network's root: the certificate of its certificate
+//! authority, with the private key. The functions only build values; the parent module sends them to the API
+//! server.
 
 use std::collections::BTreeMap;
 
@@ -27,10 +28,11 @@ const NEXT_KEY: &str = "next.key";
 const PREVIOUS: &str = "previous.crt";
 /// Entry with the retired roots, newest first. Peers verify old transactions with them.
 const RETIRED: &str = "retired.crt";
-/// Entry with the roots that were adopted from a backup. Peers get them as retired roots; [`RETIRED_MAX`] does not apply.
+/// Entry with the roots that were adopted from a backup. Peers get them as retired roots; [`RETIRED_MAX`]
+/// does not apply.
 const RESTORED: &str = "restored.crt";
-/// Entry with the current root cross-signed by earlier roots, newest first. With these, a peer that knows only an old root can trust the
-/// operator and fetch the new root.
+/// Entry with the current root cross-signed by earlier roots, newest first. With these, a peer that knows
+/// only an old root can trust the operator and fetch the new root.
 const CROSS_CERTIFICATES: &str = "ways.crt";
 /// Type of the Secret. The API server checks that it has a certificate and a key.
 const TYPE: &str = "kubernetes.io/tls";
@@ -117,7 +119,8 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
     Ok(Signer { authority, seen, cross_certificates: cross_certificates(stored), signs_since })
 }
 
-/// The stored cross-certificates, DER. Empty if they are unreadable: few peers need them, and the rest must still get their certificates.
+/// The stored cross-certificates, DER. Empty if they are unreadable: few peers need them, and the rest must
+/// still get their certificates.
 fn cross_certificates(stored: &StoredSecret) -> Vec<Vec<u8>> {
     let pem = stored.value(CROSS_CERTIFICATES);
     pem.and_then(|pem| certificates_from_pem(pem).ok()).unwrap_or_default()
@@ -130,8 +133,8 @@ fn roots(stored: &StoredSecret, key: &str) -> Result<Vec<Vec<u8>>, String> {
     Ok(bundle.roots().map(|root| root.der().to_vec()).collect())
 }
 
-/// The next root cross-signed by the current root, followed by the earlier cross-certificates, PEM. `None` if the current root cannot sign
-/// it, which can happen with a root that the operator did not create.
+/// The next root cross-signed by the current root, followed by the earlier cross-certificates, PEM. `None` if
+/// the current root cannot sign it, which can happen with a root that the operator did not create.
 fn cross_sign_next(stored: &StoredSecret) -> Option<String> {
     let authority = |certificate: &str, key: &str| {
         Authority::from_pem(stored.value(certificate)?, stored.value(key)?).ok()

@@ -1,6 +1,6 @@
-//! Caches what was read from the Secrets of certificate authorities (roots) and of pools (the certificates of a group of peers), by
-//! resource version, so that reconciling an unchanged network needs no request. The cache holds no private keys, except the operator's own
-//! in [`Identity`].
+//! Caches what was read from the Secrets of certificate authorities (roots) and of pools (the certificates of
+//! a group of peers), by resource version, so that reconciling an unchanged network needs no request. The
+//! cache holds no private keys, except the operator's own in [`Identity`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use sorcha_operator_services::peers::Identity;
 use super::CaScope;
 use super::pool::{PoolSecret, TrustFiles, keys, shape};
 
-/// Maximum number of cached Secrets; the cache is cleared when it is full. A network has one Secret, plus one for each pool.
+/// Maximum number of cached Secrets; the cache is cleared when it is full. A network has one Secret, plus one
+/// for each pool.
 const SECRETS_MAX: usize = 65_536;
 
 /// Namespace and name.
@@ -100,7 +101,8 @@ impl SecretCache {
     ) -> Option<BTreeMap<String, ObservedCertificate>> {
         let inner = self.0.lock();
         let pool = inner.pools.get(key)?;
-        // A pool whose peers request their own certificates has no Secret. That absence is cached too, as an empty version.
+        // A pool whose peers request their own certificates has no Secret. That absence is cached too, as an
+        // empty version.
         let is_same_version = version.unwrap_or_default() == &*pool.found.version;
         (is_same_version && pool.root_fingerprint == root_fingerprint)
             .then(|| pool.found.certificates.clone())
@@ -118,7 +120,8 @@ impl SecretCache {
         self.0.lock().pools.get(key).is_some_and(|pool| *pool.found.version == *version)
     }
 
-    /// Whether the cached pool Secret has exactly the planned entries, and the present roots of the Secret `authority`.
+    /// Whether the cached pool Secret has exactly the planned entries, and the present roots of the Secret
+    /// `authority`.
     pub(super) fn holds_exactly(
         &self,
         key: &SecretKey,

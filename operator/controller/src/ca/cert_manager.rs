@@ -1,6 +1,7 @@
-//! Has a network's root certificate signed by the cert-manager issuer in `spec.tls.issuer`, with one CertificateRequest per root (v1,
-//! <https://cert-manager.io/docs/usage/certificaterequest/>). The root's key stays in memory until the request is answered. If the operator
-//! exits before that, its successor creates a new request.
+//! Has a network's root certificate signed by the cert-manager issuer in `spec.tls.issuer`, with one
+//! CertificateRequest per root (v1, <https://cert-manager.io/docs/usage/certificaterequest/>). The root's key
+//! stays in memory until the request is answered. If the operator exits before that, its successor creates a
+//! new request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,10 +30,11 @@ const DURATION: &str = "87600h";
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// Poll interval while waiting for the issuer.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A request still unsigned after this time is replaced, because the cause of its failure may have been fixed. Guess: long enough for a
-/// person to inspect or approve it.
+/// A request still unsigned after this time is replaced, because the cause of its failure may have been
+/// fixed. Guess: long enough for a person to inspect or approve it.
 const REPLACED_AFTER: Duration = Duration::from_secs(60 * 60);
-/// Maximum number of pending requests. At the limit the first in key order is dropped, and created again later.
+/// Maximum number of pending requests. At the limit the first in key order is dropped, and created again
+/// later.
 const PENDING_MAX: usize = 1024;
 
 /// A root that is to be signed.

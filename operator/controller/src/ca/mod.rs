@@ -1,9 +1,10 @@
-//! The certificate authority of each network. A reconcile calls `Authorities::observe` to read its Secrets, and `Authorities::ensure` to
-//! write them as planned. One Secret holds the root certificate with its key, and one per pool (a group of peers) holds the peers'
-//! certificates, unless those peers request their own (enrolment).
+//! The certificate authority of each network. A reconcile calls `Authorities::observe` to read its Secrets,
+//! and `Authorities::ensure` to write them as planned. One Secret holds the root certificate with its key,
+//! and one per pool (a group of peers) holds the peers' certificates, unless those peers request their own
+//! (enrolment).
 //!
-//! Secrets are read one at a time, by name. No private key outlives the call that needs it, except the operator's own short-lived key. This
-//! module wipes its buffers; the HTTP client's buffers are not wiped.
+//! Secrets are read one at a time, by name. No private key outlives the call that needs it, except the
+//! operator's own short-lived key. This module wipes its buffers; the HTTP client's buffers are not wiped.
 
 mod authority;
 mod cache;
@@ -130,8 +131,8 @@ impl CaError {
     }
 }
 
-/// The certificate authorities of all networks. Caches what planning needs from each Secret, and the operator's own identities, but no
-/// other private keys.
+/// The certificate authorities of all networks. Caches what planning needs from each Secret, and the
+/// operator's own identities, but no other private keys.
 pub(crate) struct Authorities {
     secrets: Secrets,
     requests: RootRequests,
@@ -145,8 +146,8 @@ impl Authorities {
         Self { secrets: Secrets::new(client), requests, cache: SecretCache::default() }
     }
 
-    /// Reads the network's Secrets. `watched` are the names and resource versions of those with its labels. A Secret whose version has not
-    /// changed is not read again.
+    /// Reads the network's Secrets. `watched` are the names and resource versions of those with its labels. A
+    /// Secret whose version has not changed is not read again.
     pub(crate) async fn observe(
         &self,
         scope: &CaScope,
@@ -179,8 +180,9 @@ impl Authorities {
         Ok(observed)
     }
 
-    /// Creates or rotates the root, and writes the pools' Secrets that differ from the plan. If a write fails after others succeeded,
-    /// returns the written Secrets: the caller observes and plans again after each write, and gets the error from the next call.
+    /// Creates or rotates the root, and writes the pools' Secrets that differ from the plan. If a write fails
+    /// after others succeeded, returns the written Secrets: the caller observes and plans again after each
+    /// write, and gets the error from the next call.
     pub(crate) async fn ensure(
         &self,
         scope: &CaScope,
@@ -238,7 +240,8 @@ impl Authorities {
         }
     }
 
-    /// Sets the owner of the root's Secret as planned, so that it stays or is deleted with the network. Returns whether it was written.
+    /// Sets the owner of the root's Secret as planned, so that it stays or is deleted with the network.
+    /// Returns whether it was written.
     async fn set_owner(&self, scope: &CaScope, plan: &AuthorityPlan) -> Result<bool, CaError> {
         let cache_key = scope.key(&plan.secret);
         let known = self.cache.root_metadata(&cache_key);

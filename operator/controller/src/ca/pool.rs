@@ -1,5 +1,6 @@
-//! Checks and builds the Secret with the certificates and keys of a pool's peers (a group of peers with one StatefulSet), and the root
-//! certificates that they trust. `read` tells the planner which certificates are usable, and `update` issues the planned ones.
+//! Checks and builds the Secret with the certificates and keys of a pool's peers (a group of peers with one
+//! StatefulSet), and the root certificates that they trust. `read` tells the planner which certificates are
+//! usable, and `update` issues the planned ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,8 +59,8 @@ impl TrustFiles {
     }
 }
 
-/// SHA-256 of a Secret's entry names and of the contents of its root files. It tells whether the Secret matches a plan without keeping its
-/// values.
+/// SHA-256 of a Secret's entry names and of the contents of its root files. It tells whether the Secret
+/// matches a plan without keeping its values.
 pub(super) fn shape<'a>(keys: impl Iterator<Item = &'a String>, trust: &TrustFiles) -> [u8; 32] {
     let names = keys.fold(String::new(), |names, key| names + key + "\n");
     let lengths = [names.len() as u64, trust.live.len() as u64].map(u64::to_be_bytes);
@@ -128,7 +129,8 @@ pub(crate) fn check_certificate(
     }
 }
 
-/// Issues the planned certificates. Returns the new Secret and the peers with new certificates; none if the Secret is as planned.
+/// Issues the planned certificates. Returns the new Secret and the peers with new certificates; none if the
+/// Secret is as planned.
 pub(super) fn update(
     scope: &CaScope,
     signer: &Signer,

@@ -1,5 +1,5 @@
-//! Sets owner and annotations of the Secret with a network's root certificate and key. They decide whether the Secret is deleted with its
-//! network, and whether tools such as Argo CD prune it.
+//! Sets owner and annotations of the Secret with a network's root certificate and key. They decide whether
+//! the Secret is deleted with its network, and whether tools such as Argo CD prune it.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use sorcha_operator_plan::names;
@@ -9,11 +9,13 @@ use super::CaScope;
 use super::secret::{SecretPatch, is_own, owner};
 use crate::observe::is_kept;
 
-/// The patch that sets owner and annotations as planned; `None` if they already match. Also `None` for a Secret that the operator did not
-/// create, or that another object controls, such as an ExternalSecret that restored it from a backup.
+/// The patch that sets owner and annotations as planned; `None` if they already match. Also `None` for a
+/// Secret that the operator did not create, or that another object controls, such as an ExternalSecret that
+/// restored it from a backup.
 pub(crate) fn patch(metadata: &ObjectMeta, scope: &CaScope, plan: &AuthorityPlan) -> Option<SecretPatch> {
     let owners = metadata.owner_references.as_deref().unwrap_or_default();
-    // The network's reference is matched by name, because it may have the uid of an earlier manifest. Other owners stay.
+    // The network's reference is matched by name, because it may have the uid of an earlier manifest. Other
+    // owners stay.
     let is_network = |it: &OwnerReference| it.kind == sorcha_crds::KIND && it.name == scope.network;
     let mut planned: Vec<OwnerReference> = owners.iter().filter(|it| !is_network(it)).cloned().collect();
     if !is_own(metadata) || planned.iter().any(|it| it.controller == Some(true)) {
@@ -70,7 +72,8 @@ mod tests {
         assert_eq!(settle(&server, &authorities, &goes).await, 0);
         assert_eq!((settle(&server, &authorities, &keep()).await, owner_uids(&server)), (1, Vec::new()));
 
-        // A stale owner is removed, because it would get the Secret garbage-collected. An owner that a user added is kept.
+        // A stale owner is removed, because it would get the Secret garbage-collected. An owner that a user
+        // added is kept.
         let owner = |kind: &str, name: &str, uid: &str| json!({"apiVersion": "v1", "kind": kind, "name": name, "uid": uid});
         let put = |owners: Value| {
             let mut server = server.lock().unwrap();

@@ -1,5 +1,5 @@
-//! Reads and writes the Secrets of the certificate authority at the API server, one at a time. They hold private keys, so their values are
-//! wiped from memory after use.
+//! Reads and writes the Secrets of the certificate authority at the API server, one at a time. They hold
+//! private keys, so their values are wiped from memory after use.
 
 use std::collections::BTreeMap;
 
@@ -92,7 +92,8 @@ pub(crate) fn owner(scope: &CaScope) -> Option<Vec<OwnerReference>> {
     Some(vec![owner_reference(&scope.network, scope.uid.as_ref()?)])
 }
 
-/// A Secret that is deleted with its network. The API server refuses it if `before` is no longer the current version.
+/// A Secret that is deleted with its network. The API server refuses it if `before` is no longer the current
+/// version.
 pub(crate) fn next_version(
     before: &StoredSecret,
     scope: &CaScope,
@@ -188,7 +189,8 @@ impl Secrets {
         Ok(found.map(StoredSecret::from))
     }
 
-    /// Reads a Secret of the network. A Secret of another owner counts as missing; `get_to_write` names that owner.
+    /// Reads a Secret of the network. A Secret of another owner counts as missing; `get_to_write` names that
+    /// owner.
     pub(crate) async fn get_own(
         &self,
         scope: &CaScope,
@@ -197,7 +199,8 @@ impl Secrets {
         Ok(self.get(&scope.namespace, name).await?.filter(|stored| is_of(stored, scope)))
     }
 
-    /// Reads a Secret before it is written. Returns an empty one if it is missing, and fails if it has another owner.
+    /// Reads a Secret before it is written. Returns an empty one if it is missing, and fails if it has
+    /// another owner.
     pub(crate) async fn get_to_write(&self, scope: &CaScope, name: &str) -> Result<StoredSecret, CaError> {
         match self.get(&scope.namespace, name).await? {
             Some(stored) if !is_of(&stored, scope) => {

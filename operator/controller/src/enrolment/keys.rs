@@ -1,6 +1,7 @@
-//! Fetches and caches the keys with which the API server signs service-account tokens, and verifies the token with which a peer's pod asks
-//! for a certificate. An operator that is limited to some namespaces uses this instead of a TokenReview, which needs a permission for the
-//! whole cluster. The caller checks whether the pod of a token still exists.
+//! Fetches and caches the keys with which the API server signs service-account tokens, and verifies the token
+//! with which a peer's pod asks for a certificate. An operator that is limited to some namespaces uses this
+//! instead of a TokenReview, which needs a permission for the whole cluster. The caller checks whether the
+//! pod of a token still exists.
 
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ use tokio::time::Instant;
 
 use crate::cluster_keys;
 
-/// How long the keys are cached (guess). The API server publishes a key before it signs with it (`--service-account-key-file`). A removed
-/// key is refused after this time.
+/// How long the keys are cached (guess). The API server publishes a key before it signs with it
+/// (`--service-account-key-file`). A removed key is refused after this time.
 const CACHED: Duration = Duration::from_secs(300);
 /// Minimum interval between key fetches caused by an unknown key.
 const REREAD_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,5 +1,6 @@
-//! Supplies the enrolment server, which issues certificates to peers, with data from the API server: manifests, certificate authorities,
-//! pods and join tokens (single-use tokens for peers outside the cluster).
+//! Supplies the enrolment server, which issues certificates to peers, with data from the API server:
+//! manifests, certificate authorities, pods and join tokens (single-use tokens for peers outside the
+//! cluster).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Verifies the service-account token with which a peer asks for a certificate, and finds the pod that it is bound to. Uses either a
-//! TokenReview or the API server's public keys.
+//! Verifies the service-account token with which a peer asks for a certificate, and finds the pod that it is
+//! bound to. Uses either a TokenReview or the API server's public keys.
 
 use jiff::Timestamp;
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec};
@@ -29,7 +29,8 @@ pub(crate) enum TokenVerifier {
 }
 
 impl TokenVerifier {
-    /// TokenReview needs a cluster-wide permission, which an operator limited to some namespaces lacks. The keys need no special one.
+    /// TokenReview needs a cluster-wide permission, which an operator limited to some namespaces lacks. The
+    /// keys need no special one.
     pub(crate) fn new(client: Client, is_cluster_wide: bool) -> Self {
         if is_cluster_wide { Self::Review(client) } else { Self::Keys(IssuerKeys::new(client)) }
     }

@@ -1,9 +1,10 @@
-//! The cache of watched Kubernetes objects, by network. Watches and the responses to the operator's own requests fill it, and reconciles
-//! read it. It keeps manifests whole, and of other objects only the fields that the planner needs. It also remembers which objects matched
-//! the plan ("verified"), so that a reconcile need not read them again.
+//! The cache of watched Kubernetes objects, by network. Watches and the responses to the operator's own
+//! requests fill it, and reconciles read it. It keeps manifests whole, and of other objects only the fields
+//! that the planner needs. It also remembers which objects matched the plan ("verified"), so that a reconcile
+//! need not read them again.
 //!
-//! Its size is bounded by the objects in the cluster with the operator's labels: about 2 KB for the objects of a network and 0.5 KB
-//! for each pod (estimate; `cargo xtask bench operator` measures the whole).
+//! Its size is bounded by the objects in the cluster with the operator's labels: about 2 KB for the objects
+//! of a network and 0.5 KB for each pod (estimate; `cargo xtask bench operator` measures the whole).
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -32,12 +33,13 @@ pub(crate) struct CachedObject {
     version: u64,
     /// The version at which the object matched the plan, with the digest of the planned object.
     verified: Option<(u64, Box<str>)>,
-    /// A watch has reported the object, so it will also report its removal. An object that is known only from an API response may have
-    /// been removed before that response arrived.
+    /// A watch has reported the object, so it will also report its removal. An object that is known only from
+    /// an API response may have been removed before that response arrived.
     is_watched: bool,
     /// This version came in an API response, and the watch may still report older ones.
     is_ahead_of_watch: bool,
-    /// An API response has brought a status that no reconcile has read. The watch's event for it must cause one.
+    /// An API response has brought a status that no reconcile has read. The watch's event for it must cause
+    /// one.
     has_unread_status: bool,
     pub(super) content: Content,
 }
@@ -65,7 +67,8 @@ pub(super) struct CachedSet {
     pub(super) stopped: u32,
     pub(super) is_settled: bool,
     pub(super) update_revision: Option<Box<str>>,
-    /// Annotation `sorcha.org/rendered`, as text, which needs several times less memory than the parsed value.
+    /// Annotation `sorcha.org/rendered`, as text, which needs several times less memory than the parsed
+    /// value.
     pub(super) rendered: Option<Box<str>>,
     /// The immutable fields, as text.
     pub(super) immutable: Box<str>,
@@ -144,8 +147,8 @@ impl CachedObject {
     }
 }
 
-/// A hash that changes when an object changes. For objects with a generation it covers that and their metadata, because changes of the
-/// status do not matter. For other objects it covers the resource version.
+/// A hash that changes when an object changes. For objects with a generation it covers that and their
+/// metadata, because changes of the status do not matter. For other objects it covers the resource version.
 fn version(metadata: &ObjectMeta) -> u64 {
     let mut hasher = DefaultHasher::new();
     match metadata.generation {
@@ -202,7 +205,8 @@ impl Cache {
             }
             _ if before.has_unread_status => false,
             (Content::Pod(_) | Content::Claim(_), content) => before.content == *content,
-            // The operator's own writes need no reconcile, but the StatefulSet controller's reaction to them does.
+            // The operator's own writes need no reconcile, but the StatefulSet controller's reaction to them
+            // does.
             (Content::Set(before), Content::Set(set)) if !set.has_same_status(before) => false,
             (Content::Service(_) | Content::Route(_), content) if before.content != *content => false,
             _ => before.version == seen.version || before.was_verified_at(seen.version),
@@ -212,7 +216,8 @@ impl Cache {
         !is_known
     }
 
-    /// Removes an object and returns whether it was cached. If `uid` is given, a newer object of the same name is kept.
+    /// Removes an object and returns whether it was cached. If `uid` is given, a newer object of the same
+    /// name is kept.
     pub(crate) fn remove(&self, key: &NetworkRef, kind: Kind, name: &str, uid: Option<&str>) -> bool {
         let mut networks = self.networks.lock();
         let Some(Network(objects)) = networks.get_mut(key) else { return false };
@@ -253,7 +258,8 @@ impl Cache {
         self.networks.lock().get(key)?.0.get(&(kind, name.into())).cloned()
     }
 
-    /// Records the operator's change of a claim before the watch reports it. `response` is the API server's answer to that change.
+    /// Records the operator's change of a claim before the watch reports it. `response` is the API server's
+    /// answer to that change.
     pub(crate) fn change_claim(
         &self,
         key: &NetworkRef,
@@ -297,8 +303,8 @@ impl Cache {
         }
     }
 
-    /// Updates a cached StatefulSet from an API response, before the watch reports it. Returns whether its spec differs from the cached
-    /// one.
+    /// Updates a cached StatefulSet from an API response, before the watch reports it. Returns whether its
+    /// spec differs from the cached one.
     pub(crate) fn update_set(&self, key: &NetworkRef, name: &str, seen: CachedObject) -> bool {
         let mut networks = self.networks.lock();
         let Some(Network(objects)) = networks.get_mut(key) else { return false };

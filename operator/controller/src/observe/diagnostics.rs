@@ -1,5 +1,6 @@
-//! Adds the causes of failures to an observed network, for its status. Reads Events about StatefulSets that lack pods, pods that do not
-//! start and claims that are not bound, whether a StorageClass allows expansion, and whether a Gateway passes TLS through.
+//! Adds the causes of failures to an observed network, for its status. Reads Events about StatefulSets that
+//! lack pods, pods that do not start and claims that are not bound, whether a StorageClass allows expansion,
+//! and whether a Gateway passes TLS through.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,16 +21,18 @@ use tokio::time::Instant;
 use super::exposure::tls_listeners;
 use super::pod::{failure, pod_failure};
 
-/// Maximum number of Events to read per object. The API server keeps Events for an hour and merges repetitions into one.
+/// Maximum number of Events to read per object. The API server keeps Events for an hour and merges
+/// repetitions into one.
 const EVENTS_MAX: u32 = 100;
 /// Minimum age of an unbound claim before its Events are read (a guess: provisioners take seconds).
 const BINDING: Duration = Duration::from_secs(10);
 /// Maximum number of claims per network whose Events are read. They usually fail for the same reason.
 const CLAIMS_MAX: usize = 3;
-/// Minimum age of a pod without containers before its Events are read (a guess: detaching volumes from another node and pulling images take
-/// time, and a retry usually succeeds).
+/// Minimum age of a pod without containers before its Events are read (a guess: detaching volumes from
+/// another node and pulling images take time, and a retry usually succeeds).
 const STARTING: Duration = Duration::from_secs(30);
-/// A failure is reported after this long (a guess): controllers try again within seconds, usually with success.
+/// A failure is reported after this long (a guess): controllers try again within seconds, usually with
+/// success.
 const LASTING: Duration = Duration::from_secs(5);
 /// Maximum number of pods per network whose Events are read.
 const PODS_MAX: usize = 3;
@@ -117,7 +120,8 @@ impl Diagnostics {
         }
     }
 
-    /// Adds the listeners of the pools' Gateways. `watched` has the namespaces in which the operator has rights; empty means all.
+    /// Adds the listeners of the pools' Gateways. `watched` has the namespaces in which the operator has
+    /// rights; empty means all.
     pub(crate) async fn read_gateways(
         &self,
         observed: &mut ObservedNetwork,
@@ -203,7 +207,8 @@ fn newest(events: Events, is_wanted: impl Fn(&Event) -> bool) -> Option<FailureR
     events.items.into_iter().filter(is_wanted).max_by_key(last_time).as_ref().map(describe)
 }
 
-/// The newest Event with one of these reasons, unless a later Event shows progress. Events outlive their cause by an hour.
+/// The newest Event with one of these reasons, unless a later Event shows progress. Events outlive their
+/// cause by an hour.
 fn lasting(events: Events, reasons: &[&str], now_unix_ms: i64) -> Option<FailureReason> {
     let (failures, others): (Vec<_>, Vec<_>) =
         events.items.into_iter().partition(|event| has_reason(event, reasons));

@@ -1,4 +1,5 @@
-//! Asks the API server's discovery whether the cluster has an optional resource, such as PodMonitors or OpenShift's security constraints.
+//! Asks the API server's discovery whether the cluster has an optional resource, such as PodMonitors or
+//! OpenShift's security constraints.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ pub(super) async fn knows_routes(client: &Client) -> Result<bool, ApiError> {
     knows(client, Kind::TlsRoute.api_version(), Kind::TlsRoute.plural()).await
 }
 
-/// Whether the operator can use TLSRoutes in a namespace, or in all. A role that was written for an earlier version does not allow it.
+/// Whether the operator can use TLSRoutes in a namespace, or in all. A role that was written for an earlier
+/// version does not allow it.
 pub(super) async fn route_support(client: &Client, namespace: Option<&str>) -> RouteSupport {
     match knows_routes(client).await {
         Ok(true) => {}
@@ -41,7 +43,8 @@ pub(super) async fn route_support(client: &Client, namespace: Option<&str>) -> R
     }
 }
 
-/// A resource of OpenShift, which assigns user and group ids to each namespace and refuses pods that name others.
+/// A resource of OpenShift, which assigns user and group ids to each namespace and refuses pods that name
+/// others.
 const CONSTRAINTS: (&str, &str) = ("security.openshift.io/v1", "securitycontextconstraints");
 /// Time between two attempts while the API server does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,4 +1,5 @@
-//! Reduces Services, Gateways and TLSRoutes to the address of a load balancer, a gateway's listeners, and its answer to a route.
+//! Reduces Services, Gateways and TLSRoutes to the address of a load balancer, a gateway's listeners, and its
+//! answer to a route.
 
 use std::net::IpAddr;
 
@@ -13,7 +14,8 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The name or IP address of a Service's load balancer. A name is preferred, because it outlasts a change of addresses.
+/// The name or IP address of a Service's load balancer. A name is preferred, because it outlasts a change of
+/// addresses.
 pub(super) fn balancer_host(service: &Value) -> Option<Box<str>> {
     let given = |field: &'static str| {
         items(&service["status"]["loadBalancer"]["ingress"]).filter_map(move |it| it[field].as_str())
@@ -33,7 +35,8 @@ pub(super) fn tls_listeners(gateway: &Value) -> Vec<TlsListener> {
     listeners.collect()
 }
 
-/// The answer of the route's gateway to this generation of the route. Answers of a former gateway may stay in the status, and are ignored.
+/// The answer of the route's gateway to this generation of the route. Answers of a former gateway may stay in
+/// the status, and are ignored.
 pub(super) fn route_answer(route: &Value, generation: Option<i64>) -> Option<RouteAnswer> {
     let wanted = &route["spec"]["parentRefs"][0];
     let is_wanted = |parent: &&Value| {

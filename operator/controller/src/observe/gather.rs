@@ -1,5 +1,6 @@
-//! Converts the cached Kubernetes objects of one network to the planner's input: its pools (a StatefulSet with its pods), volume claims,
-//! Secrets and owned objects. A `uid` argument is that of the network's manifest.
+//! Converts the cached Kubernetes objects of one network to the planner's input: its pools (a StatefulSet
+//! with its pods), volume claims, Secrets and owned objects. A `uid` argument is that of the network's
+//! manifest.
 
 use std::collections::BTreeMap;
 
@@ -36,8 +37,8 @@ impl Network {
                         stopped: set.stopped,
                         is_settled: set.is_settled,
                         update_revision: set.update_revision.as_deref().map(str::to_owned),
-                        // If the annotation cannot be parsed (another program or an unsupported version wrote it), the pool is rendered
-                        // again.
+                        // If the annotation cannot be parsed (another program or an unsupported version wrote
+                        // it), the pool is rendered again.
                         rendered: set.rendered.as_deref().and_then(|text| serde_json::from_str(text).ok()),
                         immutable: serde_json::from_str(&set.immutable).unwrap_or_default(),
                         trouble: None,

@@ -1,4 +1,5 @@
-//! Reduces pods, claims and StatefulSets to the fields that the planner needs, for the cache. A pool is the peers of one StatefulSet.
+//! Reduces pods, claims and StatefulSets to the fields that the planner needs, for the cache. A pool is the
+//! peers of one StatefulSet.
 
 use std::collections::BTreeMap;
 
@@ -99,7 +100,8 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
     let mut owners = metadata.owner_references.iter().flatten();
     let peer = || statuses(&status).filter(|it| it.name == CONTAINER);
     let is_pod_ready = ready.is_some_and(|condition| condition.status == "True");
-    // When a node fails, the pod becomes unready without a reason, and the statuses of its containers stay as they were.
+    // When a node fails, the pod becomes unready without a reason, and the statuses of its containers stay as
+    // they were.
     let is_from_kubelet = ready
         .and_then(|condition| condition.reason.as_deref())
         .is_some_and(|reason| UNREADY_PARTS.contains(&reason));
@@ -184,7 +186,8 @@ fn is_running(container: &ContainerStatus) -> bool {
     container.state.as_ref().is_some_and(|state| state.running.is_some())
 }
 
-/// Whether a pod's peer may have passed its startup probe, and so accepted transactions; true if its status cannot be read.
+/// Whether a pod's peer may have passed its startup probe, and so accepted transactions; true if its status
+/// cannot be read.
 pub(crate) fn has_served(live: &Value) -> bool {
     let status = PodStatus::deserialize(&live["status"]);
     status.ok().is_none_or(|status| statuses(&status).any(|it| it.name == CONTAINER && may_have_served(it)))

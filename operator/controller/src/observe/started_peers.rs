@@ -1,12 +1,13 @@
-//! Collects the peers whose containers have started, from the watch of pods. A pod may come and go between two reconciles, and the planner
-//! must still learn that its volume was used.
+//! Collects the peers whose containers have started, from the watch of pods. A pod may come and go between
+//! two reconciles, and the planner must still learn that its volume was used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 use sorcha_pki::enrolment::NetworkRef;
 
-/// By network: the peers that were seen to have started since its last reconcile. Bounded by the names of the network's peers.
+/// By network: the peers that were seen to have started since its last reconcile. Bounded by the names of the
+/// network's peers.
 #[derive(Debug, Default)]
 pub(crate) struct StartedPeers(Mutex<BTreeMap<NetworkRef, BTreeSet<String>>>);
 
@@ -17,7 +18,8 @@ impl StartedPeers {
         }
     }
 
-    /// The peers since the last call; `None` at the first call, and if the watch has had a gap since the last.
+    /// The peers since the last call; `None` at the first call, and if the watch has had a gap since the
+    /// last.
     pub(crate) fn take(&self, network: &NetworkRef) -> Option<BTreeSet<String>> {
         self.0.lock().insert(network.clone(), BTreeSet::new())
     }
@@ -27,7 +29,8 @@ impl StartedPeers {
         self.0.lock().remove(network);
     }
 
-    /// Records that the pods of a namespace, or of all, were listed again. A list does not show pods that came and went before it.
+    /// Records that the pods of a namespace, or of all, were listed again. A list does not show pods that
+    /// came and went before it.
     pub(super) fn note_gap(&self, namespace: Option<&str>) {
         self.0.lock().retain(|network, _| namespace.is_some_and(|it| it != network.namespace));
     }

@@ -1,5 +1,5 @@
-//! The watches: one per kind and namespace, filtered by label, and metadata-only if nothing else is needed. They fill the cache and queue
-//! the networks to reconcile.
+//! The watches: one per kind and namespace, filtered by label, and metadata-only if nothing else is needed.
+//! They fill the cache and queue the networks to reconcile.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -36,11 +36,12 @@ const LABELS_PEERS: &str = "app.kubernetes.io/name=sorcha-peer,sorcha.org/pool";
 
 /// Page size of the initial list. A page is held in memory, and 100 StatefulSets take about 1 MB (estimate).
 const PAGE_OBJECTS: u32 = 100;
-/// Watch timeout in seconds; a lost connection is noticed 5 s after it. With kube's default of 290 s, changes could go unnoticed for too
-/// long, and a renewal every two minutes costs almost nothing (a guess).
+/// Watch timeout in seconds; a lost connection is noticed 5 s after it. With kube's default of 290 s, changes
+/// could go unnoticed for too long, and a renewal every two minutes costs almost nothing (a guess).
 pub(crate) const WATCH_SECONDS: u32 = 120;
-/// A watch that lasted this long was successful, so that its end resets the backoff. Otherwise a proxy that closes idle connections would
-/// cause a gap of half a minute each time. client-go's reflector uses the same time.
+/// A watch that lasted this long was successful, so that its end resets the backoff. Otherwise a proxy that
+/// closes idle connections would cause a gap of half a minute each time. client-go's reflector uses the same
+/// time.
 const SUCCESS_AFTER: Duration = Duration::from_secs(1);
 /// Time between two checks whether the cluster knows PodMonitors or TLSRoutes (a guess).
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(60);
@@ -155,7 +156,8 @@ impl Watches {
         }
     }
 
-    /// Watches TLSRoutes while the cluster knows them and the operator may list them, and checks for both otherwise.
+    /// Watches TLSRoutes while the cluster knows them and the operator may list them, and checks for both
+    /// otherwise.
     async fn watch_routes(&self, id: &WatchId) {
         let content = |route: &DynamicObject| {
             Some(Content::Route(route_answer(&route.data, route.metadata.generation).map(Box::new)))
@@ -267,8 +269,8 @@ impl Watches {
                         self.note_start(&key, &content);
                     }
                     self.cache.remove(&key, kind, &name, object.meta().uid.as_deref());
-                    // Queue the network even if a reconcile has removed the object from the cache already: its next steps may wait for the
-                    // deletion.
+                    // Queue the network even if a reconcile has removed the object from the cache already:
+                    // its next steps may wait for the deletion.
                     self.queue.add(key);
                 }
                 Event::InitDone => {
@@ -289,7 +291,8 @@ impl Watches {
     }
 }
 
-/// The backoff class of a watch error. Refusals are retried as quickly as outages, because a missing permission may be granted at any time.
+/// The backoff class of a watch error. Refusals are retried as quickly as outages, because a missing
+/// permission may be granted at any time.
 fn class(error: watcher::Error) -> ErrorClass {
     let class = match error {
         watcher::Error::InitialListFailed(error)
@@ -300,8 +303,8 @@ fn class(error: watcher::Error) -> ErrorClass {
     if class == ErrorClass::Refused { ErrorClass::Unavailable } else { class }
 }
 
-/// Returns the network that an object belongs to, and the object's name. The owner reference decides; without one the labels do, which are
-/// less reliable.
+/// Returns the network that an object belongs to, and the object's name. The owner reference decides; without
+/// one the labels do, which are less reliable.
 fn place_of(kind: Kind, metadata: &ObjectMeta) -> Option<(NetworkRef, Box<str>)> {
     let name = metadata.name.as_ref()?;
     let mut owners = metadata.owner_references.iter().flatten();
@@ -352,7 +355,8 @@ mod tests {
         assert!(failing >= Duration::from_secs(200), "20 watches that did not work within {failing:?}");
     }
 
-    /// Runs the manifest watch against these responses. Returns each network's name and its first invalid field.
+    /// Runs the manifest watch against these responses. Returns each network's name and its first invalid
+    /// field.
     async fn watched(
         list: serde_json::Value,
         events: Vec<serde_json::Value>,

@@ -1,4 +1,5 @@
-//! Reads the size of a peer's store and the free space of its volume from its metrics. The report of a peer of version 0.1 has neither.
+//! Reads the size of a peer's store and the free space of its volume from its metrics. The report of a peer
+//! of version 0.1 has neither.
 
 use std::net::SocketAddr;
 

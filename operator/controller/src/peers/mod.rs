@@ -1,5 +1,6 @@
-//! The controller's gRPC calls to running peers, with bounded concurrency: read a peer's report, make it reload its files, and start or
-//! cancel a drain. Reconciles use the reports as input of the plan. Only the disk space is read over HTTP, from the peer's metrics.
+//! The controller's gRPC calls to running peers, with bounded concurrency: read a peer's report, make it
+//! reload its files, and start or cancel a drain. Reconciles use the reports as input of the plan. Only the
+//! disk space is read over HTTP, from the peer's metrics.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -23,8 +24,8 @@ mod disk_space;
 #[cfg(test)]
 mod tests;
 
-/// Maximum number of concurrent calls. Each needs a connection and about 1 ms of CPU time, so 500 networks of three peers are called within
-/// seconds (guess).
+/// Maximum number of concurrent calls. Each needs a connection and about 1 ms of CPU time, so 500 networks of
+/// three peers are called within seconds (guess).
 const CALLS_MAX: usize = 64;
 /// Maximum number of concurrent drains. They have their own limit because they take long (guess).
 const DRAINS_MAX: usize = 16;
@@ -32,7 +33,8 @@ const DRAINS_MAX: usize = 16;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for a drain. The next call continues it.
 const DRAIN_WAIT_MAX: Duration = Duration::from_secs(60);
-/// Maximum response size. A report has about 500 bytes, and up to a kilobyte more for each partner and each failed dial.
+/// Maximum response size. A report has about 500 bytes, and up to a kilobyte more for each partner and each
+/// failed dial.
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
 
 /// Calls the peers of all networks.
@@ -78,7 +80,8 @@ impl Peers {
 
     /// Reads the disk space of the peer at this address. The error is a message.
     pub(crate) async fn disk_space(&self, address: IpAddr) -> Result<ObservedDiskSpace, String> {
-        // The timeout includes the wait for a permit, so that a closed port delays a reconcile only once, however many peers there are.
+        // The timeout includes the wait for a permit, so that a closed port delays a reconcile only once,
+        // however many peers there are.
         let scrape = async {
             let _permit = self.scrapes.acquire().await;
             disk_space::scrape(SocketAddr::new(address, PORT_ADMIN)).await
@@ -101,8 +104,9 @@ impl Peers {
         read_report(peer, &answer.await?)
     }
 
-    /// Tells a peer to accept no more transactions and to hand over all it holds to peers other than `leaving`. Returns when that
-    /// is done or `wait` (at most a minute) has passed. With `leave` the other peers forget it afterwards.
+    /// Tells a peer to accept no more transactions and to hand over all it holds to peers other than
+    /// `leaving`. Returns when that is done or `wait` (at most a minute) has passed. With `leave` the other
+    /// peers forget it afterwards.
     pub(crate) async fn drain(
         &self,
         scope: &CaScope,

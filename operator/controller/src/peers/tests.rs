@@ -102,7 +102,8 @@ async fn serve(network: &Network, name: &str, peer: FakePeer) -> u16 {
     serve_at(network, name, peer, 0).await.0
 }
 
-/// Like `serve`, on a given port. Also returns the task; aborting it closes the listener and every connection.
+/// Like `serve`, on a given port. Also returns the task; aborting it closes the listener and every
+/// connection.
 async fn serve_at(
     network: &Network,
     name: &str,

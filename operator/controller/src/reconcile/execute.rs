@@ -1,5 +1,5 @@
-//! Runs one reconcile against Kubernetes and the peers. `sorcha_operator_plan::reconcile` says what is done in which order, and this file
-//! sends its requests.
+//! Runs one reconcile against Kubernetes and the peers. `sorcha_operator_plan::reconcile` says what is done
+//! in which order, and this file sends its requests.
 
 use std::time::Duration;
 
@@ -224,7 +224,8 @@ impl Operator for LiveCluster<'_, '_> {
 }
 
 impl LiveCluster<'_, '_> {
-    /// Gives existing Secrets and claims the manifest's common labels and annotations. A failure is logged, and tried again later.
+    /// Gives existing Secrets and claims the manifest's common labels and annotations. A failure is logged,
+    /// and tried again later.
     async fn update_common_metadata(&mut self) {
         let Executor { objects, key, .. } = self.reconcile.executor();
         for (kind, name, patch) in self.cached.metadata_patches(&self.scope.common_metadata) {
@@ -237,7 +238,8 @@ impl LiveCluster<'_, '_> {
         }
     }
 
-    /// Annotates volume claims so that tools do not prune them. A failure is logged, and the next reconcile tries again.
+    /// Annotates volume claims so that tools do not prune them. A failure is logged, and the next reconcile
+    /// tries again.
     async fn protect_claims(&mut self) {
         let executor = &self.reconcile.executor();
         let change = json!({"metadata": {"annotations": names::keep_annotations()}});
@@ -319,7 +321,8 @@ async fn try_patch_pod(executor: &Executor<'_>, pod: &str, change: &Value, conse
     }
 }
 
-/// Adds a Secret that could not be written to the foreign or refused objects. `default_secret` is meant if the error names none.
+/// Adds a Secret that could not be written to the foreign or refused objects. `default_secret` is meant if
+/// the error names none.
 fn add_refused_secret(error: CaError, default_secret: &str, observed: &mut ObservedNetwork) {
     let object = |name: &str| ObjectName { kind: Kind::Secret.name().to_owned(), name: name.to_owned() };
     if let CaError::Foreign { secret, owner } = error {

@@ -1,5 +1,5 @@
-//! Reconciles one network at a time: validate, observe, plan, check, execute, report (`execute.rs`). This module keeps what is
-//! needed from one reconcile to the next, and decides when the next one is.
+//! Reconciles one network at a time: validate, observe, plan, check, execute, report (`execute.rs`). This
+//! module keeps what is needed from one reconcile to the next, and decides when the next one is.
 
 mod error;
 mod execute;
@@ -34,8 +34,8 @@ pub(crate) use error::ReconcileError;
 use peers::DiskSpaces;
 use run::Reconcile;
 
-/// Errors that may pass by themselves appear in the status once every reconcile has failed for this long (a guess: the restart of an API
-/// server or a webhook takes less).
+/// Errors that may pass by themselves appear in the status once every reconcile has failed for this long (a
+/// guess: the restart of an API server or a webhook takes less).
 const FAILURE_REPORTED_AFTER: Duration = Duration::from_secs(60);
 
 /// What is kept of a network from one reconcile to the next.
@@ -188,14 +188,16 @@ impl Reconciler {
 }
 
 impl NetworkState {
-    /// Records an error, and returns it if it belongs in the status: a refusal at once, and other errors when they last.
+    /// Records an error, and returns it if it belongs in the status: a refusal at once, and other errors when
+    /// they last.
     fn record_failure(&mut self, error: &ReconcileError) -> Option<FailureReason> {
         let since = self.failing_since.get_or_insert_with(Instant::now);
         let is_lasting = error.class() == ErrorClass::Refused || since.elapsed() >= FAILURE_REPORTED_AFTER;
         is_lasting.then(|| error.to_failure())
     }
 
-    /// Backs off after an error. After a peer error a change ends the wait early, because the peer may answer once its pod changes.
+    /// Backs off after an error. After a peer error a change ends the wait early, because the peer may answer
+    /// once its pod changes.
     fn retry_after(&mut self, error: &ReconcileError) -> Next {
         match (self.back_off(error.class()), error) {
             (Next::NotBefore(wait), ReconcileError::Peer(_)) => Next::After(wait),
@@ -203,7 +205,8 @@ impl NetworkState {
         }
     }
 
-    /// After a refusal any change ends the wait early, because it may be the fix. After other failures the full backoff applies.
+    /// After a refusal any change ends the wait early, because it may be the fix. After other failures the
+    /// full backoff applies.
     fn back_off(&mut self, class: ErrorClass) -> Next {
         let wait = self.backoff.after(class);
         if class == ErrorClass::Refused { Next::After(wait) } else { Next::NotBefore(wait) }

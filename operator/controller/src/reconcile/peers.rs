@@ -1,5 +1,5 @@
-//! The part of a reconcile that calls the network's peers: it collects their reports and disk space for the planner, and tells peers to
-//! drain (to accept no more transactions and pass their own to other peers).
+//! The part of a reconcile that calls the network's peers: it collects their reports and disk space for the
+//! planner, and tells peers to drain (to accept no more transactions and pass their own to other peers).
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -18,8 +18,8 @@ use super::ReconcileError;
 use crate::ca::CaScope;
 use crate::peers::Peers;
 
-/// How long a peer may wait for its drain to finish before it answers; the call blocks the reconcile. The peer keeps draining afterwards,
-/// and the next reconcile asks again.
+/// How long a peer may wait for its drain to finish before it answers; the call blocks the reconcile. The
+/// peer keeps draining afterwards, and the next reconcile asks again.
 const DRAIN_WAIT: Duration = Duration::from_secs(2);
 
 /// The last disk space that was read of each peer, by uid of its pod; `None` if every attempt has failed.
@@ -38,8 +38,8 @@ pub(super) async fn collect_reports(peers: &Peers, scope: &CaScope, observed: &m
     }
 }
 
-/// Reads the disk space of the peers that the plan asks for, by their reports. A failure keeps the last figures: the plan replaces a peer
-/// whose figures are unknown, and one lost answer must not cause that.
+/// Reads the disk space of the peers that the plan asks for, by their reports. A failure keeps the last
+/// figures: the plan replaces a peer whose figures are unknown, and one lost answer must not cause that.
 pub(super) async fn collect_disk_space(
     peers: &Peers,
     known: &mut DiskSpaces,

@@ -1,5 +1,6 @@
-//! The part of a reconcile that declares private registers (series of transactions that only listed peers get): the operator signs each
-//! register's list of members and sends it to the peers. Changes are recorded as Events.
+//! The part of a reconcile that declares private registers (series of transactions that only listed peers
+//! get): the operator signs each register's list of members and sends it to the peers. Changes are recorded
+//! as Events.
 
 use jiff::Timestamp;
 use sorcha_operator_plan::Validated;
@@ -11,8 +12,9 @@ use super::Context;
 use crate::ca::CaScope;
 use crate::report::NetworkEvents;
 
-/// Runs before the plan, so that new members are declared before leaving peers drain, and registers are signed again before the
-/// previous root certificate retires. Returns `None`, without calling a peer, for a network that has no registers.
+/// Runs before the plan, so that new members are declared before leaving peers drain, and registers are
+/// signed again before the previous root certificate retires. Returns `None`, without calling a peer, for a
+/// network that has no registers.
 pub(super) async fn declare_registers(
     context: &Context,
     events: &NetworkEvents<'_>,

@@ -1,4 +1,5 @@
-//! The state of one reconcile of one network, with its first and last parts: observing the cluster and the peers, and writing the status.
+//! The state of one reconcile of one network, with its first and last parts: observing the cluster and the
+//! peers, and writing the status.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use crate::ca::CaScope;
 use crate::observe::Network;
 use crate::report::{self, NetworkEvents};
 
-/// If an outdated CRD dropped fields of the status, it is written again after this time, in case the CRD was updated (a guess).
+/// If an outdated CRD dropped fields of the status, it is written again after this time, in case the CRD was
+/// updated (a guess).
 const REWRITE_TRUNCATED_AFTER: Duration = Duration::from_secs(600);
 
 /// A reconcile that is under way.
@@ -149,7 +151,8 @@ impl<'a> Reconcile<'a> {
         self.write_status(&status).await
     }
 
-    /// The status that the cluster has now: the one last written, until the watch reports that write, and otherwise the cached manifest's.
+    /// The status that the cluster has now: the one last written, until the watch reports that write, and
+    /// otherwise the cached manifest's.
     fn previous_status(&mut self) -> Option<&SorchaPeerNetworkStatus> {
         let number = |version: Option<&str>| version.and_then(|it| it.parse::<u64>().ok());
         let shown = number(self.manifest.object.metadata.resource_version.as_deref());

@@ -23,7 +23,8 @@ impl Reporter {
         Self { recorder: Recorder::new(client, reporter) }
     }
 
-    /// Records an Event on the manifest of a network with this uid. Events are for people, so a failure is logged and not retried.
+    /// Records an Event on the manifest of a network with this uid. Events are for people, so a failure is
+    /// logged and not retried.
     pub(crate) async fn record(&self, network: &NetworkRef, uid: &str, note: &Note) {
         let reference = ObjectReference {
             api_version: Some(sorcha_crds::API_VERSION.to_owned()),

@@ -1,4 +1,5 @@
-//! Reports the result of a reconcile to Kubernetes: writes a network's status if it has changed, and records Events.
+//! Reports the result of a reconcile to Kubernetes: writes a network's status if it has changed, and records
+//! Events.
 
 mod event;
 
@@ -24,7 +25,8 @@ pub(crate) struct WrittenStatus {
     pub missing_fields: Option<String>,
 }
 
-/// Writes the status if it differs from the previous one. If the installed CRD is older, only the fields that it declares are written.
+/// Writes the status if it differs from the previous one. If the installed CRD is older, only the fields that
+/// it declares are written.
 pub(crate) async fn write_status(
     objects: &Objects,
     key: &NetworkRef,

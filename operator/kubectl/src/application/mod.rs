@@ -1,4 +1,5 @@
-//! `application`: lists the entries of `spec.applications`, prints what one needs to connect, and replaces the root that they trust.
+//! `application`: lists the entries of `spec.applications`, prints what one needs to connect, and replaces
+//! the root that they trust.
 
 mod root;
 mod show;
@@ -18,8 +19,8 @@ use super::cluster::Cluster;
 pub(super) enum ApplicationVerb {
     /// List the network's applications with their identities and permissions
     List,
-    /// Print a patch that connects an application's Deployment to the network. If the application uses a `tokenSecret`, print its
-    /// environment variables instead
+    /// Print a patch that connects an application's Deployment to the network. If the application uses a
+    /// `tokenSecret`, print its environment variables instead
     #[command(after_help = "\
   kubectl sorcha application show shop > patch.yaml
   kubectl -n shop patch deployment web --patch-file patch.yaml

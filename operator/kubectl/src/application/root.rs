@@ -1,5 +1,6 @@
-//! `application root`: replaces the root by which applications trust the peers. Applications carry the roots in their own manifests, so a
-//! person has to say when all of them have the next one. Both steps only change the root's Secret, which the operator follows.
+//! `application root`: replaces the root by which applications trust the peers. Applications carry the roots
+//! in their own manifests, so a person has to say when all of them have the next one. Both steps only change
+//! the root's Secret, which the operator follows.
 
 use clap::Subcommand;
 use jiff::Timestamp;
@@ -19,10 +20,12 @@ use crate::{MANAGER, PROGRAM};
 /// `application root`.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum RootVerb {
-    /// Start replacing the root certificate that applications use to verify the peers (step 1 of 2). The peers keep using the old root for
-    /// now. Before step 2, update each application with the output of `application show`, which contains both roots
+    /// Start replacing the root certificate that applications use to verify the peers (step 1 of 2). The
+    /// peers keep using the old root for now. Before step 2, update each application with the output of
+    /// `application show`, which contains both roots
     Prepare,
-    /// Switch the peers to the new root certificate (step 2 of 2). Applications that do not have the new root can no longer connect
+    /// Switch the peers to the new root certificate (step 2 of 2). Applications that do not have the new root
+    /// can no longer connect
     Switch,
 }
 

@@ -1,5 +1,6 @@
-//! `application show`: prints what `Peer.from_env()` of the client libraries reads. For a service account that is a strategic merge patch of
-//! a workload, and for a `tokenSecret` lines for a shell. Neither holds a token.
+//! `application show`: prints what `Peer.from_env()` of the client libraries reads. For a service account
+//! that is a strategic merge patch of a workload, and for a `tokenSecret` lines for a shell. Neither holds a
+//! token.
 
 use clap::Args;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
@@ -20,7 +21,8 @@ use crate::cluster::Cluster;
 const VOLUME: &str = "sorcha-token";
 /// Where the application's container finds it.
 const TOKEN_DIRECTORY: &str = "/var/run/secrets/sorcha.org";
-/// Validity of the token. The kubelet replaces it after 80 % of that; a stolen one works until it ends, even without its pod.
+/// Validity of the token. The kubelet replaces it after 80 % of that; a stolen one works until it ends, even
+/// without its pod.
 const TOKEN_SECONDS: u32 = 3600;
 /// ServiceAccounts that a warning names.
 const ACCOUNTS_NAMED_MAX: usize = 10;
@@ -85,7 +87,8 @@ pub(super) async fn show(
     console.value(if output == Format::Json { Format::Json } else { Format::Yaml }, &patch)
 }
 
-/// A warning unless the ServiceAccount exists. The patch is printed anyway, because the account may be created together with the workload.
+/// A warning unless the ServiceAccount exists. The patch is printed anyway, because the account may be
+/// created together with the workload.
 async fn describe_missing_account(cluster: &Cluster, namespace: &str, account: &str) -> Option<String> {
     let accounts: Api<ServiceAccount> = Api::namespaced(cluster.client.clone(), namespace);
     let what = format!("checking that ServiceAccount {namespace}/{account} exists");

@@ -1,5 +1,5 @@
-//! Finds the container of an application. A strategic merge patch names the container that it changes, and adds one if there is none of
-//! that name.
+//! Finds the container of an application. A strategic merge patch names the container that it changes, and
+//! adds one if there is none of that name.
 
 use std::collections::BTreeSet;
 
@@ -58,7 +58,8 @@ pub(super) async fn find_container(
     choose_container(&workloads, namespace, account, application).map_err(Failure::Usage)
 }
 
-/// Looks at the workloads that have the account, else at those named like it or like the application, else at all.
+/// Looks at the workloads that have the account, else at those named like it or like the application, else at
+/// all.
 fn choose_container(
     workloads: &[Workload],
     namespace: &str,

@@ -1,4 +1,5 @@
-//! `partner add`, `retire` and `remove`: change `spec.partners`, after the checks that the operator would make.
+//! `partner add`, `retire` and `remove`: change `spec.partners`, after the checks that the operator would
+//! make.
 
 use std::path::Path;
 
@@ -23,7 +24,8 @@ pub(super) enum Change<'a> {
     Remove(&'a str),
 }
 
-/// `is_list_wanted`: the file may have several entries. One that comes from a partner must not speak for the others.
+/// `is_list_wanted`: the file may have several entries. One that comes from a partner must not speak for the
+/// others.
 pub(super) fn read_file(path: &Path, is_list_wanted: bool) -> Result<PartnerFile, Failure> {
     let text = sorcha_text::read_text_input(path).map_err(Failure::usage)?;
     let refuse = |why: &str| {
@@ -108,7 +110,8 @@ pub(super) async fn apply(
     if confirm.confirm(console, &describe_change(&name, &before, &network.spec.partners))?.is_dry_run() {
         return Ok(());
     }
-    // The API server refuses the patch if another client has changed the spec meanwhile. Writes of the status do not count.
+    // The API server refuses the patch if another client has changed the spec meanwhile. Writes of the status
+    // do not count.
     let partners = &network.spec.partners;
     let patch = json!([
         {"op": "test", "path": "/metadata/generation", "value": network.metadata.generation},

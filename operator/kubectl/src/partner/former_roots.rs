@@ -1,5 +1,5 @@
-//! Keeps the roots that a site has signed under before. A site that was lost knows none of them, so its partners hold the only copies,
-//! and a new peer accepts the site's earlier transactions only with them.
+//! Keeps the roots that a site has signed under before. A site that was lost knows none of them, so its
+//! partners hold the only copies, and a new peer accepts the site's earlier transactions only with them.
 
 use sorcha_cli::Failure;
 use sorcha_crds::Partner;
@@ -17,7 +17,8 @@ fn all_roots(entry: &Partner) -> impl Iterator<Item = &String> {
     entry.roots.iter().chain(&entry.retired_roots)
 }
 
-/// Retires the roots of a partner's `known` entry that its `new` one lacks, unless they shall be dropped. Returns a note for the user.
+/// Retires the roots of a partner's `known` entry that its `new` one lacks, unless they shall be dropped.
+/// Returns a note for the user.
 pub(super) fn carry_over(known: &Partner, new: &mut Partner, drops_old_roots: bool) -> Option<String> {
     let domain = &known.trust_domain;
     let missing = find_unlisted(all_roots(known), new);
@@ -37,8 +38,8 @@ pub(super) fn carry_over(known: &Partner, new: &mut Partner, drops_old_roots: bo
     ))
 }
 
-/// Adds the roots that `offered` has for this network to the retired roots of its own entry in `partners`. `own` has its present roots.
-/// Returns how many are new.
+/// Adds the roots that `offered` has for this network to the retired roots of its own entry in `partners`.
+/// `own` has its present roots. Returns how many are new.
 pub(super) fn adopt_own(
     partners: &mut Vec<Partner>,
     own: &Partner,

@@ -1,4 +1,5 @@
-//! `partner`: joins a network with its installations in other clusters. `show` prints what they need, and `edit` changes `spec.partners`.
+//! `partner`: joins a network with its installations in other clusters. `show` prints what they need, and
+//! `edit` changes `spec.partners`.
 
 mod edit;
 mod former_roots;
@@ -18,31 +19,34 @@ use crate::cluster::{Cluster, Network, status_of};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PartnerVerb {
-    /// Print the trust domain, addresses and root certificates that partners need to link to this network. The output contains no secrets
+    /// Print the trust domain, addresses and root certificates that partners need to link to this network.
+    /// The output contains no secrets
     Show {
         #[command(flatten)]
         network: NetworkName,
         /// Address to print instead of the network's exposed addresses. Repeat the flag for several addresses
         #[arg(long = "address", value_name = "HOST:PORT")]
         addresses: Vec<String>,
-        /// Print this partner's entry from your manifest, instead of your own details. A partner that has rebuilt its cluster can use the
-        /// output to recover its former root certificates
+        /// Print this partner's entry from your manifest, instead of your own details. A partner that has
+        /// rebuilt its cluster can use the output to recover its former root certificates
         #[arg(long, value_name = "TRUST_DOMAIN", conflicts_with = "addresses")]
         of: Option<String>,
     },
-    /// Add or update a partner, using a file that the partner created with `partner show`. Your peers keep the partner's former root
-    /// certificates to verify older transactions. This command does not restart any peer
+    /// Add or update a partner, using a file that the partner created with `partner show`. Your peers keep
+    /// the partner's former root certificates to verify older transactions. This command does not restart any
+    /// peer
     Add {
         #[command(flatten)]
         network: NetworkName,
         /// File with the output of `partner show`, or - for standard input
         #[arg(short, long = "file", value_name = "FILE")]
         file: PathBuf,
-        /// Accept a file that lists several partners. Use this only if you trust the sender to supply the root certificates of all of them
+        /// Accept a file that lists several partners. Use this only if you trust the sender to supply the
+        /// root certificates of all of them
         #[arg(long)]
         all: bool,
-        /// Delete the partner's root certificates that are not in the file. Your peers then refuse transactions that they could verify only
-        /// with the deleted certificates
+        /// Delete the partner's root certificates that are not in the file. Your peers then refuse
+        /// transactions that they could verify only with the deleted certificates
         #[arg(long)]
         drop_old_roots: bool,
         /// Recover your own former root certificates after rebuilding your cluster. Ask a partner to run
@@ -57,15 +61,16 @@ pub(super) enum PartnerVerb {
         #[command(flatten)]
         network: NetworkName,
     },
-    /// Retire a partner that has left the network. Its peers can no longer link, but its transactions stay valid
+    /// Retire a partner that has left the network. Its peers can no longer link, but its transactions stay
+    /// valid
     Retire {
         /// Trust domain of the partner
         partner: String,
         #[command(flatten)]
         options: EditOptions,
     },
-    /// Remove a partner and its root certificates. Your peers stop accepting the partner's transactions, but keep those that they have
-    /// already stored
+    /// Remove a partner and its root certificates. Your peers stop accepting the partner's transactions, but
+    /// keep those that they have already stored
     Remove {
         /// Trust domain of the partner
         partner: String,
@@ -82,7 +87,8 @@ pub(super) struct NetworkName {
 
 #[derive(Debug, Args)]
 pub(super) struct EditOptions {
-    /// Print the new `spec.partners` list, without changing anything. Use this if you keep the manifest in Git
+    /// Print the new `spec.partners` list, without changing anything. Use this if you keep the manifest in
+    /// Git
     #[arg(long)]
     print: bool,
     #[command(flatten)]

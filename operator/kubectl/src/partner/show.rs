@@ -88,7 +88,8 @@ pub(super) async fn read_own_roots(
     Ok(own)
 }
 
-/// The network's entry, with the addresses of its status. Waits for the operator, so that the command can follow `kubectl apply` at once.
+/// The network's entry, with the addresses of its status. Waits for the operator, so that the command can
+/// follow `kubectl apply` at once.
 async fn await_own_entry(cluster: &Cluster, network: &SorchaPeerNetwork) -> Result<Partner, Failure> {
     let name = network.name_any();
     let networks = cluster.networks();

@@ -9,25 +9,28 @@ use sorcha_cli::text::duration;
 /// `recover`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// File with the network's manifest or with exported Secrets, or - for standard input. Repeat the flag for several files. The manifest
-    /// is needed only if the network no longer exists
+    /// File with the network's manifest or with exported Secrets, or - for standard input. Repeat the flag
+    /// for several files. The manifest is needed only if the network no longer exists
     #[arg(short, long = "file", value_name = "FILE")]
     pub(super) files: Vec<PathBuf>,
-    /// Accept the transactions that were signed under this old root certificate. Give its SHA-256 fingerprint. Repeat the flag for several
-    /// roots
+    /// Accept the transactions that were signed under this old root certificate. Give its SHA-256
+    /// fingerprint. Repeat the flag for several roots
     #[arg(long = "trust-root", value_name = "FINGERPRINT", value_parser = parse_fingerprint)]
     pub(super) trusted_roots: Vec<String>,
-    /// PEM file with old root certificates that no volume has. You still have to name each one with --trust-root
+    /// PEM file with old root certificates that no volume has. You still have to name each one with
+    /// --trust-root
     #[arg(long, value_name = "FILE")]
     pub(super) roots_file: Option<PathBuf>,
-    /// Continue without the old roots that --trust-root does not name, for example if their key was stolen. New peers then do not get the
-    /// transactions that were signed under those roots
+    /// Continue without the old roots that --trust-root does not name, for example if their key was stolen.
+    /// New peers then do not get the transactions that were signed under those roots
     #[arg(long)]
     pub(super) drop_old_roots: bool,
-    /// Which volumes to use if the network was recreated on new volumes [default: old, if the network has no transactions]
+    /// Which volumes to use if the network was recreated on new volumes [default: old, if the network has no
+    /// transactions]
     #[arg(long, value_enum, value_name = "WHICH")]
     pub(super) use_volumes: Option<VolumeChoice>,
-    /// Give this released PersistentVolume back to its peer. Needed if the peer has had several. Repeat the flag for several peers
+    /// Give this released PersistentVolume back to its peer. Needed if the peer has had several. Repeat the
+    /// flag for several peers
     #[arg(long = "volume", value_name = "NAME")]
     pub(super) volumes: Vec<String>,
     /// How long to wait for the network
@@ -44,7 +47,8 @@ pub(crate) struct RecoverArgs {
 /// `--use-volumes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum VolumeChoice {
-    /// The volumes from before the loss. The new volumes are kept, but the network no longer has their transactions
+    /// The volumes from before the loss. The new volumes are kept, but the network no longer has their
+    /// transactions
     Old,
     /// The volumes that the peers have now
     Current,

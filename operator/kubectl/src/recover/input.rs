@@ -11,7 +11,8 @@ use sorcha_pki::TrustBundle;
 use super::args::RecoverArgs;
 use super::objects::name_of;
 
-/// The metadata that an export passes on. With its old `ownerReferences`, Kubernetes would delete the restored object at once.
+/// The metadata that an export passes on. With its old `ownerReferences`, Kubernetes would delete the
+/// restored object at once.
 const RESTORED_METADATA: [&str; 4] = ["name", "namespace", "labels", "annotations"];
 
 /// The content of the files.

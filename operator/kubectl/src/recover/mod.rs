@@ -1,6 +1,8 @@
-//! `recover`: brings back a network whose volumes have survived the loss of its namespace, its claims or its CA.
+//! `recover`: brings back a network whose volumes have survived the loss of its namespace, its claims or its
+//! CA.
 //!
-//! `survey` reads the cluster, `plan` decides, `step` executes what the user has confirmed, and `verify` waits for the result.
+//! `survey` reads the cluster, `plan` decides, `step` executes what the user has confirmed, and `verify`
+//! waits for the result.
 
 mod args;
 mod input;

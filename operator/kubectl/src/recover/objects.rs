@@ -14,7 +14,8 @@ use crate::cluster::Cluster;
 
 /// Between two looks at the cluster (a guess).
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The field manager of `kubectl apply`, which can then change and remove the fields of the objects that this command creates.
+/// The field manager of `kubectl apply`, which can then change and remove the fields of the objects that this
+/// command creates.
 const APPLY_MANAGER: &str = "kubectl-client-side-apply";
 
 /// The objects of one kind.

@@ -10,8 +10,8 @@ use sorcha_proto::v1;
 
 use crate::cluster::{CALLS_MAX, Cluster};
 
-/// Batches of up to 4,096 headers that are read from one peer. In a larger store they are spread over its time span, because a CA signs for
-/// months or years. A guess: about 8 MB for each peer.
+/// Batches of up to 4,096 headers that are read from one peer. In a larger store they are spread over its
+/// time span, because a CA signs for months or years. A guess: about 8 MB for each peer.
 const SAMPLES_MAX: u64 = 8;
 
 /// What one peer has answered.

@@ -1,5 +1,5 @@
-//! Decides the steps of a recovery from what is left of the network. The steps follow from the cluster's state, so a repeated command plans
-//! only what is still missing.
+//! Decides the steps of a recovery from what is left of the network. The steps follow from the cluster's
+//! state, so a repeated command plans only what is still missing.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -174,7 +174,8 @@ impl RecoveryPlanner<'_> {
         Ok(())
     }
 
-    /// Returns the Secret with the CA that the network has after the steps; `None` if the operator creates a new CA.
+    /// Returns the Secret with the CA that the network has after the steps; `None` if the operator creates a
+    /// new CA.
     fn plan_secrets(&self, plan: &mut RecoveryPlan) -> Result<Option<&Value>, Failure> {
         let Survey { network, secrets, .. } = self.survey;
         let of_peers = names::authority_secret(&network.name);

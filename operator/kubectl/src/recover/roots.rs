@@ -1,4 +1,5 @@
-//! Sorts root certificates into those that the network is configured to trust, and old ones that were only found somewhere.
+//! Sorts root certificates into those that the network is configured to trust, and old ones that were only
+//! found somewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,8 +78,8 @@ impl RootInventory {
         self.add(&source.lost_roots, &status.name, true);
     }
 
-    /// Marks the old roots that have issued these certificates as needed. Returns trust domain and issuer of each certificate that no
-    /// configured root verifies.
+    /// Marks the old roots that have issued these certificates as needed. Returns trust domain and issuer of
+    /// each certificate that no configured root verifies.
     pub(super) fn check_signers(&mut self, certificates: &BTreeSet<Vec<u8>>) -> BTreeSet<(String, String)> {
         let mut unverified = BTreeSet::new();
         for leaf in certificates {

@@ -14,7 +14,8 @@ use super::survey::{name_copy, validate_manifest};
 use super::volumes::{ANNOTATION_SET_ASIDE, Rebinding, describe_volume, volume_of};
 use crate::cluster::Cluster;
 
-/// Annotation of a network that a recovery has paused: the chosen volumes, separated by commas. A repeated command continues with them.
+/// Annotation of a network that a recovery has paused: the chosen volumes, separated by commas. A repeated
+/// command continues with them.
 pub(super) const ANNOTATION_RECOVERING: &str = "sorcha.org/recovering";
 const ANNOTATION_LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
@@ -160,7 +161,8 @@ impl StepRunner<'_> {
             }
             self.deadline.pause("no operator has seen that the network is paused").await?;
         }
-        // Without `orphan`, Kubernetes may delete the claims with their StatefulSet or pod, depending on `storage.retain`.
+        // Without `orphan`, Kubernetes may delete the claims with their StatefulSet or pod, depending on
+        // `storage.retain`.
         for kind in [Kind::StatefulSet, Kind::Pod] {
             let collection = self.collection(kind);
             let objects = collection.list(&peers_of(self.network)).await?;
@@ -211,7 +213,8 @@ impl StepRunner<'_> {
         let secrets = self.collection(Kind::Secret);
         let copy = name_copy(name_of(current));
         if secrets.get(&copy).await?.is_none() {
-            // An admission policy may demand the user's labels. With the operator's labels, the copy could be pruned.
+            // An admission policy may demand the user's labels. With the operator's labels, the copy could be
+            // pruned.
             let mut labels = current["metadata"]["labels"].as_object().cloned().unwrap_or_default();
             let of_operator = names::labels(self.network);
             labels.retain(|key, _| !of_operator.contains_key(key));

@@ -43,7 +43,8 @@ impl Survey {
         // A user who may not read namespaces cannot create one either.
         let lacks_namespace = stored.is_none()
             && matches!(Collection::namespaces(cluster).get(&cluster.namespace).await, Ok(None));
-        // The operator creates the CA before this ConfigMap. In the other order, a CA that is just being created would look lost.
+        // The operator creates the CA before this ConfigMap. In the other order, a CA that is just being
+        // created would look lost.
         let trust_bundle =
             Collection::of(cluster, Kind::ConfigMap).get(&names::trust_bundle(&network.name)).await?;
         let secrets = read_secrets(cluster, &network, files).await?;

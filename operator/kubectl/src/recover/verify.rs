@@ -1,5 +1,5 @@
-//! Waits until a recovered network works, and says what was checked and what is left to do. The peers can show the roots on their volumes
-//! only once they run, so this is also where those roots are retired.
+//! Waits until a recovered network works, and says what was checked and what is left to do. The peers can
+//! show the roots on their volumes only once they run, so this is also where those roots are retired.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -133,7 +133,8 @@ impl<'a> Verification<'a> {
             || is_reported(Reason::TransactionsQuarantined) && !self.args.drop_old_roots
     }
 
-    /// A kubelet updates a pod's mounted roots at once if the pod changes, and otherwise after a minute or two.
+    /// A kubelet updates a pod's mounted roots at once if the pod changes, and otherwise after a minute or
+    /// two.
     async fn refresh_mounts(&self, survey: &Survey, pods: &[&str]) {
         let sources = survey.trust_bundle.iter().chain(survey.certificate_secrets());
         let versions: Vec<&str> =
@@ -223,7 +224,8 @@ fn describe_unverified(
     unverified.iter().map(describe).collect()
 }
 
-/// What this command cannot do or check. It cannot tell whether an earlier run has replaced a CA, so some tasks have a condition.
+/// What this command cannot do or check. It cannot tell whether an earlier run has replaced a CA, so some
+/// tasks have a condition.
 fn list_tasks(network: &Validated, status: &SorchaPeerNetworkStatus) -> Vec<String> {
     let conditions = [
         ("Degraded", "False"),
@@ -258,7 +260,8 @@ fn list_tasks(network: &Validated, status: &SorchaPeerNetworkStatus) -> Vec<Stri
     tasks
 }
 
-/// Prints the old roots that the user has not named, and returns what to do. `unknown` are the named fingerprints that match no root.
+/// Prints the old roots that the user has not named, and returns what to do. `unknown` are the named
+/// fingerprints that match no root.
 pub(super) fn ask_for_fingerprints(
     console: &mut Console<'_>,
     roots: &[OldRoot],

@@ -1,7 +1,9 @@
-//! Decides which surviving volume each claim gets back. A released volume still names its former claim in `spec.claimRef`.
+//! Decides which surviving volume each claim gets back. A released volume still names its former claim in
+//! `spec.claimRef`.
 //!
-//! A released volume may also be a disk that the administrator has replaced on purpose. So a claim that exists is moved only if no claim of
-//! the network has outlived the loss, or if the administrator names the volume.
+//! A released volume may also be a disk that the administrator has replaced on purpose. So a claim that
+//! exists is moved only if no claim of the network has outlived the loss, or if the administrator names the
+//! volume.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +14,8 @@ use sorcha_operator_plan::{Validated, names};
 use super::args::VolumeChoice;
 use super::objects::{annotation_of, is_terminating, name_of, uid_of};
 
-/// Annotation of a volume that a recovery has replaced with an older one. No later recovery chooses it by itself.
+/// Annotation of a volume that a recovery has replaced with an older one. No later recovery chooses it by
+/// itself.
 pub(super) const ANNOTATION_SET_ASIDE: &str = "sorcha.org/set-aside";
 /// Annotation of a claim that a recovery has created.
 const ANNOTATION_RECOVERED: &str = "sorcha.org/recovered";
@@ -177,7 +180,8 @@ impl VolumeInventory {
             "metadata": {"name": claim_of(volume), "labels": labels, "annotations": annotations},
             "spec": {
                 "volumeName": name_of(volume),
-                // Without the empty name, Kubernetes would set the default class, and the volume would not match.
+                // Without the empty name, Kubernetes would set the default class, and the volume would not
+                // match.
                 "storageClassName": spec["storageClassName"].as_str().unwrap_or_default(),
                 "volumeAttributesClassName": spec["volumeAttributesClassName"],
                 "accessModes": spec["accessModes"],

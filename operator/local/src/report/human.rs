@@ -1,4 +1,5 @@
-//! Events for people: a progress line while peers start, a block when the network is ready, and a line for each later event.
+//! Events for people: a progress line while peers start, a block when the network is ready, and a line for
+//! each later event.
 
 use std::io::{self, IsTerminal as _, Write};
 use std::path::Path;
@@ -69,7 +70,8 @@ pub(super) fn print(event: &Event) -> io::Result<()> {
     }
 }
 
-/// An event as text; empty for events that are not shown to people. `width` is that of the terminal, if there is one.
+/// An event as text; empty for events that are not shown to people. `width` is that of the terminal, if there
+/// is one.
 fn describe(event: &Event, width: Option<usize>) -> String {
     match event {
         Event::Planned { network, peers, directory, .. } => {

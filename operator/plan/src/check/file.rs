@@ -1,5 +1,5 @@
-//! Checks the peers' configuration file (`peer.yaml`) in a planned ConfigMap by parsing it as a peer would. `check_network` calls this for
-//! the ConfigMap of each pool (a group of peers with the same settings).
+//! Checks the peers' configuration file (`peer.yaml`) in a planned ConfigMap by parsing it as a peer would.
+//! `check_network` calls this for the ConfigMap of each pool (a group of peers with the same settings).
 
 use serde_json::Value;
 use sorcha_config::ConfigFile;
@@ -30,8 +30,8 @@ pub(super) fn check(config_map: &Value, plan: &NetworkPlan, network: &Validated)
     if let Err(problems) = config.clone().with("name", format!("{set}-0")).check() {
         require(false, &format!("peers would not start with its peer.yaml: {problems}"));
     }
-    // Bootstrap addresses may name only peers of the default pool and of this pool, or come from the manifest, so that adding or removing
-    // other pools does not change the file.
+    // Bootstrap addresses may name only peers of the default pool and of this pool, or come from the
+    // manifest, so that adding or removing other pools does not change the file.
     let own = [format!("{}-peers", plan.network), set.to_owned()]
         .map(|set| format!(".{set}.{}.svc:7450", plan.namespace));
     let given = &network.spec.bootstrap.addresses;

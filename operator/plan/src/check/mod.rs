@@ -1,7 +1,7 @@
 //! Checks a finished plan against its manifest and against itself, before the plan is executed.
 //!
-//! The checks share no code with the planner, so that one bug is not made twice. An inconsistency is a bug of the operator, not a mistake
-//! of the user, and the plan is then not executed.
+//! The checks share no code with the planner, so that one bug is not made twice. An inconsistency is a bug of
+//! the operator, not a mistake of the user, and the plan is then not executed.
 
 mod file;
 mod json;

@@ -1,5 +1,5 @@
-//! Checks the pods of a StatefulSet: that they are consistent, and that they meet the `restricted` Pod Security standard of
-//! Kubernetes, except where the manifest's `podTemplate` overrides it.
+//! Checks the pods of a StatefulSet: that they are consistent, and that they meet the `restricted` Pod
+//! Security standard of Kubernetes, except where the manifest's `podTemplate` overrides it.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,8 @@ use serde_json::Value;
 use super::Rule;
 use super::json::{list, text};
 
-/// Evaluates the rules for a StatefulSet's pods. `template` is the `podTemplate` that the manifest gives for them.
+/// Evaluates the rules for a StatefulSet's pods. `template` is the `podTemplate` that the manifest gives for
+/// them.
 pub(super) fn rules(set: &Value, template: Option<&Value>) -> Vec<Rule> {
     let pod = &set["spec"]["template"]["spec"];
     let containers = list(pod, "/containers");

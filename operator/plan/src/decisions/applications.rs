@@ -1,8 +1,10 @@
-//! Plans the Secrets for `spec.applications`: the root by which applications trust the peers, and for each serving pool the directory that
-//! its peers mount. Peers read that directory by themselves, so they verify tokens while the operator is down.
+//! Plans the Secrets for `spec.applications`: the root by which applications trust the peers, and for each
+//! serving pool the directory that its peers mount. Peers read that directory by themselves, so they verify
+//! tokens while the operator is down.
 //!
-//! The kubelet writes a changed Secret into a pod within about a minute, but at once when the pod itself changes. So each pod is annotated
-//! with the digest of its directory (kubernetes.io, "Configure a Pod to Use a ConfigMap").
+//! The kubelet writes a changed Secret into a pod within about a minute, but at once when the pod itself
+//! changes. So each pod is annotated with the digest of its directory (kubernetes.io, "Configure a Pod to Use
+//! a ConfigMap").
 
 use std::collections::BTreeMap;
 
@@ -24,9 +26,11 @@ use crate::model::step::{AuthorityPlan, Step};
 use crate::names::{self, PORT_APPLICATIONS};
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
-/// A server certificate is renewed this long before it ends: a third of its year, as for the peers' certificates.
+/// A server certificate is renewed this long before it ends: a third of its year, as for the peers'
+/// certificates.
 const RENEW_BEFORE_MS: i64 = 120 * DAY_MS;
-/// The end of the root is reported this long before, because every application must be given the next one (a guess).
+/// The end of the root is reported this long before, because every application must be given the next one (a
+/// guess).
 const ROOT_REPORTED_BEFORE_MS: i64 = 90 * DAY_MS;
 /// Maximum number of pods that one reconcile annotates; later reconciles handle the rest (a guess).
 const REFRESHES_MAX: usize = 64;
@@ -41,7 +45,8 @@ pub(crate) fn decide(
     let mut plan = ApplicationsPlan::default();
     let mut decision = Decision::default();
     let mut pools = applications::serving_pools(network, observed);
-    // A paused network still gets new certificates, and a right can be withdrawn, but no pool begins to serve.
+    // A paused network still gets new certificates, and a right can be withdrawn, but no pool begins to
+    // serve.
     pools.retain(|pool| !network.spec.paused || observed.applications.directories.contains_key(*pool));
     if pools.is_empty() {
         return (plan, decision);
@@ -164,7 +169,8 @@ fn choose_cluster_keys(
     stored.unwrap_or(NO_KEYS).to_owned()
 }
 
-/// `applications.yaml`. An application without a usable token is left out and reported: peers would refuse the whole file.
+/// `applications.yaml`. An application without a usable token is left out and reported: peers would refuse
+/// the whole file.
 fn render_list(
     network: &Validated,
     observed: &ObservedNetwork,
@@ -249,8 +255,8 @@ fn describe_old_peer(facts: &str) -> Finding {
     Finding::degraded(Reason::ApplicationsUnsupported, facts, "Set spec.image to a newer version.")
 }
 
-/// A peer of version 0.2 refuses all applications if one has two tokens. So a next token is listed only once the pool is known to be newer,
-/// and stays listed while peers do not answer.
+/// A peer of version 0.2 refuses all applications if one has two tokens. So a next token is listed only once
+/// the pool is known to be newer, and stays listed while peers do not answer.
 fn may_list_next_token(
     observed: &ObservedNetwork,
     members: &Members<'_>,
@@ -298,7 +304,8 @@ fn refresh_pods(observed: &ObservedNetwork, pool: &str) -> Vec<Step> {
         .collect()
 }
 
-/// Peers of version 0.1 ignore the settings of the port, and a network keeps the image that it was deployed with.
+/// Peers of version 0.1 ignore the settings of the port, and a network keeps the image that it was deployed
+/// with.
 fn report_old_peers(network: &Validated, members: &Members<'_>, decision: &mut Decision) {
     let serving =
         members.wanted().filter(|it| !it.is_outdated && applications::has_any(&network.spec, it.pool));

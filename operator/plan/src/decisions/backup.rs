@@ -1,4 +1,5 @@
-//! Decides what is done for `spec.backup`: the writer's Deployment and certificate, and which roots of a backup the network adopts.
+//! Decides what is done for `spec.backup`: the writer's Deployment and certificate, and which roots of a
+//! backup the network adopts.
 //!
 //! These are apart from the plan's objects and steps, so that a backup that fails stops nothing else.
 
@@ -16,8 +17,8 @@ use crate::model::network::Validated;
 use crate::model::observed::{ObservedCertificate, ObservedNetwork, SigningRoot};
 use crate::{denied, names, sha256};
 
-/// Time to the next reconcile, because no watch reports on a backup: while the writer starts or restores, while it needs help, and
-/// otherwise (guesses).
+/// Time to the next reconcile, because no watch reports on a backup: while the writer starts or restores,
+/// while it needs help, and otherwise (guesses).
 const REQUEUE_STARTING: Duration = Duration::from_secs(3);
 const REQUEUE_FAILING: Duration = Duration::from_secs(10);
 const REQUEUE_WORKING: Duration = Duration::from_secs(30);
@@ -27,7 +28,8 @@ const REQUEUE_WORKING: Duration = Duration::from_secs(30);
 pub struct BackupPlan {
     /// Roots (PEM) to add to the authority's Secret. Peers accept transactions under them, and no links.
     pub adopt_roots: Vec<String>,
-    /// Pods that lack adopted roots, with the value of [`names::ANNOTATION_ROOTS`] that makes the kubelet write them at once.
+    /// Pods that lack adopted roots, with the value of [`names::ANNOTATION_ROOTS`] that makes the kubelet
+    /// write them at once.
     pub refresh_pods: Option<(Vec<String>, String)>,
     /// Write the writer's Secret with a new certificate.
     pub issue: Option<CertificateOrder>,
@@ -42,7 +44,8 @@ pub struct BackupPlan {
 pub struct CertificateOrder {
     /// Its SPIFFE URI.
     pub uri: String,
-    /// The earliest allowed start of its validity, in milliseconds since the Unix epoch. Earlier ones are revoked.
+    /// The earliest allowed start of its validity, in milliseconds since the Unix epoch. Earlier ones are
+    /// revoked.
     pub valid_from: Option<i64>,
 }
 

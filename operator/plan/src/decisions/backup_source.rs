@@ -1,18 +1,19 @@
 //! Decides which peer the backup's writer copies.
 //!
-//! A move to another peer costs a full copy in the backup. The writer therefore moves only after a delay, and does not move back merely
-//! because the preferred peer has returned.
+//! A move to another peer costs a full copy in the backup. The writer therefore moves only after a delay, and
+//! does not move back merely because the preferred peer has returned.
 
 use crate::model::backup_source::{SourcePeer, SourceRecord};
 use crate::model::backup_state::BackupState;
 use crate::model::members::Members;
 use crate::model::observed::ObservedPeer;
 
-/// How long another peer must be the better source before the writer moves, in milliseconds (a guess: longer than the reboot of a node,
-/// and shorter than the 15 minutes of the alert).
+/// How long another peer must be the better source before the writer moves, in milliseconds (a guess: longer
+/// than the reboot of a node, and shorter than the 15 minutes of the alert).
 const MOVE_AFTER_MS: i64 = 5 * 60 * 1000;
 
-/// The source and its record. There is no record, and the writer does not move, until the source has reported its registers.
+/// The source and its record. There is no record, and the writer does not move, until the source has reported
+/// its registers.
 pub(super) fn decide<'a>(
     state: &BackupState<'a>,
     members: &Members<'_>,
@@ -46,7 +47,8 @@ pub(super) fn decide<'a>(
     (peer, Some(record))
 }
 
-/// A peer that should replace the source, with that peer's report. `digest` stands for the source's foreign registers.
+/// A peer that should replace the source, with that peer's report. `digest` stands for the source's foreign
+/// registers.
 fn find_better_source<'a, 'm>(
     state: &BackupState<'a>,
     members: &Members<'m>,
@@ -63,7 +65,8 @@ fn find_better_source<'a, 'm>(
         .collect();
     let report_of = |peer: &str| working.iter().find(|(name, _)| *name == peer).map(|(_, report)| *report);
     let is_source_working = report_of(&state.peer.name).is_some();
-    // The preferred peer defines what the backup holds. A partner may have added only that peer to a register.
+    // The preferred peer defines what the backup holds. A partner may have added only that peer to a
+    // register.
     if let Some(report) = report_of(&preferred.name).filter(|_| state.is_on_substitute())
         && (!is_source_working || report.foreign_registers_digest != digest)
     {

@@ -1,8 +1,9 @@
-//! Decides whether to create the network's certificate authority (CA), which certificates the Secret of each pool (a group of peers) must
-//! hold, and which to issue now. It uses only times and names; the controller handles keys and signatures.
+//! Decides whether to create the network's certificate authority (CA), which certificates the Secret of each
+//! pool (a group of peers) must hold, and which to issue now. It uses only times and names; the controller
+//! handles keys and signatures.
 //!
-//! Peers get their certificates in one of two ways (`Delivery`): from their pool's Secret, or by enrolment, in which each peer generates a
-//! key and asks the operator to sign it.
+//! Peers get their certificates in one of two ways (`Delivery`): from their pool's Secret, or by enrolment,
+//! in which each peer generates a key and asks the operator to sign it.
 
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ use crate::model::reason::Reason;
 use crate::model::step::{AuthorityPlan, CertificatePlan};
 use crate::{denied, names};
 
-/// A certificate is renewed once less than a third of its life is left: the last 10 of 30 days (docs/operating/certificates.md).
+/// A certificate is renewed once less than a third of its life is left: the last 10 of 30 days
+/// (docs/operating/certificates.md).
 const RENEWED_AT_SHARE: i64 = 3;
 
 /// The next step while the issuer in `spec.tls.issuer` has not signed a root certificate.
@@ -31,12 +33,12 @@ pub(super) fn inspect_issuer() -> NextStep {
 
 /// Maximum bytes of certificates in a Secret: Kubernetes' `MaxSecretSize` minus 64 KiB for the roots.
 const SECRET_BYTES_MAX: usize = (1024 - 64) * 1024;
-/// Bytes of a certificate and its key in a Secret, excluding the identity. Measured: 1,027 with an identity of 50 characters. Each
-/// character counts twice, to allow for base64 and the subject name.
+/// Bytes of a certificate and its key in a Secret, excluding the identity. Measured: 1,027 with an identity
+/// of 50 characters. Each character counts twice, to allow for base64 and the subject name.
 const CERTIFICATE_BYTES: usize = 960;
 
-/// Reports pools with more peers than their Secret can hold certificates for. This is not part of validation, because local mode keeps
-/// certificates in files and has no such limit.
+/// Reports pools with more peers than their Secret can hold certificates for. This is not part of validation,
+/// because local mode keeps certificates in files and has no such limit.
 pub(crate) fn find_oversized_pools(network: &Validated, observed: &ObservedNetwork) -> Vec<Problem> {
     let mut problems = Vec::new();
     if delivery::of(network, observed) == Delivery::Enrol {
@@ -131,7 +133,8 @@ pub(crate) fn decide(
     (authority, certificates, decision)
 }
 
-/// Whether a pool needs its Secret. If peers enrol themselves, only pods from before the switch to enrolment need it.
+/// Whether a pool needs its Secret. If peers enrol themselves, only pods from before the switch to enrolment
+/// need it.
 pub(crate) fn needs_secret(network: &Validated, observed: &ObservedNetwork, pool: &str) -> bool {
     if delivery::of(network, observed) == Delivery::Secret {
         return true;

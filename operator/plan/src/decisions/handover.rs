@@ -1,8 +1,9 @@
-//! Records which volumes of removed peers may still hold the only copy of a transaction. A peer has "handed over" once other peers hold all
-//! its transactions; until then its volume must not be forgotten.
+//! Records which volumes of removed peers may still hold the only copy of a transaction. A peer has "handed
+//! over" once other peers hold all its transactions; until then its volume must not be forgotten.
 //!
-//! A volume claim outlives pod, StatefulSet and operator, so the claim is annotated once its peer has handed over. If a network is scaled
-//! to 0, no peer is left to take the transactions; an annotation of the StatefulSet then records how many peers there were.
+//! A volume claim outlives pod, StatefulSet and operator, so the claim is annotated once its peer has handed
+//! over. If a network is scaled to 0, no peer is left to take the transactions; an annotation of the
+//! StatefulSet then records how many peers there were.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +17,17 @@ use crate::model::step::Step;
 use crate::names;
 use crate::wording::{count_peers, first_and_count};
 
-/// Maximum number of claims to look up, or to annotate as unused, in one reconcile. Later reconciles handle the rest.
+/// Maximum number of claims to look up, or to annotate as unused, in one reconcile. Later reconciles handle
+/// the rest.
 const CLAIMS_MAX: usize = 64;
 
-/// `replicas` is the new size of each pool's StatefulSet. Returns the value for each StatefulSet's `stopped-peers` annotation: one more
-/// than the highest ordinal beyond that size whose volume may hold the only copy of a transaction.
+/// `replicas` is the new size of each pool's StatefulSet. Returns the value for each StatefulSet's
+/// `stopped-peers` annotation: one more than the highest ordinal beyond that size whose volume may hold the
+/// only copy of a transaction.
 ///
-/// The returned steps run before the StatefulSets are applied: a claim is annotated before its pod is deleted, and the annotation is
-/// removed before the peer returns. Watches may lag, so a pod that is to be deleted because it was never used is read again first.
+/// The returned steps run before the StatefulSets are applied: a claim is annotated before its pod is
+/// deleted, and the annotation is removed before the peer returns. Watches may lag, so a pod that is to be
+/// deleted because it was never used is read again first.
 pub(crate) fn decide(
     network: &Validated,
     observed: &ObservedNetwork,
@@ -89,8 +93,8 @@ pub(crate) fn decide(
     (stopped, decision)
 }
 
-/// Annotates the unused claims of peers that cannot start, so that the next operator process knows them too. A peer that starts normally
-/// causes no write.
+/// Annotates the unused claims of peers that cannot start, so that the next operator process knows them too.
+/// A peer that starts normally causes no write.
 pub(crate) fn mark_unused(observed: &ObservedNetwork, members: &Members<'_>) -> Vec<Step> {
     let mark = |member: &Member<'_>| {
         let claim = member.claim.filter(|claim| !claim.is_terminating)?;
@@ -104,8 +108,9 @@ pub(crate) fn mark_unused(observed: &ObservedNetwork, members: &Members<'_>) -> 
     members.all.iter().filter_map(mark).take(CLAIMS_MAX).collect()
 }
 
-/// Whether a volume's pool is gone, including StatefulSet and pods, although its peer did not hand over. The pool's ConfigMap is kept while
-/// such a volume exists, to distinguish it from volumes that an earlier version left.
+/// Whether a volume's pool is gone, including StatefulSet and pods, although its peer did not hand over. The
+/// pool's ConfigMap is kept while such a volume exists, to distinguish it from volumes that an earlier
+/// version left.
 fn is_abandoned(network: &Validated, observed: &ObservedNetwork, claim: &ObservedClaim) -> bool {
     claim.may_hold_unique_data()
         && network.pool(&claim.pool).is_none()

@@ -1,5 +1,5 @@
-//! The parts of the planner for a network in a cluster. Each file decides one topic, such as scaling or rollout, from the manifest and the
-//! observed state. [`crate::plan()`] combines the results.
+//! The parts of the planner for a network in a cluster. Each file decides one topic, such as scaling or
+//! rollout, from the manifest and the observed state. [`crate::plan()`] combines the results.
 
 pub(crate) mod applications;
 pub(crate) mod backup;
@@ -20,7 +20,8 @@ use std::time::Duration;
 use crate::model::finding::Finding;
 use crate::model::step::Step;
 
-/// The result of one decision: steps to execute, and findings to show in the conditions of the network's status.
+/// The result of one decision: steps to execute, and findings to show in the conditions of the network's
+/// status.
 #[derive(Debug, Default)]
 pub(crate) struct Decision {
     pub(crate) steps: Vec<Step>,

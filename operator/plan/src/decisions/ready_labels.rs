@@ -1,5 +1,6 @@
-//! Labels the pods whose peer is ready, in a network with applications in its pods. Kubernetes knows only the readiness of a whole pod, so
-//! the Services select by this label while an application is not ready (`kubernetes/endpoints.rs`).
+//! Labels the pods whose peer is ready, in a network with applications in its pods. Kubernetes knows only the
+//! readiness of a whole pod, so the Services select by this label while an application is not ready
+//! (`kubernetes/endpoints.rs`).
 
 use crate::model::members::Members;
 use crate::model::observed::ObservedPod;

@@ -1,7 +1,7 @@
 //! Decides which running peers are told to reload their files, and which drains to cancel.
 //!
-//! The files are the certificate, the trust bundle and `denied` (bans and revocations). A draining peer accepts no transactions and passes
-//! its own to other peers, before it is restarted or removed.
+//! The files are the certificate, the trust bundle and `denied` (bans and revocations). A draining peer
+//! accepts no transactions and passes its own to other peers, before it is restarted or removed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,14 +20,14 @@ use crate::model::step::Step;
 use crate::wording::{count_peers, without_full_stop};
 use crate::{denied, sha256};
 
-/// Time to the next reconcile after a reload. The kubelet writes a changed Secret into a pod within about a minute, and a peer also checks
-/// its files itself, so a shorter time does not help (a guess).
+/// Time to the next reconcile after a reload. The kubelet writes a changed Secret into a pod within about a
+/// minute, and a peer also checks its files itself, so a shorter time does not help (a guess).
 const REQUEUE_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of reloads in one reconcile; later reconciles handle the rest (a guess).
 const RELOADS_MAX: usize = 64;
 
-/// Plans a reload for each peer that uses an outdated certificate, trust bundle or `denied` file. Reports peers that refuse to reload or
-/// could not renew their certificates.
+/// Plans a reload for each peer that uses an outdated certificate, trust bundle or `denied` file. Reports
+/// peers that refuse to reload or could not renew their certificates.
 pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &Members<'_>) -> Decision {
     let mut decision = Decision::default();
     let denied = denied::text(network);
@@ -80,7 +80,8 @@ pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &
     decision
 }
 
-/// Cancels the drain of each peer that the manifest still asks for, unless a step in `rollout` drains or replaces that peer.
+/// Cancels the drain of each peer that the manifest still asks for, unless a step in `rollout` drains or
+/// replaces that peer.
 pub(crate) fn resume(members: &Members<'_>, rollout: &[Step]) -> Vec<Step> {
     let replaced = rollout.iter().filter_map(|step| match step {
         Step::ReplacePod { pod, .. } => Some(pod.as_str()),

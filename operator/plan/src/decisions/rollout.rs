@@ -1,11 +1,13 @@
-//! Plans a rolling update: which pod is replaced next, until every peer runs the newest pod template. Pods are replaced one at a time in
-//! the whole network, and only while all other peers report that they are healthy. Peers that have stopped are replaced at once.
+//! Plans a rolling update: which pod is replaced next, until every peer runs the newest pod template. Pods
+//! are replaced one at a time in the whole network, and only while all other peers report that they are
+//! healthy. Peers that have stopped are replaced at once.
 //!
-//! A peer that holds the only copy of a transaction (its `outbox` is not empty) is drained first: it accepts no new transactions and passes
-//! those it has to other peers. The only peer of a network is not drained.
+//! A peer that holds the only copy of a transaction (its `outbox` is not empty) is drained first: it accepts
+//! no new transactions and passes those it has to other peers. The only peer of a network is not drained.
 //!
-//! An application in a peer's pod is judged apart from the peer. If it fails with the newest template, the pods of that pool in which the
-//! application still works are kept. Pods in which it fails are always replaced, so that a correction rolls out.
+//! An application in a peer's pod is judged apart from the peer. If it fails with the newest template, the
+//! pods of that pool in which the application still works are kept. Pods in which it fails are always
+//! replaced, so that a correction rolls out.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,16 +22,17 @@ use crate::model::step::Step;
 use crate::names;
 use crate::wording::{count_peers, in_parentheses, without_full_stop};
 
-/// A peer that is unhealthy this long after its pod became ready or unready stops the rollout, in milliseconds (a guess: opening a
-/// store and catching up take far less).
+/// A peer that is unhealthy this long after its pod became ready or unready stops the rollout, in
+/// milliseconds (a guess: opening a store and catching up take far less).
 const UNHEALTHY_MS: i64 = 5 * 60 * 1000;
 /// A pod that is not ready for this long has failed, even without a known reason, in milliseconds (a guess).
 const STARTING_MS: i64 = 2 * 60 * 1000;
-/// How long a peer tries to hand over private transactions while a partner is down, in milliseconds (a guess: linked members take them
-/// within a second).
+/// How long a peer tries to hand over private transactions while a partner is down, in milliseconds (a guess:
+/// linked members take them within a second).
 const PRIVATE_DRAIN_MS: i64 = 10 * 1000;
-/// A new application must stay ready this long before the rollout continues, in milliseconds. Without a readiness probe, a container is
-/// ready from its start until its crash (a guess: a wrong argument ends a program within seconds).
+/// A new application must stay ready this long before the rollout continues, in milliseconds. Without a
+/// readiness probe, a container is ready from its start until its crash (a guess: a wrong argument ends a
+/// program within seconds).
 const APPLICATION_STEADY_MS: i64 = 10 * 1000;
 
 /// Time to the next reconcile while peers are replaced: each wait takes seconds.
@@ -63,7 +66,8 @@ pub(crate) fn decide(
     }
 
     let hangs = |it: &Member<'_>| it.is_outdated && is_unresponsive(it, now_unix_ms);
-    // A peer that the manifest no longer asks for is drained by the scaling decision. It is replaced here only if it does not respond.
+    // A peer that the manifest no longer asks for is drained by the scaling decision. It is replaced here
+    // only if it does not respond.
     let candidates = outdated.into_iter().filter(|it| it.is_wanted || hangs(it));
     // A pool whose new application fails must not hold up the other pools.
     let is_failing = |member: &&Member<'_>| !member.is_outdated && member.has_unready_application();
@@ -120,8 +124,8 @@ fn doubt_application(other: &Member<'_>, candidate: &Member<'_>, now_unix_ms: i6
     Some(HealthProblem { description, is_persistent: application.trouble.is_some() })
 }
 
-/// Whether the peer has drained for a while, and what is left is of private registers. All own peers are linked to it by then, so the
-/// other members of those registers belong to partners.
+/// Whether the peer has drained for a while, and what is left is of private registers. All own peers are
+/// linked to it by then, so the other members of those registers belong to partners.
 fn holds_only_private(member: &Member<'_>, now_unix_ms: i64) -> bool {
     let drain = member.pod.and_then(|pod| pod.drain.as_ref());
     let is_left = |report: &ObservedPeer| {
@@ -137,8 +141,8 @@ fn is_being_deleted(member: &Member<'_>) -> bool {
     member.pod.is_none_or(|pod| pod.is_terminating)
 }
 
-/// Whether the peer's container has ended or cannot start. A container that has never started and has no known failure counts as starting
-/// until `STARTING_MS` has passed.
+/// Whether the peer's container has ended or cannot start. A container that has never started and has no
+/// known failure counts as starting until `STARTING_MS` has passed.
 fn has_stopped(member: &Member<'_>, now_unix_ms: i64) -> bool {
     let is_late = member.readiness_age_ms(now_unix_ms) > STARTING_MS;
     let does_not_run = member.pod.is_some_and(|pod| {
@@ -155,7 +159,8 @@ fn fails_with_newest(member: &Member<'_>, pool: &str) -> bool {
     member.pool == pool && !member.is_outdated && !is_being_deleted(member) && cannot_start
 }
 
-/// Whether the peer hangs or its node is unreachable. Its container may still be running, and may recover by itself.
+/// Whether the peer hangs or its node is unreachable. Its container may still be running, and may recover by
+/// itself.
 fn is_unresponsive(member: &Member<'_>, now_unix_ms: i64) -> bool {
     member.report().is_none()
         && member.pod.is_some_and(|pod| !pod.is_ready && pod.is_running && !pod.is_terminating)
@@ -166,9 +171,9 @@ fn is_overdue(member: &Member<'_>, now_unix_ms: i64) -> bool {
     member.pod.is_some() && member.readiness_age_ms(now_unix_ms) > UNHEALTHY_MS
 }
 
-/// Sort key for the order of replacement: unhealthy peers, then a peer whose drain has begun, then pods whose application fails, then
-/// pools other than the default pool, then the highest ordinals. The lowest ordinals come last, because they are the bootstrap addresses of
-/// all other peers.
+/// Sort key for the order of replacement: unhealthy peers, then a peer whose drain has begun, then pods whose
+/// application fails, then pools other than the default pool, then the highest ordinals. The lowest ordinals
+/// come last, because they are the bootstrap addresses of all other peers.
 fn replacement_order(member: &Member<'_>, members: &Members<'_>) -> impl Ord + use<> {
     let is_unhealthy = member.is_wanted && members.health_problem(member).is_some();
     let drained = member.pod.is_some_and(|pod| pod.drain.is_some());
@@ -206,8 +211,9 @@ fn stop(rollout: &mut Decision, member: &Member<'_>, problem: &str, done: usize,
     rollout.report(Finding::degraded(Reason::RolloutStopped, facts, remedy).with_cause_at(&member.name));
 }
 
-/// Called when all other peers are healthy. Replaces the candidate if they hold all its transactions, and drains it otherwise. A
-/// candidate that does not answer stops the rollout, and the only peer of a network is replaced without a drain.
+/// Called when all other peers are healthy. Replaces the candidate if they hold all its transactions, and
+/// drains it otherwise. A candidate that does not answer stops the rollout, and the only peer of a network is
+/// replaced without a drain.
 fn drain_or_replace(
     rollout: &mut Decision,
     candidate: &Member<'_>,

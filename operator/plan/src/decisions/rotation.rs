@@ -1,5 +1,5 @@
-//! Plans the next step of a CA rotation in a cluster, and says in the conditions what the rotation waits for. `crate::rotation` has the
-//! rules, which local mode uses too.
+//! Plans the next step of a CA rotation in a cluster, and says in the conditions what the rotation waits for.
+//! `crate::rotation` has the rules, which local mode uses too.
 
 use sorcha_crds::Delivery;
 use sorcha_problems::Command;

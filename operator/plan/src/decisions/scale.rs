@@ -1,8 +1,9 @@
-//! Decides how many replicas the StatefulSet of each pool (a group of peers) has, and which peers to drain before they are removed. A
-//! draining peer accepts no transactions and hands over those it holds to the peers that stay.
+//! Decides how many replicas the StatefulSet of each pool (a group of peers) has, and which peers to drain
+//! before they are removed. A draining peer accepts no transactions and hands over those it holds to the
+//! peers that stay.
 //!
-//! Scaling up happens at once. Scaling down waits until the leaving peers are drained. If a drain does not end, the status says so, and the
-//! user decides whether to give up the data.
+//! Scaling up happens at once. Scaling down waits until the leaving peers are drained. If a drain does not
+//! end, the status says so, and the user decides whether to give up the data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +27,8 @@ const DRAINS_MAX: usize = 64;
 /// Time for a failing pod of a removed pool to recover by itself, in milliseconds (a guess).
 const FAILING_POD_MS: u64 = 2 * 60 * 1000;
 
-/// Returns the replicas that each pool's StatefulSet should have now; 0 for a removed pool that can be deleted.
+/// Returns the replicas that each pool's StatefulSet should have now; 0 for a removed pool that can be
+/// deleted.
 pub(crate) fn decide(
     network: &Validated,
     observed: &ObservedNetwork,
@@ -80,7 +82,8 @@ pub(crate) fn decide(
     (replicas, decision)
 }
 
-/// Warns if the manifest has removed all owners of a private register that a command has created. The status names no such register.
+/// Warns if the manifest has removed all owners of a private register that a command has created. The status
+/// names no such register.
 fn find_removed_owner(
     network: &Validated,
     observed: &ObservedNetwork,
@@ -107,7 +110,8 @@ fn find_removed_owner(
     Some(Finding::new(FindingKind::Warning, Reason::OwnerRemoved, facts).with_step(step))
 }
 
-/// One more than the highest ordinal in a pool whose peer is leaving and may hold the only copy of a transaction.
+/// One more than the highest ordinal in a pool whose peer is leaving and may hold the only copy of a
+/// transaction.
 fn replicas_still_needed(members: &Members<'_>, pool: &str) -> u32 {
     members.to_drain().filter(|it| it.pool == pool).map(|it| it.ordinal + 1).max().unwrap_or(0)
 }
@@ -168,7 +172,8 @@ fn remove(member: &Member<'_>) -> Option<Step> {
     Some(Step::RemovePod { pod: pod.name.clone(), uid: pod.uid.clone(), why })
 }
 
-/// A corrected manifest does not reach the pods of a removed pool, so the user is told early if one of them cannot start.
+/// A corrected manifest does not reach the pods of a removed pool, so the user is told early if one of them
+/// cannot start.
 fn choose_deadline_ms(network: &Validated, member: &Member<'_>) -> u64 {
     let is_failing = member.pod.is_some_and(|pod| pod.trouble.is_some());
     if is_failing && network.pool(member.pool).is_none() {
@@ -178,7 +183,8 @@ fn choose_deadline_ms(network: &Validated, member: &Member<'_>) -> u64 {
     }
 }
 
-/// Why a peer does not finish its drain. `None` before the deadline, and for a peer whose StatefulSet is about to create its pod.
+/// Why a peer does not finish its drain. `None` before the deadline, and for a peer whose StatefulSet is
+/// about to create its pod.
 fn why_stuck(member: &Member<'_>, observed: &ObservedNetwork, deadline_ms: u64) -> Option<String> {
     let is_late =
         |since_unix_ms: i64| observed.now_unix_ms > since_unix_ms.saturating_add_unsigned(deadline_ms);

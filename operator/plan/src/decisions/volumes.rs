@@ -1,7 +1,9 @@
-//! Decides which of the peers' volume claims to expand, and which StatefulSets to recreate because the manifest changes an immutable field.
+//! Decides which of the peers' volume claims to expand, and which StatefulSets to recreate because the
+//! manifest changes an immutable field.
 //!
-//! The manifest may name any class and size, and is compared with the real claims here. A bound claim keeps its class and never shrinks.
-//! A claim that was never bound cannot be changed at all, so the user is asked to delete it: the operator has no right to delete claims.
+//! The manifest may name any class and size, and is compared with the real claims here. A bound claim keeps
+//! its class and never shrinks. A claim that was never bound cannot be changed at all, so the user is asked
+//! to delete it: the operator has no right to delete claims.
 
 use serde_json::Value;
 use sorcha_crds::{Pool, Size};
@@ -54,7 +56,8 @@ fn thousandths(size: &str) -> impl Ord + Copy + use<> {
 fn is_outdated(claim: &ObservedClaim, pool: &Pool, set: &ObservedPool) -> bool {
     let has_other_class = match &pool.storage.class_name {
         Some(class) => claim.class.as_ref() != Some(class),
-        // The API server writes the default class into a claim, so only its age shows that an earlier manifest may have named the class.
+        // The API server writes the default class into a claim, so only its age shows that an earlier
+        // manifest may have named the class.
         None => claim.class.is_some() && claim.created_unix_ms < set.created_unix_ms,
     };
     !claim.has_source
@@ -68,7 +71,8 @@ fn report_outdated(namespace: &str, claims: &[&ObservedClaim]) -> Option<Finding
         "Volume claims that were never bound still ask for the storage of an earlier manifest: {}.",
         first_and_count(&names)
     );
-    // A condition shows the command as it is. In another namespace, the same names may belong to claims with data.
+    // A condition shows the command as it is. In another namespace, the same names may belong to claims with
+    // data.
     let delete = ["-n", namespace, "delete", "pvc"];
     let command = Command::kubectl(delete.into_iter().chain(names.into_iter().take(CLAIMS_NAMED_MAX)));
     let step = NextStep::run("They hold no data. Delete them, and Kubernetes creates them again", command);
@@ -103,7 +107,8 @@ fn report_kept_settings(pool: &Pool, claims: &[&ObservedClaim]) -> Option<Findin
 fn recreate(network: &Validated, pool: &Pool, current: &ObservedPool) -> Option<Step> {
     let uid = current.uid.clone()?;
     let wanted = stateful_set::immutable(network, pool);
-    // The API server adds nothing to these parts, so a field that only the StatefulSet has was removed from the manifest.
+    // The API server adds nothing to these parts, so a field that only the StatefulSet has was removed from
+    // the manifest.
     let has_removal = |wanted: &Value, live: &Value| {
         let paths = ["/0/spec/storageClassName", "/0/metadata/labels", "/0/metadata/annotations"];
         paths.iter().any(|path| wanted.pointer(path) != live.pointer(path))
@@ -134,7 +139,8 @@ fn grow(decision: &mut Decision, pool: &Pool, claims: &[&ObservedClaim]) {
         let is_smaller = requested < thousandths(&size.0);
         let lacks_room =
             claim.capacity.as_ref().is_some_and(|capacity| thousandths(capacity) < thousandths(&size.0));
-        // An expansion that has failed can be retried with a lower size (kubernetes.io, "Recovering from Failure when Expanding Volumes").
+        // An expansion that has failed can be retried with a lower size (kubernetes.io, "Recovering from
+        // Failure when Expanding Volumes").
         let is_excessive = lacks_room && claim.trouble.is_some() && requested > thousandths(&size.0);
         if is_smaller && claim.can_grow == Some(false) {
             fixed.push(claim.name.as_str());
@@ -161,8 +167,8 @@ fn grow(decision: &mut Decision, pool: &Pool, claims: &[&ObservedClaim]) {
     }
 }
 
-/// Whether `current` contains every field of `wanted` with the same value. Fields that the API server adds are ignored, and quantities are
-/// compared by value.
+/// Whether `current` contains every field of `wanted` with the same value. Fields that the API server adds
+/// are ignored, and quantities are compared by value.
 fn is_within(wanted: &Value, current: &Value) -> bool {
     match (wanted, current) {
         (Value::Object(wanted), Value::Object(current)) => wanted

@@ -1,5 +1,6 @@
-//! Builds the objects by which applications reach the peers: a Service and a NetworkPolicy for each pool that has applications, and the
-//! ConfigMap with the roots that they must trust. The controller writes the Secrets, as `decisions/applications.rs` plans them.
+//! Builds the objects by which applications reach the peers: a Service and a NetworkPolicy for each pool that
+//! has applications, and the ConfigMap with the roots that they must trust. The controller writes the
+//! Secrets, as `decisions/applications.rs` plans them.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 use crate::names::{self, PORT_APPLICATIONS};
 
-/// The ConfigMap with the roots; `None` while there is no usable one. People who may not read Secrets find them here.
+/// The ConfigMap with the roots; `None` while there is no usable one. People who may not read Secrets find
+/// them here.
 pub(super) fn trust(network: &Validated, observed: &ObservedNetwork) -> Option<Value> {
     let ApplicationRootSecret::Usable { bundle, .. } = &observed.applications.root else { return None };
     let metadata = metadata(&names::application_trust(&network.name), network, observed);
@@ -42,7 +44,8 @@ pub(super) fn service_port() -> Value {
     })
 }
 
-/// Leads to a ready peer of the pool. It has no session affinity: a client that reconnects must be able to get another peer.
+/// Leads to a ready peer of the pool. It has no session affinity: a client that reconnects must be able to
+/// get another peer.
 fn service(mut metadata: Value, network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Value {
     let exposed = applications::exposure(&network.spec, &pool.name).cloned().unwrap_or_default();
     metadata["annotations"] = json!(exposed.annotations);
@@ -55,7 +58,8 @@ fn service(mut metadata: Value, network: &Validated, observed: &ObservedNetwork,
     without_empty(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}))
 }
 
-/// Opens the port for the namespaces of the pool's service accounts. A caller with the token of a Secret may be anywhere.
+/// Opens the port for the namespaces of the pool's service accounts. A caller with the token of a Secret may
+/// be anywhere.
 fn policy(metadata: &Value, network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Value {
     let namespaces: Option<BTreeSet<&String>> = applications::of_pool(&network.spec, &pool.name)
         .into_iter()

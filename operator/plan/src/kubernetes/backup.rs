@@ -1,6 +1,8 @@
-//! Builds the Deployment of a backup's writer, which copies what one peer, the source, holds to a bucket or a volume.
+//! Builds the Deployment of a backup's writer, which copies what one peer, the source, holds to a bucket or a
+//! volume.
 //!
-//! No NetworkPolicy of the network selects its pod, and the peers' TLS port is open to all, so it reaches both the source and the bucket.
+//! No NetworkPolicy of the network selects its pod, and the peers' TLS port is open to all, so it reaches
+//! both the source and the bucket.
 
 use serde_json::{Value, json};
 use sorcha_crds::Restore;
@@ -23,12 +25,15 @@ const SECRETS_DIRECTORY: &str = "/run/sorcha";
 const KEY_FILE: &str = "backup.key";
 /// Begins the names of the options and volumes for `restore.from`.
 const RESTORE_PREFIX: &str = "restore-";
-/// Tells a network from a copy with the same names. It is a variable because a writer of version 0.2 would refuse an unknown option.
+/// Tells a network from a copy with the same names. It is a variable because a writer of version 0.2 would
+/// refuse an unknown option.
 const INSTANCE_VARIABLE: &str = "SORCHA_BACKUP_NETWORK_INSTANCE";
-/// A pod counts as available after this many seconds, by when its first report has replaced that of the previous pod (a guess).
+/// A pod counts as available after this many seconds, by when its first report has replaced that of the
+/// previous pod (a guess).
 const READY_SECONDS: u32 = 2;
 
-/// The Deployment. `peer_template` is the pod template of the source's pool, whose image and nodes the writer shares.
+/// The Deployment. `peer_template` is the pod template of the source's pool, whose image and nodes the writer
+/// shares.
 pub(crate) fn deployment(
     state: &BackupState<'_>,
     source: &SourcePeer<'_>,
@@ -45,11 +50,13 @@ pub(crate) fn deployment(
     // The kubelet replaces `$(NAME)` in arguments, and `$$` by `$`.
     let args: Vec<String> = arguments(state, source).iter().map(|it| it.replace('$', "$$")).collect();
     let variables = network.uid.as_ref().map(|uid| json!([{"name": INSTANCE_VARIABLE, "value": uid}]));
-    // The kubelet takes a minute to update a mounted Secret, and a rotation may be faster. A new pod has it at once.
+    // The kubelet takes a minute to update a mounted Secret, and a rotation may be faster. A new pod has it
+    // at once.
     let roots = observed.authority.root.usable().map(|root| sha256(&root.bundle));
     let mut labels = names::backup_labels(&network.name);
     let mut selector = names::backup_selector(&network.name);
-    // The label outlasts `keySecret`, because a rollback of the CRD drops that field while this operator still runs.
+    // The label outlasts `keySecret`, because a rollback of the CRD drops that field while this operator
+    // still runs.
     if spec.key_secret.is_some() || observed.backup.has_had_key {
         for map in [&mut labels, &mut selector] {
             map.insert(LABEL_ENCRYPTED.to_owned(), "true".to_owned());
@@ -86,7 +93,8 @@ pub(crate) fn deployment(
     if let Some(record) = record {
         metadata["annotations"] = json!({ANNOTATION_BACKUP_SOURCE: json!(record).to_string()});
     }
-    // `Recreate` waits until the old pod has ended, which never happens if that pod has shared a dead node with the old source.
+    // `Recreate` waits until the old pod has ended, which never happens if that pod has shared a dead node
+    // with the old source.
     let strategy = if record.is_some_and(|record| record.has_moved) {
         json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}})
     } else {
@@ -108,7 +116,8 @@ pub(crate) fn deployment(
     }))
 }
 
-/// The writer gets a new image only once a peer is ready with it, so that a mistyped image does not end the backup.
+/// The writer gets a new image only once a peer is ready with it, so that a mistyped image does not end the
+/// backup.
 fn choose_image<'a>(state: &BackupState<'a>, planned: Option<&'a str>) -> Option<&'a str> {
     let pods = state.observed.pools.values().flat_map(|pool| pool.pods.values());
     let ready = state.pod.into_iter().chain(pods).filter(|pod| pod.is_ready);
@@ -141,8 +150,8 @@ fn volumes_and_mounts(network: &Validated, backup: &WantedBackup<'_>) -> (Vec<Va
     (volumes, mounts)
 }
 
-/// The options that name a location's Secrets. The key must be an option and not a variable: a writer of version 0.2 then refuses to
-/// start, instead of writing plain objects.
+/// The options that name a location's Secrets. The key must be an option and not a variable: a writer of
+/// version 0.2 then refuses to start, instead of writing plain objects.
 fn secret_options(prefix: &str, location: &BackupLocation<'_>) -> Vec<String> {
     let credentials = location
         .credentials_secret
@@ -179,7 +188,8 @@ fn arguments(state: &BackupState<'_>, source: &SourcePeer<'_>) -> Vec<String> {
     let Some(restore) = &spec.restore else { return args };
     let Restore { until, registers, include_expired, ignore_revocations, cursors, .. } = restore;
     if *include_expired || !network.spec.revoked.is_empty() {
-        // Each peer refuses expired transactions and those of revoked peers, until the writer tells it otherwise.
+        // Each peer refuses expired transactions and those of revoked peers, until the writer tells it
+        // otherwise.
         let others = network.wanted_peers().filter(|peer| *peer != source);
         args.extend(others.map(|(pool, ordinal)| peer_port(pool, ordinal)));
     }

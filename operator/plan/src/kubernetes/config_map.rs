@@ -1,7 +1,7 @@
-//! Builds the ConfigMap of a pool (a group of peers with the same settings). It holds the configuration file `peer.yaml`, the file
-//! `denied` if anything is banned or revoked, the file `partners` if there are partners or other pools, the file `vacant` for a lone peer,
-//! and for each peer the address that its load balancer was given. All peers of the pool share it;
-//! name and advertised address come from each pod's environment.
+//! Builds the ConfigMap of a pool (a group of peers with the same settings). It holds the configuration file
+//! `peer.yaml`, the file `denied` if anything is banned or revoked, the file `partners` if there are partners
+//! or other pools, the file `vacant` for a lone peer, and for each peer the address that its load balancer
+//! was given. All peers of the pool share it; name and advertised address come from each pod's environment.
 
 use serde_json::{Value, json};
 use sorcha_config::ConfigFile;
@@ -57,14 +57,15 @@ fn has_lone_peer(network: &Validated, pool: &Pool) -> bool {
         && network.spec.bootstrap.addresses.is_empty()
 }
 
-/// The other seeds in the configuration of a lone peer, one on each line. Without this list, the peer would miss them and be offline. A
-/// leaving peer, or a new one that still has the list, dials the lone peer.
+/// The other seeds in the configuration of a lone peer, one on each line. Without this list, the peer would
+/// miss them and be offline. A leaving peer, or a new one that still has the list, dials the lone peer.
 fn list_vacant_seeds(network: &Validated, observed: &ObservedNetwork, own: &Pool) -> String {
     let vacant = peer_config::seeds(&own.name).into_iter().filter(|seed| *seed != (own.name.as_str(), 0));
     vacant.map(|(pool, ordinal)| peer_address(network, observed, pool, ordinal) + "\n").collect()
 }
 
-/// The addresses of the seeds of all other pools. Leaving seeds are included, because they need a link to hand over their transactions.
+/// The addresses of the seeds of all other pools. Leaving seeds are included, because they need a link to
+/// hand over their transactions.
 fn list_other_seeds(network: &Validated, observed: &ObservedNetwork, own: &Pool) -> Vec<String> {
     let mut addresses = Vec::new();
     for (pool, wanted) in observed.pools_with_removed(network).filter(|(pool, _)| *pool != own.name) {
@@ -84,14 +85,14 @@ fn peer_address(network: &Validated, observed: &ObservedNetwork, pool: &str, ord
     format!("{}:{PORT_PEER}", names::host(&peer, &network.name, pool, &observed.namespace))
 }
 
-/// The configuration file of a pool's peers. It lists the seeds (the peers to contact first) whether they run or not, so that neither
-/// scaling nor another pool changes the file.
+/// The configuration file of a pool's peers. It lists the seeds (the peers to contact first) whether they run
+/// or not, so that neither scaling nor another pool changes the file.
 pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> ConfigFile {
     let seed = |(pool, ordinal): (&str, u32)| peer_address(network, observed, pool, ordinal);
     let seeds = peer_config::seeds(&pool.name).into_iter().map(seed);
     let mut file = peer_config::shared(network)
-        // Probes use the pod's first address, of either family. `[::]` is avoided because earlier images do not start with it on nodes
-        // without IPv6.
+        // Probes use the pod's first address, of either family. `[::]` is avoided because earlier images do
+        // not start with it on nodes without IPv6.
         .with("listen.peer", format!("0.0.0.0:{PORT_PEER}"))
         .with("listen.ipv6", true)
         .with("listen.api", format!("127.0.0.1:{PORT_API}"))

@@ -1,18 +1,21 @@
-//! Merges the user's `podTemplate` from the manifest into the pod template that the operator builds for a peer.
+//! Merges the user's `podTemplate` from the manifest into the pod template that the operator builds for a
+//! peer.
 
 use serde_json::{Value, json};
 
 use crate::names::CONTAINER;
 
-/// Time for applications to stop before the peer beside them does, in seconds: the default of Kubernetes for a whole pod.
+/// Time for applications to stop before the peer beside them does, in seconds: the default of Kubernetes for
+/// a whole pod.
 const APPLICATION_GRACE_SECONDS: u64 = 30;
 
 /// Merges the manifest's template into the peer's pod. Expects a valid template.
 ///
-/// Labels and annotations are added; lists of containers, init containers and volumes are joined; other fields of the manifest override
-/// those of the operator. With other containers in the pod, the peer becomes a sidecar: the first init container, always restarted, so that
-/// it starts before the others and ends after them. The peer gets only the part of the grace period that the other containers leave, so the
-/// period is extended by `APPLICATION_GRACE_SECONDS`.
+/// Labels and annotations are added; lists of containers, init containers and volumes are joined; other
+/// fields of the manifest override those of the operator. With other containers in the pod, the peer becomes
+/// a sidecar: the first init container, always restarted, so that it starts before the others and ends after
+/// them. The peer gets only the part of the grace period that the other containers leave, so the period is
+/// extended by `APPLICATION_GRACE_SECONDS`.
 pub(super) fn merge_pod_template(mut base: Value, template: &Value) -> Value {
     for kind in ["labels", "annotations"] {
         overlay(&mut base["metadata"][kind], &template["metadata"][kind]);

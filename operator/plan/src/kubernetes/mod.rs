@@ -1,5 +1,6 @@
-//! Builds the Kubernetes objects of a network: some for the whole network, and some for each pool (a group of peers with the same
-//! settings). They are untyped JSON, because the manifest's `podTemplate` may have fields that no Rust type here knows.
+//! Builds the Kubernetes objects of a network: some for the whole network, and some for each pool (a group of
+//! peers with the same settings). They are untyped JSON, because the manifest's `podTemplate` may have fields
+//! that no Rust type here knows.
 
 mod applications;
 pub(crate) mod backup;
@@ -31,7 +32,8 @@ pub struct Objects {
     pub shared: Vec<Value>,
     /// Objects of each pool.
     pub pools: Vec<PoolObjects>,
-    /// Planned objects whose names are taken by objects of another owner. [`Objects::to_json`] leaves them out.
+    /// Planned objects whose names are taken by objects of another owner. [`Objects::to_json`] leaves them
+    /// out.
     pub skipped: BTreeSet<ObjectName>,
 }
 
@@ -39,7 +41,8 @@ pub struct Objects {
 #[derive(Debug, Clone, PartialEq)]
 pub struct PoolObjects {
     pub pool: String,
-    /// The ConfigMap with the peers' configuration file, the Services, their routes, and the NetworkPolicy for applications.
+    /// The ConfigMap with the peers' configuration file, the Services, their routes, and the NetworkPolicy
+    /// for applications.
     pub referenced: Vec<Value>,
     /// The StatefulSet that runs the pool's peers.
     pub stateful_set: Value,
@@ -99,8 +102,8 @@ pub fn name_of(object: &Value) -> ObjectName {
     ObjectName { kind: text("/kind"), name: text("/metadata/name") }
 }
 
-/// The peers' account. Peers do not call the Kubernetes API, so its token is not mounted. The token for enrolment has its own
-/// audience and volume.
+/// The peers' account. Peers do not call the Kubernetes API, so its token is not mounted. The token for
+/// enrolment has its own audience and volume.
 fn service_account(network: &Validated, observed: &ObservedNetwork) -> Value {
     json!({
         "apiVersion": "v1",
@@ -110,8 +113,8 @@ fn service_account(network: &Validated, observed: &ObservedNetwork) -> Value {
     })
 }
 
-/// Peers are evicted one at a time. A pod that is not ready may always be evicted, unless pods have applications: such a pod may be unready
-/// although its peer is healthy.
+/// Peers are evicted one at a time. A pod that is not ready may always be evicted, unless pods have
+/// applications: such a pod may be unready although its peer is healthy.
 fn disruption_budget(network: &Validated, observed: &ObservedNetwork) -> Value {
     let mut templates = network.pools.iter().filter_map(|pool| pool.pod_template.as_ref());
     let mut pods = observed.pools.values().flat_map(|pool| pool.pods.values());
@@ -129,7 +132,8 @@ fn disruption_budget(network: &Validated, observed: &ObservedNetwork) -> Value {
     })
 }
 
-/// With this object the Prometheus Operator finds the peers. None if the cluster does not know the kind, or the manifest turns it off.
+/// With this object the Prometheus Operator finds the peers. None if the cluster does not know the kind, or
+/// the manifest turns it off.
 fn pod_monitor(network: &Validated, observed: &ObservedNetwork) -> Option<Value> {
     let monitoring = &network.spec.monitoring;
     if !observed.has_pod_monitors || !monitoring.pod_monitor {
@@ -151,7 +155,8 @@ fn pod_monitor(network: &Validated, observed: &ObservedNetwork) -> Option<Value>
     }))
 }
 
-/// Name, namespace, labels and owner of an object of the network as a whole. Kubernetes deletes the object with its owner, the manifest.
+/// Name, namespace, labels and owner of an object of the network as a whole. Kubernetes deletes the object
+/// with its owner, the manifest.
 fn metadata(name: &str, network: &Validated, observed: &ObservedNetwork) -> Value {
     let mut metadata = json!({
         "name": name,

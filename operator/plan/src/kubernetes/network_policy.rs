@@ -1,6 +1,7 @@
-//! Builds the NetworkPolicy for a network's pods. The TLS port is open to all, because it requires a certificate. The admin port (metrics
-//! and probes) is open to the pods that the manifest names, by default to all pods of the cluster. Ports of other containers in the pod,
-//! and those that the manifest names, are open. Outgoing connections are not restricted.
+//! Builds the NetworkPolicy for a network's pods. The TLS port is open to all, because it requires a
+//! certificate. The admin port (metrics and probes) is open to the pods that the manifest names, by default
+//! to all pods of the cluster. Ports of other containers in the pod, and those that the manifest names, are
+//! open. Outgoing connections are not restricted.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +15,8 @@ use crate::names::{self, PORT_ADMIN, PORT_PEER};
 
 /// Port on which Istio's ambient mode delivers traffic for any port of a pod (HBONE).
 const PORT_AMBIENT: i32 = 15_008;
-/// Source addresses of the kubelet's probes in Istio's ambient mode, for IPv4 and IPv6. Without that mode most clusters always admit the
-/// probes (istio.io, "Ambient and Kubernetes NetworkPolicy").
+/// Source addresses of the kubelet's probes in Istio's ambient mode, for IPv4 and IPv6. Without that mode
+/// most clusters always admit the probes (istio.io, "Ambient and Kubernetes NetworkPolicy").
 const PROBES_AMBIENT: [&str; 2] = ["169.254.7.127/32", "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"];
 
 /// The NetworkPolicy; `None` if the manifest turns it off.
@@ -58,7 +59,8 @@ pub(super) fn build(network: &Validated, observed: &ObservedNetwork) -> Option<V
     }))
 }
 
-/// Converts an entry of `metricsFrom` to selectors. Without namespace labels they select pods of the network's own namespace.
+/// Converts an entry of `metricsFrom` to selectors. Without namespace labels they select pods of the
+/// network's own namespace.
 fn chosen_pods(choice: &PodChoice) -> Value {
     let selectors =
         [("namespaceSelector", &choice.namespace_labels), ("podSelector", &choice.pod_labels)].into_iter();

@@ -1,7 +1,8 @@
-//! Builds the pod template for a pool (a group of peers with the same settings). It meets the `restricted` Pod Security standard.
+//! Builds the pod template for a pool (a group of peers with the same settings). It meets the `restricted`
+//! Pod Security standard.
 //!
-//! A peer's certificate is either mounted from a Secret, or the peer enrols: it generates a key and asks the operator for a certificate,
-//! with its pod's service-account token as proof.
+//! A peer's certificate is either mounted from a Secret, or the peer enrols: it generates a key and asks the
+//! operator for a certificate, with its pod's service-account token as proof.
 
 use serde_json::{Value, json};
 use sorcha_crds::{Delivery, Pool, Quantities, Resources, Size, Spread, SpreadRule};
@@ -27,7 +28,8 @@ const CONFIG_DIRECTORY: &str = "/etc/sorcha";
 pub(super) const STATE_DIRECTORY: &str = "/var/lib/sorcha";
 /// Mount path of the certificates, or of what a peer needs to enrol.
 pub(super) const TLS_DIRECTORY: &str = "/run/sorcha/tls";
-/// Folder of the certificates of a peer that enrols itself: on its volume, so that it can start without the operator.
+/// Folder of the certificates of a peer that enrols itself: on its volume, so that it can start without the
+/// operator.
 pub(super) const OWN_TLS_DIRECTORY: &str = "/var/lib/sorcha/tls";
 /// Mount path of the credentials for the proxy.
 pub(super) const PROXY_DIRECTORY: &str = "/run/sorcha/proxy";
@@ -44,11 +46,12 @@ const LABEL_ARCHITECTURE: &str = "kubernetes.io/arch";
 /// Label of a node in a cloud, and of its pods.
 const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 
-/// User and group id of the peer: the non-root user of distroless images. Not set in clusters that assign ids, because they refuse any
-/// other id.
+/// User and group id of the peer: the non-root user of distroless images. Not set in clusters that assign
+/// ids, because they refuse any other id.
 const USER: u32 = 65_532;
-/// Failure threshold of the startup probe, which runs every two seconds while the peer opens its store: a week. A repair or migration that
-/// is killed begins again, so the limit must not end one; a peer that fails to start exits by itself.
+/// Failure threshold of the startup probe, which runs every two seconds while the peer opens its store: a
+/// week. A repair or migration that is killed begins again, so the limit must not end one; a peer that fails
+/// to start exits by itself.
 const STARTUP_FAILURES_MAX: u32 = 302_400;
 
 /// The template for peers of this image with the configuration file of this hash.
@@ -183,8 +186,8 @@ fn environment(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> 
     variables
 }
 
-/// Node selector and affinity. They keep peers on nodes whose processor architecture their image supports, unless the manifest names an
-/// architecture. A node selector cannot express several.
+/// Node selector and affinity. They keep peers on nodes whose processor architecture their image supports,
+/// unless the manifest names an architecture. A node selector cannot express several.
 fn choose_nodes(observed: &ObservedNetwork, pool: &Pool) -> (Value, Value) {
     let mut node_selector = json!(pool.placement.node_selector);
     if node_selector.get(LABEL_ARCHITECTURE).is_some() {
@@ -238,7 +241,8 @@ fn volumes(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Vec<
     [config, tls].into_iter().chain(proxy).chain(applications).collect()
 }
 
-/// Everything that a peer needs to enrol: a token of its identity, the server's address, and the roots to trust.
+/// Everything that a peer needs to enrol: a token of its identity, the server's address, and the roots to
+/// trust.
 fn enrolment_volume(network: &str) -> Value {
     let token = json!({"audience": AUDIENCE, "expirationSeconds": TOKEN_SECONDS, "path": "token"});
     let trust = json!({
@@ -253,7 +257,8 @@ fn enrolment_volume(network: &str) -> Value {
     json!({"name": "tls", "projected": {"defaultMode": SECRET_MODE, "sources": sources}})
 }
 
-/// The container's resources. A request that the manifest omits gets the default, or the limit if that is lower.
+/// The container's resources. A request that the manifest omits gets the default, or the limit if that is
+/// lower.
 pub(super) fn resources(given: Option<&Resources>) -> Value {
     let given = given.cloned().unwrap_or_default();
     let limits = given.limits.unwrap_or_default();

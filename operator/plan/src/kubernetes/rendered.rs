@@ -1,7 +1,9 @@
-//! Decides whether the pod template and configuration file of a pool (a group of peers) are rendered again or reused.
+//! Decides whether the pod template and configuration file of a pool (a group of peers) are rendered again or
+//! reused.
 //!
-//! The last rendered pair is stored in an annotation of the pool's StatefulSet, with a digest of the manifest fields that it depends on. It
-//! is reused while that digest stays the same, so that a new version of the operator replaces no pod.
+//! The last rendered pair is stored in an annotation of the pool's StatefulSet, with a digest of the manifest
+//! fields that it depends on. It is reused while that digest stays the same, so that a new version of the
+//! operator replaces no pod.
 
 use serde_json::{Value, json};
 use sorcha_crds::{Pool, SorchaPeerNetworkSpec};
@@ -13,7 +15,8 @@ use crate::model::network::{Validated, pools};
 use crate::model::observed::{ObservedNetwork, RenderedPool};
 use crate::{applications, sha256};
 
-/// Paths of the fields of the spec that the template or file of every pool depends on. A test checks that none is missing.
+/// Paths of the fields of the spec that the template or file of every pool depends on. A test checks that
+/// none is missing.
 const OF_SPEC: &[&str] = &[
     "/image",
     "/commonLabels",
@@ -34,7 +37,8 @@ const OF_SPEC: &[&str] = &[
     "/shutdown/deadline",
 ];
 
-/// Length of the configuration hash in a pod's annotation, in hex characters: 64 bits, enough to tell two files apart.
+/// Length of the configuration hash in a pod's annotation, in hex characters: 64 bits, enough to tell two
+/// files apart.
 const HASH_CHARACTERS: usize = 16;
 
 /// Returns the last template and file if their inputs are the same, and renders new ones otherwise.
@@ -43,8 +47,8 @@ pub(super) fn reuse_or_render(network: &Validated, observed: &ObservedNetwork, p
     let before = observed.pools.get(&pool.name).and_then(|pool| pool.rendered.as_ref());
     let is_current = |before: &&RenderedPool| {
         let delivery = delivery::of_template(network, &pool.name, &before.template);
-        // The first entry of `spec.registers` adds the setting `declaredBy`. The setting stays when the last entry is removed, so that the
-        // removal replaces no pod.
+        // The first entry of `spec.registers` adds the setting `declaredBy`. The setting stays when the last
+        // entry is removed, so that the removal replaces no pod.
         let lacks_setting = !network.spec.registers.is_empty() && !before.config.contains("declaredBy:");
         // The same holds for the first application of a pool, which adds a port and a volume.
         let lacks_port =
@@ -78,15 +82,16 @@ pub(crate) fn default_image(observed: &ObservedNetwork, pool: &str) -> String {
     pinned.unwrap_or_else(|| observed.image_default.clone())
 }
 
-/// Whether the cluster refuses the pods of a template, because it names user or group ids that the cluster assigns.
+/// Whether the cluster refuses the pods of a template, because it names user or group ids that the cluster
+/// assigns.
 fn is_refused(observed: &ObservedNetwork, pool: &Pool, before: &RenderedPool) -> bool {
     let has_pods = observed.pools.get(&pool.name).is_some_and(|pool| !pool.pods.is_empty());
     let context = &before.template["spec"]["securityContext"];
     observed.assigns_ids && !has_pods && ["runAsUser", "fsGroup"].iter().any(|id| !context[*id].is_null())
 }
 
-/// The image of the pool's newest working pod; ready pods are preferred. `has_served` alone is not enough: it is also true for a container
-/// that crashes repeatedly.
+/// The image of the pool's newest working pod; ready pods are preferred. `has_served` alone is not enough: it
+/// is also true for a container that crashes repeatedly.
 fn newest_image(observed: &ObservedNetwork, pool: &str) -> Option<String> {
     let pods = observed.pools.get(pool)?.pods.values().filter(|pod| pod.image.is_some());
     pods.filter(|pod| pod.is_ready || (pod.has_served && pod.trouble.is_none()))
@@ -95,8 +100,8 @@ fn newest_image(observed: &ObservedNetwork, pool: &str) -> Option<String> {
         .clone()
 }
 
-/// Digest of everything that template and file depend on. Default values are left out, so that a new field with its default
-/// changes nothing.
+/// Digest of everything that template and file depend on. Default values are left out, so that a new field
+/// with its default changes nothing.
 fn inputs(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> String {
     let of_spec = |spec: &SorchaPeerNetworkSpec| {
         let spec = serde_json::to_value(spec).expect("a spec is made of maps, lists and scalars");

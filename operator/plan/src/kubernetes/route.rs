@@ -1,5 +1,6 @@
-//! Builds a TLSRoute (Gateway API v1) for each peer of a pool behind a gateway. The gateway chooses the route by the server name in a
-//! caller's TLS handshake (SNI), and passes the connection to that peer's Service without ending TLS.
+//! Builds a TLSRoute (Gateway API v1) for each peer of a pool behind a gateway. The gateway chooses the route
+//! by the server name in a caller's TLS handshake (SNI), and passes the connection to that peer's Service
+//! without ending TLS.
 
 use serde_json::{Value, json};
 use sorcha_crds::Pool;

@@ -1,5 +1,5 @@
-//! Builds the Services of a network: a headless one for each pool (a group of peers with one StatefulSet), one for the whole network, and
-//! one for each peer that is exposed under its own address.
+//! Builds the Services of a network: a headless one for each pool (a group of peers with one StatefulSet),
+//! one for the whole network, and one for each peer that is exposed under its own address.
 
 use serde_json::{Value, json};
 use sorcha_crds::{Expose, Pool, ServiceType};
@@ -16,7 +16,8 @@ use crate::names::{self, PORT_PEER};
 pub(super) fn headless(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Value {
     let name = names::pool(&network.name, &pool.name);
     let mut ports = vec![port("peer", "TCP", PORT_PEER, None)];
-    // Applications call the peer that serves their cursor by its own name, and service meshes route only declared ports.
+    // Applications call the peer that serves their cursor by its own name, and service meshes route only
+    // declared ports.
     ports.extend(has_any(&network.spec, &pool.name).then(applications::service_port));
     let spec = json!({
         "clusterIP": "None",
@@ -27,8 +28,8 @@ pub(super) fn headless(network: &Validated, observed: &ObservedNetwork, pool: &P
     service(&pool_metadata(&name, network, observed, pool), &spec)
 }
 
-/// The Service that leads to the TLS port of any ready peer, for peers outside the cluster. It has the type of `spec.expose`, unless each
-/// peer has its own Service.
+/// The Service that leads to the TLS port of any ready peer, for peers outside the cluster. It has the type
+/// of `spec.expose`, unless each peer has its own Service.
 pub(super) fn shared(network: &Validated, observed: &ObservedNetwork) -> Value {
     let exposed = network.spec.expose.clone().filter(|it| !it.has_service_per_peer()).unwrap_or_default();
     let mut metadata = metadata(&network.name, network, observed);
@@ -39,8 +40,8 @@ pub(super) fn shared(network: &Validated, observed: &ObservedNetwork) -> Value {
     service(&metadata, &spec)
 }
 
-/// A Service for each peer of a pool whose peers have their own. It includes peers that are not ready, because callers need that specific
-/// peer.
+/// A Service for each peer of a pool whose peers have their own. It includes peers that are not ready,
+/// because callers need that specific peer.
 pub(super) fn for_each_peer(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Vec<Value> {
     let Some(expose) = pool.expose.as_ref().filter(|it| it.has_service_per_peer()) else { return Vec::new() };
     let of_peer = |(ordinal, name): (u32, String)| {
@@ -62,8 +63,8 @@ pub(super) fn for_each_peer(network: &Validated, observed: &ObservedNetwork, poo
     peers_with_own("Service", network, observed, pool).into_iter().filter_map(of_peer).collect()
 }
 
-/// Ordinal and name of the peers that get an object of this kind each. A leaving peer keeps its object but gets no new one: a quota that
-/// refuses the object would keep the peer from leaving.
+/// Ordinal and name of the peers that get an object of this kind each. A leaving peer keeps its object but
+/// gets no new one: a quota that refuses the object would keep the peer from leaving.
 pub(super) fn peers_with_own(
     kind: &str,
     network: &Validated,

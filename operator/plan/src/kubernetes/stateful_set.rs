@@ -1,5 +1,5 @@
-//! Builds the StatefulSet of a pool (a group of peers with the same settings). Pods start in parallel, and only the operator replaces them
-//! (OnDelete), one at a time in the whole network.
+//! Builds the StatefulSet of a pool (a group of peers with the same settings). Pods start in parallel, and
+//! only the operator replaces them (OnDelete), one at a time in the whole network.
 
 use serde_json::{Value, json};
 use sorcha_crds::Pool;
@@ -26,8 +26,8 @@ pub(super) fn build(
     }
     let retention = |keep| if keep { "Retain" } else { "Delete" };
     let retain = &pool.storage.retain;
-    // Scaling down always retains volumes while the network is scaled to 0 or stopped peers have not returned: they may hold the only
-    // copy of a transaction.
+    // Scaling down always retains volumes while the network is scaled to 0 or stopped peers have not
+    // returned: they may hold the only copy of a transaction.
     let keep_scaled = retain.on_scale_down || stopped.is_some() || network.peers() == 0;
     let mut spec = immutable(network, pool);
     spec["replicas"] = sizes.replicas.get(&pool.name).copied().unwrap_or(pool.peers()).into();

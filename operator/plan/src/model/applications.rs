@@ -1,7 +1,8 @@
 //! What the planner knows of a network's applications beyond the manifest.
 //!
-//! The peers of a pool read their applications from a directory, which is mounted from one Secret: the list with rights and token digests,
-//! the keys of the cluster, a server certificate, and the key that they share for failover.
+//! The peers of a pool read their applications from a directory, which is mounted from one Secret: the list
+//! with rights and token digests, the keys of the cluster, a server certificate, and the key that they share
+//! for failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +13,13 @@ pub struct ObservedApplications {
     pub root: ApplicationRootSecret,
     /// By pool: its directory, if the Secret exists.
     pub directories: BTreeMap<String, ObservedDirectory>,
-    /// By the name of a `tokenSecret`: the SHA-256 of its token in hex, or why it has none, as the end of a sentence about the Secret.
+    /// By the name of a `tokenSecret`: the SHA-256 of its token in hex, or why it has none, as the end of a
+    /// sentence about the Secret.
     pub tokens: BTreeMap<String, Result<String, String>>,
     /// As `tokens`, for the Secrets that have the key `next-token`.
     pub next_tokens: BTreeMap<String, Result<String, String>>,
-    /// The keys with which the API server signs tokens, as JSON, or why they could not be read. `None` if no application needs them.
+    /// The keys with which the API server signs tokens, as JSON, or why they could not be read. `None` if no
+    /// application needs them.
     pub cluster_keys: Option<Result<String, String>>,
 }
 

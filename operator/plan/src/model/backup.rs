@@ -1,5 +1,5 @@
-//! What the planner knows of a network's backup. A writer pod copies what one peer, the source, holds to a bucket or a volume. The writer
-//! reports its state to that peer, which passes it on to the operator.
+//! What the planner knows of a network's backup. A writer pod copies what one peer, the source, holds to a
+//! bucket or a volume. The writer reports its state to that peer, which passes it on to the operator.
 
 use sorcha_crds::Backup;
 use sorcha_text::parse_fingerprint;
@@ -92,7 +92,8 @@ pub struct ObservedBackup {
     pub pod_trouble: Option<String>,
     /// Why the operator cannot write one of its objects.
     pub refusal: Option<String>,
-    /// Location and time of the last whole backup that this operator process has heard of. A source that restarts forgets it.
+    /// Location and time of the last whole backup that this operator process has heard of. A source that
+    /// restarts forgets it.
     pub last_completed: Option<(String, i64)>,
 }
 

@@ -1,5 +1,5 @@
-//! The source of a backup: the peer that the writer copies. The manifest names the preferred source, and the operator replaces a source
-//! that stays away.
+//! The source of a backup: the peer that the writer copies. The manifest names the preferred source, and the
+//! operator replaces a source that stays away.
 
 use std::collections::BTreeSet;
 
@@ -43,8 +43,9 @@ impl<'a> SourcePeer<'a> {
         self.ordinal < self.pool.peers()
     }
 
-    /// Whether the manifest asks for both peers, and gives them the same registers. A peer with more registers is no replacement, because
-    /// the administrator may have kept those out of the backup on purpose.
+    /// Whether the manifest asks for both peers, and gives them the same registers. A peer with more
+    /// registers is no replacement, because the administrator may have kept those out of the backup on
+    /// purpose.
     pub(crate) fn can_replace(&self, other: &Self, network: &Validated) -> bool {
         let uri = network.peer_uri(&self.name);
         let other_uri = network.peer_uri(&other.name);
@@ -62,7 +63,8 @@ impl<'a> SourcePeer<'a> {
     }
 }
 
-/// What the operator remembers of the source. It is an annotation of the writer's Deployment, so that it outlasts the operator's process.
+/// What the operator remembers of the source. It is an annotation of the writer's Deployment, so that it
+/// outlasts the operator's process.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SourceRecord {

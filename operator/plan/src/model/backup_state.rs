@@ -1,4 +1,5 @@
-//! Joins `spec.backup` with what its writer has reported to the source peer, for the planner's decisions and the status.
+//! Joins `spec.backup` with what its writer has reported to the source peer, for the planner's decisions and
+//! the status.
 
 use crate::model::backup::{BackupRoot, RestorePhase, WantedBackup, WriterReport};
 use crate::model::backup_source::SourcePeer;
@@ -69,8 +70,8 @@ impl<'a> BackupState<'a> {
         self.report.and_then(|report| report.completed_unix_ms).or(last)
     }
 
-    /// The next value of [`crate::backup::ObservedBackup::last_completed`]. A backup with a flaw is not remembered, so that a restart
-    /// of the source or the writer does not hide the flaw.
+    /// The next value of [`crate::backup::ObservedBackup::last_completed`]. A backup with a flaw is not
+    /// remembered, so that a restart of the source or the writer does not hide the flaw.
     pub fn last_completed(&self) -> Option<(String, i64)> {
         let unix_ms =
             self.completed_unix_ms().filter(|_| !self.has_problems() && !self.awaits_encryption())?;
@@ -95,7 +96,8 @@ impl<'a> BackupState<'a> {
         self.wanted.spec.restore.is_some() && !has_ended
     }
 
-    /// Whether a restore may still bring transactions. A full restore can follow one that has left something out.
+    /// Whether a restore may still bring transactions. A full restore can follow one that has left something
+    /// out.
     pub(crate) fn awaits_transactions(&self) -> bool {
         let Some(restore) = &self.wanted.spec.restore else { return false };
         let is_selective =

@@ -1,15 +1,18 @@
-//! Remembers which volume claims are unused: no peer has started on them since they were created, or since their peer handed over.
+//! Remembers which volume claims are unused: no peer has started on them since they were created, or since
+//! their peer handed over.
 //!
-//! The objects alone do not show this. A bound claim without a pod looks the same whether a quota has always refused the pod, or the pod
-//! ran and was deleted. So a claim counts as unused only while no pod can have been missed: the watch of pods has had no gap, or the
-//! StatefulSet, whose status counts its pods, has not changed since the claim was annotated with [`crate::names::ANNOTATION_UNUSED`].
+//! The objects alone do not show this. A bound claim without a pod looks the same whether a quota has always
+//! refused the pod, or the pod ran and was deleted. So a claim counts as unused only while no pod can have
+//! been missed: the watch of pods has had no gap, or the StatefulSet, whose status counts its pods, has not
+//! changed since the claim was annotated with [`crate::names::ANNOTATION_UNUSED`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::observed::{ObservedNetwork, ObservedPod};
 use crate::names;
 
-/// What earlier reconciles of a network have shown of its claims. Bounded by the claims and pods of the network.
+/// What earlier reconciles of a network have shown of its claims. Bounded by the claims and pods of the
+/// network.
 #[derive(Debug, Default)]
 pub struct ClaimHistory {
     /// By name and time of creation: whether the claim was unused at the last update.
@@ -19,8 +22,9 @@ pub struct ClaimHistory {
 }
 
 impl ClaimHistory {
-    /// Sets `is_unused` of the observed claims. `started` names the peers whose containers were seen to have started since the last
-    /// update; `None` at the first update, and if changes of pods may have been missed.
+    /// Sets `is_unused` of the observed claims. `started` names the peers whose containers were seen to have
+    /// started since the last update; `None` at the first update, and if changes of pods may have been
+    /// missed.
     pub fn update(&mut self, observed: &mut ObservedNetwork, started: Option<BTreeSet<String>>) {
         let before = Some(std::mem::take(&mut self.claims)).filter(|_| started.is_some());
         self.started.extend(started.into_iter().flatten());

@@ -1,4 +1,5 @@
-//! The labels and annotations that a manifest gives to every object of its network. An object's own entries take precedence.
+//! The labels and annotations that a manifest gives to every object of its network. An object's own entries
+//! take precedence.
 
 use std::collections::BTreeMap;
 
@@ -42,8 +43,9 @@ impl CommonMetadata {
             .expect("only text was added")
     }
 
-    /// The merge patch for an object that the operator does not apply as a whole; `None` if the object is up to date. `recorded` is its
-    /// [`ANNOTATION_COMMON_METADATA`], which shows the entries that the manifest has dropped since.
+    /// The merge patch for an object that the operator does not apply as a whole; `None` if the object is up
+    /// to date. `recorded` is its [`ANNOTATION_COMMON_METADATA`], which shows the entries that the manifest
+    /// has dropped since.
     pub fn patch(&self, recorded: Option<&str>) -> Option<Value> {
         let before: Self = recorded.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         if before == *self {

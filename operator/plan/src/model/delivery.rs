@@ -1,5 +1,6 @@
-//! Decides how the peers of a network get their certificates: mounted from a Secret that the operator fills (`Delivery::Secret`), or
-//! requested from the operator by each peer for a key of its own (`Delivery::Enrol`).
+//! Decides how the peers of a network get their certificates: mounted from a Secret that the operator fills
+//! (`Delivery::Secret`), or requested from the operator by each peer for a key of its own
+//! (`Delivery::Enrol`).
 
 use serde_json::Value;
 use sorcha_crds::Delivery;
@@ -8,8 +9,9 @@ use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 use crate::names;
 
-/// The delivery that the manifest names, else the one that the StatefulSets or pods already use, else this operator's default. So it does
-/// not change with a new version or setting of the operator, or when a StatefulSet is deleted.
+/// The delivery that the manifest names, else the one that the StatefulSets or pods already use, else this
+/// operator's default. So it does not change with a new version or setting of the operator, or when a
+/// StatefulSet is deleted.
 pub fn of(network: &Validated, observed: &ObservedNetwork) -> Delivery {
     // The default pool is asked first: other pools may have had no peers while the delivery changed.
     let of_rendered = || {

@@ -1,5 +1,5 @@
-//! How peers are reached from outside the cluster: what the manifest's `expose` means for one peer, and what load balancers and gateways
-//! report.
+//! How peers are reached from outside the cluster: what the manifest's `expose` means for one peer, and what
+//! load balancers and gateways report.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use crate::names::{self, PORT_PEER};
 
 /// `kind` of a peer's route.
 pub(crate) const ROUTE_KIND: &str = "TLSRoute";
-/// The default of `expose.gateway.sourceRanges`: the networks in which clusters have their pods and nodes (RFC 1918, RFC 6598, RFC 4193).
+/// The default of `expose.gateway.sourceRanges`: the networks in which clusters have their pods and nodes
+/// (RFC 1918, RFC 6598, RFC 4193).
 const PRIVATE_NETWORKS: [&str; 5] =
     ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
 

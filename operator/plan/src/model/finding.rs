@@ -1,5 +1,6 @@
-//! A finding is something that the operator tells the user, such as why a rollout has stopped. It keeps the cause, the facts and the next
-//! step apart. Code decides by the cause, and only this file joins the parts: into a condition's message, or into a problem.
+//! A finding is something that the operator tells the user, such as why a rollout has stopped. It keeps the
+//! cause, the facts and the next step apart. Code decides by the cause, and only this file joins the parts:
+//! into a condition's message, or into a problem.
 
 use sorcha_problems::wording::sentence;
 use sorcha_problems::{Command, Problem, Severity};

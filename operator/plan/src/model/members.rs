@@ -1,8 +1,10 @@
-//! Joins the manifest and the observed pods and volume claims into one list of peers, for the planner's decisions and the status.
+//! Joins the manifest and the observed pods and volume claims into one list of peers, for the planner's
+//! decisions and the status.
 //!
-//! A peer is "wanted" if the manifest asks for it, and "leaving" otherwise. A leaving peer that may hold the only copy of a transaction is
-//! drained before it is removed, unless no peer stays: it accepts no more transactions and hands over those it holds to other peers. A pool
-//! is a group of peers with one StatefulSet.
+//! A peer is "wanted" if the manifest asks for it, and "leaving" otherwise. A leaving peer that may hold the
+//! only copy of a transaction is drained before it is removed, unless no peer stays: it accepts no more
+//! transactions and hands over those it holds to other peers. A pool is a group of peers with one
+//! StatefulSet.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +20,8 @@ use sorcha_peer_core::types::bounds::GRID_PEERS_MIN;
 const ORDINAL_MAX: u32 = 9_999;
 /// A pod may be unscheduled this long while its volume is created, in milliseconds (a guess).
 pub(crate) const SCHEDULING_MS: i64 = 15 * 1000;
-/// A peer may fail to answer this long before it is reported, in milliseconds (a guess: a start takes seconds).
+/// A peer may fail to answer this long before it is reported, in milliseconds (a guess: a start takes
+/// seconds).
 pub(crate) const SILENT_MS: i64 = 30 * 1000;
 
 /// One peer.
@@ -57,13 +60,15 @@ pub(crate) struct Members<'a> {
     now_unix_ms: i64,
 }
 
-/// Replicas that a pool's StatefulSet has, or needs to keep every peer that may hold the only copy of a transaction.
+/// Replicas that a pool's StatefulSet has, or needs to keep every peer that may hold the only copy of a
+/// transaction.
 ///
-/// A quota can block the StatefulSet controller, so that pods above `replicas` remain for a long time. If such a pod restarts, it accepts
-/// transactions again, so it is counted.
+/// A quota can block the StatefulSet controller, so that pods above `replicas` remain for a long time. If
+/// such a pod restarts, it accepts transactions again, so it is counted.
 ///
-/// If the StatefulSet is missing, the controller of a new one adopts the existing pods and deletes those above its size at once. So the
-/// size must cover all existing pods, and all volumes whose transactions were not handed over.
+/// If the StatefulSet is missing, the controller of a new one adopts the existing pods and deletes those
+/// above its size at once. So the size must cover all existing pods, and all volumes whose transactions were
+/// not handed over.
 fn set_size(observed: &ObservedNetwork, pool: &str) -> u32 {
     let current = observed.pools.get(pool);
     if let Some(set) = current.filter(|current| current.uid.is_some()) {
@@ -159,7 +164,8 @@ impl<'a> Members<'a> {
         self.leaving().filter(|member| member.is_in_set && !member.can_be_removed())
     }
 
-    /// Why a peer is not healthy; `None` if it is. A healthy peer is ready, connected to the other peers and caught up with them.
+    /// Why a peer is not healthy; `None` if it is. A healthy peer is ready, connected to the other peers and
+    /// caught up with them.
     pub(crate) fn health_problem(&self, member: &Member<'_>) -> Option<HealthProblem> {
         let unchanged_ms = member.readiness_age_ms(self.now_unix_ms);
         let temporary = |description: &str| (description.to_owned(), false);
@@ -189,10 +195,12 @@ impl<'a> Members<'a> {
         Some(HealthProblem { description, is_persistent })
     }
 
-    /// Describes a peer's missing links (connections to other peers); `None` if it has enough. Below `GRID_PEERS_MIN` peers it needs a link
-    /// to every other peer. In a larger network it must be online and know all of them.
+    /// Describes a peer's missing links (connections to other peers); `None` if it has enough. Below
+    /// `GRID_PEERS_MIN` peers it needs a link to every other peer. In a larger network it must be online and
+    /// know all of them.
     ///
-    /// Peers of partners neither count nor are missed. A peer's `state` depends on them, so it is not used if there are any.
+    /// Peers of partners neither count nor are missed. A peer's `state` depends on them, so it is not used if
+    /// there are any.
     pub(crate) fn missing_links(&self, report: &ObservedPeer) -> Option<String> {
         let others = self.answering.saturating_sub(1);
         if let Some(own) = report.own_peers.filter(|own| own.known < report.peers_known) {
@@ -206,7 +214,8 @@ impl<'a> Members<'a> {
         let linked = if others + 1 < GRID_PEERS_MIN {
             report.peers_linked as usize >= others
         } else {
-            // A peer is degraded while one of its neighbours is down. That must not keep a rollout from replacing the neighbour.
+            // A peer is degraded while one of its neighbours is down. That must not keep a rollout from
+            // replacing the neighbour.
             let is_excused = report.state == PeerState::Degraded && self.has_silent_peer;
             (report.state == PeerState::Online || is_excused) && report.peers_known as usize >= others
         };
@@ -224,7 +233,8 @@ pub(crate) struct HealthProblem {
 }
 
 impl<'a> Member<'a> {
-    /// The address at which the operator calls the peer; `None` while its pod has no address or is being deleted.
+    /// The address at which the operator calls the peer; `None` while its pod has no address or is being
+    /// deleted.
     pub(crate) fn address(&self) -> Option<PeerAddress> {
         let pod = self.pod.filter(|pod| !pod.is_terminating)?;
         PeerAddress::of(pod, self.uri.clone())
@@ -246,7 +256,8 @@ impl<'a> Member<'a> {
         has_finished && self.report().is_none_or(|report| report.state == PeerState::Draining)
     }
 
-    /// Whether removing the peer loses no transaction: it has handed over, never held any, or the user has deleted its volume claim.
+    /// Whether removing the peer loses no transaction: it has handed over, never held any, or the user has
+    /// deleted its volume claim.
     pub(crate) fn can_be_removed(&self) -> bool {
         let Some(pod) = self.pod else { return self.is_unused() };
         let has_handed_over = pod.drain.as_ref().is_some_and(|drain| drain.is_leaving) && self.is_drained();
@@ -254,10 +265,11 @@ impl<'a> Member<'a> {
         has_handed_over || is_given_up || self.is_unused()
     }
 
-    /// Its pod, if it has one, has never accepted a transaction, and no earlier pod has left one on its volume.
+    /// Its pod, if it has one, has never accepted a transaction, and no earlier pod has left one on its
+    /// volume.
     ///
-    /// A running container does not count as unused, however long it has not served: its node may be unreachable and its status
-    /// outdated.
+    /// A running container does not count as unused, however long it has not served: its node may be
+    /// unreachable and its status outdated.
     pub(crate) fn is_unused(&self) -> bool {
         let Some(pod) = self.pod else {
             return self.claim.is_none_or(|claim| claim.is_unused || !claim.may_hold_unique_data());

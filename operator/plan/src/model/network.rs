@@ -1,7 +1,9 @@
-//! `Validated`: a `SorchaPeerNetwork` manifest that has passed validation, with its defaults resolved. All planning starts from it.
+//! `Validated`: a `SorchaPeerNetwork` manifest that has passed validation, with its defaults resolved. All
+//! planning starts from it.
 //!
-//! A pool is a group of peers with the same settings; the top-level fields of the spec form the default pool. An open register is a named
-//! series of transactions that any peer may store, and a pool's `hold` limits which of them its peers store.
+//! A pool is a group of peers with the same settings; the top-level fields of the spec form the default pool.
+//! An open register is a named series of transactions that any peer may store, and a pool's `hold` limits
+//! which of them its peers store.
 
 use sorcha_crds::{Partner, Pool, Problem, SorchaPeerNetworkSpec};
 
@@ -42,7 +44,8 @@ pub struct Validated {
     pub spec: SorchaPeerNetworkSpec,
 }
 
-/// The default pool, then those of `spec.pools` in their order. A pool that holds all open registers has no `hold`.
+/// The default pool, then those of `spec.pools` in their order. A pool that holds all open registers has no
+/// `hold`.
 pub(crate) fn pools(spec: &SorchaPeerNetworkSpec) -> Vec<Pool> {
     let default = Pool {
         name: names::POOL.to_owned(),
@@ -86,7 +89,8 @@ impl Validated {
         names::peer_uri(&self.spec.tls.trust_domain, &self.network_id, peer)
     }
 
-    /// Whether this is the identity of one of the network's own peers, and `spec.revoked` does not list that peer.
+    /// Whether this is the identity of one of the network's own peers, and `spec.revoked` does not list that
+    /// peer.
     pub fn is_own_unrevoked_peer(&self, uri: &str) -> bool {
         let Some(name) = uri.strip_prefix(&self.peer_uri("")) else { return false };
         self.spec.revoked.iter().all(|revoked| revoked.peer != name && revoked.peer != uri)
@@ -107,8 +111,8 @@ impl Validated {
         join_pem(self.spec.tls.federated.iter().chain(self.partners().flat_map(|partner| &partner.roots)))
     }
 
-    /// The retired roots in `spec.partners`, as one PEM text. Those of this network's own entry count too: a site that was rebuilt has
-    /// its former roots nowhere else.
+    /// The retired roots in `spec.partners`, as one PEM text. Those of this network's own entry count too: a
+    /// site that was rebuilt has its former roots nowhere else.
     pub fn retired_partner_roots(&self) -> String {
         join_pem(self.spec.partners.iter().flat_map(|partner| &partner.retired_roots))
     }

@@ -1,10 +1,11 @@
-//! The observed state of a network in its cluster: copies of the few fields that the planner needs. The controller fills these types from
-//! Kubernetes objects and from the peers' own reports.
+//! The observed state of a network in its cluster: copies of the few fields that the planner needs. The
+//! controller fills these types from Kubernetes objects and from the peers' own reports.
 //!
 //! Times are milliseconds since the Unix epoch, UTC: this crate reads no clock.
 //!
-//! A pool is a group of peers with one StatefulSet. A root is the certificate of the network's certificate authority. Enrolment is the
-//! operator's service that issues certificates to peers. A draining peer accepts no transactions and hands over its own to other peers.
+//! A pool is a group of peers with one StatefulSet. A root is the certificate of the network's certificate
+//! authority. Enrolment is the operator's service that issues certificates to peers. A draining peer accepts
+//! no transactions and hands over its own to other peers.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -30,8 +31,8 @@ pub const ARCHITECTURE_DEFAULT: &str = "amd64";
 pub const ENROLMENT_DEFAULT: &str = "sorcha-operator-enrolment.sorcha-system.svc:7460";
 /// Default namespace, as for kubectl.
 pub const NAMESPACE_DEFAULT: &str = "default";
-/// How much older than its first pod a claim may be, in milliseconds. Both timestamps have whole seconds, and the API server may be slow in
-/// between (a guess).
+/// How much older than its first pod a claim may be, in milliseconds. Both timestamps have whole seconds, and
+/// the API server may be slow in between (a guess).
 const CLAIM_BEFORE_POD_MS: i64 = 2_000;
 
 /// The observed state of a network in its cluster.
@@ -49,9 +50,11 @@ pub struct ObservedNetwork {
     pub has_pod_monitors: bool,
     /// What load balancers and gateways report.
     pub exposure: ObservedExposure,
-    /// Whether the cluster assigns user and group ids to each namespace, as OpenShift does. Pods must not name any then.
+    /// Whether the cluster assigns user and group ids to each namespace, as OpenShift does. Pods must not
+    /// name any then.
     pub assigns_ids: bool,
-    /// Processor architectures that the peers' image supports, as `kubernetes.io/arch` spells them; empty: all.
+    /// Processor architectures that the peers' image supports, as `kubernetes.io/arch` spells them; empty:
+    /// all.
     pub architectures: Vec<String>,
     /// By pool: the StatefulSets with the network's labels, also of pools that the manifest no longer has.
     pub pools: BTreeMap<String, ObservedPool>,
@@ -59,7 +62,8 @@ pub struct ObservedNetwork {
     pub claims: Vec<ObservedClaim>,
     /// The network's certificate authority and what it has issued.
     pub authority: ObservedAuthority,
-    /// Why the issuer that the manifest names has not signed the next root yet, as sentences; empty if no root is pending.
+    /// Why the issuer that the manifest names has not signed the next root yet, as sentences; empty if no
+    /// root is pending.
     pub pending_root: String,
     /// Objects under planned names that the network does not own. They are not changed.
     pub foreign: Vec<ForeignObject>,
@@ -67,7 +71,8 @@ pub struct ObservedNetwork {
     pub owned: Vec<ObjectName>,
     /// Objects that the API server refused when the plan was last applied, until the manifest changes.
     pub refused: Vec<RefusedObject>,
-    /// What keeps the operator from acting, apart from refused objects. The reason is the API server's, such as `Forbidden`.
+    /// What keeps the operator from acting, apart from refused objects. The reason is the API server's, such
+    /// as `Forbidden`.
     pub failure: Option<FailureReason>,
     /// A request to the API server has ended this reconcile early, so a part of the plan may not be applied.
     pub is_interrupted: bool,
@@ -82,8 +87,8 @@ pub struct ObservedNetwork {
 }
 
 impl ObservedNetwork {
-    /// A cluster in which the network does not exist yet, for which `render` plans. There is no certificate authority, so
-    /// the plan has no trust bundle.
+    /// A cluster in which the network does not exist yet, for which `render` plans. There is no certificate
+    /// authority, so the plan has no trust bundle.
     pub fn empty(network: &Validated) -> Self {
         Self {
             namespace: network.namespace.clone().unwrap_or_else(|| NAMESPACE_DEFAULT.to_owned()),
@@ -98,7 +103,8 @@ impl ObservedNetwork {
         }
     }
 
-    /// Name and wanted peers of every pool: those of the manifest in its order, then those that only the cluster has.
+    /// Name and wanted peers of every pool: those of the manifest in its order, then those that only the
+    /// cluster has.
     pub(crate) fn pools_with_removed<'a>(
         &'a self,
         network: &'a Validated,
@@ -125,7 +131,8 @@ pub struct ObservedPool {
     pub created_unix_ms: i64,
     /// `spec.replicas`.
     pub replicas: u32,
-    /// [`crate::names::ANNOTATION_STOPPED`]: peers below this ordinal may have stopped without handing over their transactions.
+    /// [`crate::names::ANNOTATION_STOPPED`]: peers below this ordinal may have stopped without handing over
+    /// their transactions.
     pub stopped: u32,
     /// The StatefulSet controller has processed the newest generation.
     pub is_settled: bool,
@@ -142,13 +149,14 @@ pub struct ObservedPool {
 }
 
 impl ObservedPool {
-    /// Whether the StatefulSet's controller has yet to create a pod. The number of pods does not tell: a controller that cannot create
-    /// one does not delete those above `replicas` either.
+    /// Whether the StatefulSet's controller has yet to create a pod. The number of pods does not tell: a
+    /// controller that cannot create one does not delete those above `replicas` either.
     pub fn lacks_pods(&self) -> bool {
         self.is_settled && (0..self.replicas).any(|ordinal| !self.pods.contains_key(&ordinal))
     }
 
-    /// The pods whose [`ObservedPod::disk_space`] the plan needs: those that a rollout will replace, and whose store may then be imported.
+    /// The pods whose [`ObservedPod::disk_space`] the plan needs: those that a rollout will replace, and
+    /// whose store may then be imported.
     pub fn pods_to_measure(&self) -> impl Iterator<Item = &ObservedPod> {
         self.pods.values().filter(|pod| {
             let report = pod.peer.as_ref().and_then(|answer| answer.as_ref().ok());
@@ -157,14 +165,16 @@ impl ObservedPool {
     }
 }
 
-/// A pod template and configuration file, with a digest of the manifest's fields that they were rendered from. While those
-/// fields stay the same, a new version of the operator reuses them, so that it replaces no pod.
+/// A pod template and configuration file, with a digest of the manifest's fields that they were rendered
+/// from. While those fields stay the same, a new version of the operator reuses them, so that it replaces no
+/// pod.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RenderedPool {
     /// Digest of the inputs.
     pub inputs: String,
-    /// The default image of the operator that first rendered the template. It stays until the manifest names an image.
+    /// The default image of the operator that first rendered the template. It stays until the manifest names
+    /// an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_default: Option<String>,
     /// The pod template.
@@ -207,8 +217,8 @@ pub struct ObservedPod {
     pub has_started: bool,
     /// The peer's container runs now, by the last status of its node.
     pub is_running: bool,
-    /// The peer's startup probe may have succeeded in this pod. The probe fails until the peer's local API serves, so if this is false, the
-    /// peer has accepted no transaction.
+    /// The peer's startup probe may have succeeded in this pod. The probe fails until the peer's local API
+    /// serves, so if this is false, the peer has accepted no transaction.
     pub has_served: bool,
     /// Image of the peer's container.
     pub image: Option<String>,
@@ -222,7 +232,8 @@ pub struct ObservedPod {
     pub peer: Option<Result<ObservedPeer, String>>,
     /// Progress of its drain; none if the operator has not requested one.
     pub drain: Option<ObservedDrain>,
-    /// The last figures that were read of its volume; none if they are unknown. See [`ObservedPool::pods_to_measure`].
+    /// The last figures that were read of its volume; none if they are unknown. See
+    /// [`ObservedPool::pods_to_measure`].
     pub disk_space: Option<ObservedDiskSpace>,
 }
 
@@ -284,7 +295,8 @@ pub struct ObservedPeer {
     pub peers_linked: u32,
     /// Number of transactions that no other peer is known to hold.
     pub outbox: u64,
-    /// URIs of the peers whose transactions it has set aside (quarantined), because it does not trust their certificates.
+    /// URIs of the peers whose transactions it has set aside (quarantined), because it does not trust their
+    /// certificates.
     pub quarantined_origins: Vec<String>,
     /// It has every transaction that its neighbours had when it started.
     pub is_caught_up: bool,
@@ -306,11 +318,14 @@ pub struct ObservedPeer {
     pub reload_fault: Option<String>,
     /// That fault is a failed renewal of its certificate.
     pub is_renewal_failing: bool,
-    /// It is a member of a private register (transactions that only listed peers get) that the operator has declared.
+    /// It is a member of a private register (transactions that only listed peers get) that the operator has
+    /// declared.
     pub has_operator_registers: bool,
-    /// Digest of its other private registers, which partners or peers have founded, hex; empty for versions before 0.3.
+    /// Digest of its other private registers, which partners or peers have founded, hex; empty for versions
+    /// before 0.3.
     pub foreign_registers_digest: String,
-    /// For each of its private registers that has no owner online, the names of all owners; empty for versions before 0.4.
+    /// For each of its private registers that has no owner online, the names of all owners; empty for
+    /// versions before 0.4.
     pub absent_owners: Vec<Vec<String>>,
     /// The peers of its own trust domain; none for versions that do not know partners.
     pub own_peers: Option<OwnPeers>,
@@ -448,12 +463,13 @@ impl RootSecret {
 /// The root that signs certificates now, and the state of its rotation.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SigningRoot {
-    /// The roots that peers trust, as PEM: the one that signs, then the next or the previous one during a rotation.
+    /// The roots that peers trust, as PEM: the one that signs, then the next or the previous one during a
+    /// rotation.
     pub bundle: String,
     /// Retired roots, as PEM. Peers verify old transactions with them, but not new links.
     pub retired: String,
-    /// Roots that were adopted from a backup, as PEM. Peers get them as retired roots. Unlike those, they are never dropped, and a
-    /// certificate under them cannot be renewed.
+    /// Roots that were adopted from a backup, as PEM. Peers get them as retired roots. Unlike those, they are
+    /// never dropped, and a certificate under them cannot be renewed.
     pub restored: String,
     /// SHA-256 of this root (DER), hex.
     pub root: String,
@@ -469,7 +485,8 @@ pub struct SigningRoot {
     pub change: RootChange,
     /// The last [`crate::names::ANNOTATION_ROTATE`] that led to a rotation.
     pub answered_request: String,
-    /// The entries of [`crate::names::ANNOTATION_ROTATE_WITHOUT`] that the latest rotation ignores, separated by commas.
+    /// The entries of [`crate::names::ANNOTATION_ROTATE_WITHOUT`] that the latest rotation ignores, separated
+    /// by commas.
     pub stale_skips: String,
 }
 
@@ -482,7 +499,8 @@ impl SigningRoot {
     /// The content of the peers' `retired.crt`, with these retired roots of partners (PEM).
     pub fn retired_with(&self, of_partners: &str) -> String {
         let own = self.retired.clone() + &self.restored;
-        // The network's own entry among the partners repeats its retired roots, and peers count each copy against their limit.
+        // The network's own entry among the partners repeats its retired roots, and peers count each copy
+        // against their limit.
         let further: String = of_partners
             .split_inclusive("-----END CERTIFICATE-----\n")
             .filter(|root| !own.contains(root))

@@ -1,4 +1,5 @@
-//! What one peer reports about partners (the other trust domains of its network), and about the peers of its own trust domain.
+//! What one peer reports about partners (the other trust domains of its network), and about the peers of its
+//! own trust domain.
 
 /// The other peers of a peer's own trust domain.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -26,7 +27,8 @@ pub struct ObservedPartner {
     pub is_linked_indirectly: bool,
     /// One of its peers was asked and did not say which roots it trusts.
     pub has_silent_peers: bool,
-    /// SHA-256 of this network's roots (DER, hex) that all its answering peers trust; none if no peer of it says so.
+    /// SHA-256 of this network's roots (DER, hex) that all its answering peers trust; none if no peer of it
+    /// says so.
     pub trusted_roots: Option<Vec<String>>,
     /// Transactions that its best peer lacks; none if unknown.
     pub behind: Option<u64>,

@@ -8,7 +8,8 @@ macro_rules! reasons {
         /// The cause of a finding. Conditions show its name, so a released name never changes.
         #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Reason {
-            /// A reason of the kubelet or of a controller, such as `CrashLoopBackOff`, which is passed on as it is.
+            /// A reason of the kubelet or of a controller, such as `CrashLoopBackOff`, which is passed on as
+            /// it is.
             Kubernetes(String),
             $($($reason,)+)+
         }

@@ -1,7 +1,9 @@
-//! Types for planning private registers: what peers report about them, and the state that the operator shows in the network's status.
+//! Types for planning private registers: what peers report about them, and the state that the operator shows
+//! in the network's status.
 //!
-//! A private register is a named series of transactions that only its member peers get. Its declaration is the signed history of its
-//! members and writers. The operator signs the declarations of the registers in `spec.registers`.
+//! A private register is a named series of transactions that only its member peers get. Its declaration is
+//! the signed history of its members and writers. The operator signs the declarations of the registers in
+//! `spec.registers`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +36,8 @@ pub struct PeerRegisters {
     pub foreign_peers: Vec<String>,
     /// The operator's registers that it is or was a member of, by full name.
     pub held: BTreeMap<String, HeldRegister>,
-    /// For each of its registers that a peer has founded instead of the operator: the founder's URI, by the register's full name.
+    /// For each of its registers that a peer has founded instead of the operator: the founder's URI, by the
+    /// register's full name.
     pub founded_by_peers: BTreeMap<String, String>,
 }
 
@@ -53,7 +56,8 @@ pub struct HeldRegister {
     pub is_linked: bool,
     /// The last transaction of each writer that it knows of, by URI.
     pub last_numbers: BTreeMap<String, TransactionNumber>,
-    /// Its encoded `sorcha_registers::PendingRemovals`. `None`: its version does not report what it holds of a removed writer.
+    /// Its encoded `sorcha_registers::PendingRemovals`. `None`: its version does not report what it holds of
+    /// a removed writer.
     pub removal_reports: Option<Vec<u8>>,
     /// How many of the register's transactions it holds. `None`: its version does not report that.
     pub transactions: Option<u64>,
@@ -68,7 +72,8 @@ pub struct DelayedRetention {
     pub transactions: Option<u64>,
 }
 
-/// By the register's full name. The caller keeps them from one plan to the next; if it loses them, the waits begin again.
+/// By the register's full name. The caller keeps them from one plan to the next; if it loses them, the waits
+/// begin again.
 pub type DelayedRetentions = BTreeMap<String, DelayedRetention>;
 
 /// A declaration that the operator has signed.
@@ -89,7 +94,8 @@ pub struct RegistersState {
     pub registers: Vec<RegisterStatus>,
     /// What is missing or risky, each with its facts as a sentence.
     pub problems: Vec<(RegisterProblem, String)>,
-    /// A declaration is still signed under an earlier root certificate, so the rotation must not retire that root yet.
+    /// A declaration is still signed under an earlier root certificate, so the rotation must not retire that
+    /// root yet.
     pub awaits_signature: bool,
     /// The network runs in local mode, where a next step cannot use `kubectl`.
     pub is_local: bool,

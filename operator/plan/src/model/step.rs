@@ -1,22 +1,23 @@
-//! The actions of a plan other than applying objects: deleting pods, calling peers, and writing the Secrets with certificates. The planner
-//! produces them and the controller executes them.
+//! The actions of a plan other than applying objects: deleting pods, calling peers, and writing the Secrets
+//! with certificates. The planner produces them and the controller executes them.
 //!
-//! A step that deletes a pod or recreates a StatefulSet names the object's uid, so that a step planned from an outdated view does no harm.
+//! A step that deletes a pod or recreates a StatefulSet names the object's uid, so that a step planned from
+//! an outdated view does no harm.
 
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::observed::{ObjectName, ObservedPod};
 
-/// One step. Steps are executed in the plan's order, each at most once per plan. A step that fails ends the reconcile, and
-/// the next one plans again.
+/// One step. Steps are executed in the plan's order, each at most once per plan. A step that fails ends the
+/// reconcile, and the next one plans again.
 ///
-/// The order of a reconcile: the authority's Secret, the pools' Secrets, steps with [`Step::is_before_objects`], the
-/// objects, the other steps.
+/// The order of a reconcile: the authority's Secret, the pools' Secrets, steps with
+/// [`Step::is_before_objects`], the objects, the other steps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Before the objects: delete a StatefulSet and keep its pods (propagation `Orphan`), because an immutable field has
-    /// changed. The objects of the same plan create it again.
+    /// Before the objects: delete a StatefulSet and keep its pods (propagation `Orphan`), because an
+    /// immutable field has changed. The objects of the same plan create it again.
     RecreateSet {
         set: String,
         /// Its uid, a precondition.
@@ -37,9 +38,11 @@ pub enum Step {
         /// Its uid: another pod of that name counts as used. Empty if there was none.
         uid: String,
     },
-    /// Before the objects: look for a volume claim that was not observed, and stop the reconcile if it exists.
+    /// Before the objects: look for a volume claim that was not observed, and stop the reconcile if it
+    /// exists.
     ConfirmGone { claim: String },
-    /// Before the objects: set or remove [`crate::names::LABEL_PEER_READY`]. If this fails, the reconcile goes on.
+    /// Before the objects: set or remove [`crate::names::LABEL_PEER_READY`]. If this fails, the reconcile
+    /// goes on.
     LabelPod { pod: String, is_peer_ready: bool },
     /// Record on a volume claim that no peer has used it ([`crate::names::ANNOTATION_UNUSED`]).
     MarkUnused {
@@ -59,8 +62,9 @@ pub enum Step {
         /// Its new file `denied`, which the kubelet may write a minute later.
         denied: String,
     },
-    /// Annotate a pod ([`crate::names::ANNOTATION_APPLICATIONS`]), so that the kubelet writes its directory for applications now. If this
-    /// fails the reconcile goes on, because the kubelet does that within a minute anyway.
+    /// Annotate a pod ([`crate::names::ANNOTATION_APPLICATIONS`]), so that the kubelet writes its directory
+    /// for applications now. If this fails the reconcile goes on, because the kubelet does that within a
+    /// minute anyway.
     RefreshApplications {
         pod: String,
         /// The digest of the directory.
@@ -134,8 +138,8 @@ impl PeerAddress {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuthorityPlan {
     pub secret: String,
-    /// Create it. False if it is missing although its certificates are in use: a new root would split the network, so a
-    /// person has to decide.
+    /// Create it. False if it is missing although its certificates are in use: a new root would split the
+    /// network, so a person has to decide.
     pub create: bool,
     /// The manifest owns it. Otherwise it has no owner and stays when the network is deleted.
     pub is_deleted_with_network: bool,
@@ -143,14 +147,14 @@ pub struct AuthorityPlan {
     pub rotation: Option<RotationStep>,
 }
 
-/// A step of the rotation of a root. Each is one write of the Secret, so that another operator can continue after any of
-/// them.
+/// A step of the rotation of a root. Each is one write of the Secret, so that another operator can continue
+/// after any of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RotationStep {
     /// Create the next root, so that peers can learn to trust it before it signs.
     Announce {
-        /// The value of [`crate::names::ANNOTATION_ROTATE`] to record as answered. If the rotation is due by age, the value recorded
-        /// before, which may be empty.
+        /// The value of [`crate::names::ANNOTATION_ROTATE`] to record as answered. If the rotation is due by
+        /// age, the value recorded before, which may be empty.
         request: String,
         /// To record as [`crate::observed::SigningRoot::stale_skips`].
         stale_skips: String,
@@ -171,7 +175,8 @@ pub struct CertificatePlan {
     pub peers: Vec<(String, String)>,
     /// Peers that get a new certificate now: missing, wrong, revoked, or due for renewal.
     pub issue: Vec<String>,
-    /// By peer: the earliest allowed start of a certificate's validity, in milliseconds since the Unix epoch. Earlier ones are revoked.
+    /// By peer: the earliest allowed start of a certificate's validity, in milliseconds since the Unix epoch.
+    /// Earlier ones are revoked.
     pub valid_from: BTreeMap<String, i64>,
     /// Roots of other organisations that peers trust, as PEM.
     pub federated: String,

@@ -1,5 +1,6 @@
-//! Parses and validates `spec.registers`, the private registers of a manifest. A private register is a named series of transactions that
-//! only its members get and only its writers publish in. Both are given as patterns of peer names.
+//! Parses and validates `spec.registers`, the private registers of a manifest. A private register is a named
+//! series of transactions that only its members get and only its writers publish in. Both are given as
+//! patterns of peer names.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +39,8 @@ pub(crate) fn wanted(network: &Validated) -> Vec<WantedRegister> {
     network.spec.registers.iter().map(|given| read(network, given, &mut |_, _| ())).collect()
 }
 
-/// Parses one entry. Calls `wrong` with the field and a message for each invalid value, and leaves that value out.
+/// Parses one entry. Calls `wrong` with the field and a message for each invalid value, and leaves that value
+/// out.
 fn read(network: &Validated, given: &Register, wrong: &mut impl FnMut(&str, String)) -> WantedRegister {
     let domain = &network.spec.tls.trust_domain;
     let name = full_name(&given.name, domain).map_err(|error| wrong("name", format!("{error}.")));
@@ -66,7 +68,8 @@ fn read(network: &Validated, given: &Register, wrong: &mut impl FnMut(&str, Stri
     WantedRegister { name: name.unwrap_or_default(), members, writers, retention_age_ms }
 }
 
-/// A warning for each member or writer that is only the end of a planned peer's name. `--peer` accepts such a name, and a register does not.
+/// A warning for each member or writer that is only the end of a planned peer's name. `--peer` accepts such a
+/// name, and a register does not.
 pub(crate) fn partial_names(network: &Validated) -> Vec<Problem> {
     let planned: Vec<String> =
         network.wanted_peers().map(|(pool, ordinal)| names::peer(&network.name, pool, ordinal)).collect();

@@ -1,5 +1,5 @@
-//! Finds signs that one manifest was applied in two clusters. Both then issue certificates for the same identities, and their peers either
-//! refuse or displace each other.
+//! Finds signs that one manifest was applied in two clusters. Both then issue certificates for the same
+//! identities, and their peers either refuse or displace each other.
 
 use crate::model::finding::Finding;
 use crate::model::network::Validated;
@@ -11,8 +11,8 @@ const STEP: &str = "Follow \"One manifest in two clusters\" in docs/operating/pa
 const LAST_RESORT: &str = "If this manifest is applied in two clusters, recreate the network in one of them with another \
                      spec.tls.trustDomain and the same spec.networkId, and join the two as partners.";
 
-/// The strongest sign, as a finding. `own_roots`: this network's current and retired roots as PEM; empty if they are unknown.
-/// `show_command`: the command that prints this network's entry for its partners.
+/// The strongest sign, as a finding. `own_roots`: this network's current and retired roots as PEM; empty if
+/// they are unknown. `show_command`: the command that prints this network's entry for its partners.
 pub fn find_shared_identity(
     network: &Validated,
     reports: &[&ObservedPeer],
@@ -46,7 +46,8 @@ pub fn find_shared_identity(
     Some(finding.with_last_resort(LAST_RESORT))
 }
 
-/// An address outside this network at which a peer shows a certificate of this trust domain and network id from an unknown authority.
+/// An address outside this network at which a peer shows a certificate of this trust domain and network id
+/// from an unknown authority.
 fn find_namesake<'a>(network: &Validated, reports: &[&'a ObservedPeer]) -> Option<&'a FailedDial> {
     let of_partners = network.active_partners().flat_map(|partner| &partner.addresses);
     let outside: Vec<&String> = network.spec.bootstrap.addresses.iter().chain(of_partners).collect();

@@ -1,4 +1,5 @@
-//! Judges each partner over the reports of all own peers: in a network of several sites, most peers have no link to a given partner.
+//! Judges each partner over the reports of all own peers: in a network of several sites, most peers have no
+//! link to a given partner.
 
 use k8s_openapi::jiff::Timestamp;
 use sorcha_crds::{Partner, PartnerStatus};
@@ -48,8 +49,8 @@ impl LinkState {
     }
 }
 
-/// The state of all partners. `before` keeps the time of the last contact, which peers forget. `show_command`: the command that
-/// prints this network's entry for its partners.
+/// The state of all partners. `before` keeps the time of the last contact, which peers forget.
+/// `show_command`: the command that prints this network's entry for its partners.
 pub fn assess(
     network: &Validated,
     reports: &[&ObservedPeer],

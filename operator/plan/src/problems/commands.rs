@@ -1,5 +1,6 @@
-//! Directs the commands of next steps to their peer and network, for the administrator of a whole network. A peer gives its commands for a
-//! shell on its own machine, and the operator gives its own without a namespace.
+//! Directs the commands of next steps to their peer and network, for the administrator of a whole network. A
+//! peer gives its commands for a shell on its own machine, and the operator gives its own without a
+//! namespace.
 
 use sorcha_problems::{Code, Command, Problem, Program, adapt_quoted_commands};
 
@@ -45,7 +46,8 @@ impl CommandStyle {
         Problem { next_step, command, ..problem }
     }
 
-    /// The command as the administrator types it. A namespace or a network that the command names itself stays.
+    /// The command as the administrator types it. A namespace or a network that the command names itself
+    /// stays.
     pub fn direct(&self, command: Command) -> Command {
         let peer = command.target_peer().map(str::to_owned);
         let is_in_plugin = PLUGIN_COMMANDS.into_iter().any(|name| command.has_subcommand(&[name]));

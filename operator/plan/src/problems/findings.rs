@@ -6,7 +6,8 @@ use sorcha_problems::{Code, Problem};
 
 use crate::model::registers::{RegisterProblem, RegistersState};
 
-/// A change that usually finishes by itself becomes a problem after this time (a guess: a load balancer takes a few minutes).
+/// A change that usually finishes by itself becomes a problem after this time (a guess: a load balancer takes
+/// a few minutes).
 pub const SLOW_CHANGE: Duration = Duration::from_secs(15 * 60);
 
 /// The problem of the registers in the manifest, and how long it must last before it is shown.
@@ -16,7 +17,8 @@ pub fn describe_registers(state: &RegistersState) -> Option<(Problem, Duration)>
     Some((problem, if *gravest == RegisterProblem::Pending { SLOW_CHANGE } else { Duration::ZERO }))
 }
 
-/// Whether a problem of the operator only repeats one that a peer has reported. The peer knows its subject and next step better.
+/// Whether a problem of the operator only repeats one that a peer has reported. The peer knows its subject
+/// and next step better.
 pub(super) fn repeats(own: &Problem, reported: &Problem) -> bool {
     match Code::parse(&own.code) {
         Some(Code::StoreRefuses) => reported.code == own.code && reported.subject == own.subject,

@@ -15,7 +15,8 @@ use crate::model::problems::{PeerProblems, ReportedMute};
 const PROBLEMS_MAX: usize = 256;
 /// The health of a network whose list may lack problems.
 const UNKNOWN: &str = "unknown";
-/// Peers also report these while the operator starts, replaces or removes a peer. Only the operator can tell whether that is the cause.
+/// Peers also report these while the operator starts, replaces or removes a peer. Only the operator can tell
+/// whether that is the cause.
 const CAUSED_BY_CHANGES: [Code; 3] = [Code::PeerAway, Code::PeerDrained, Code::NoLinks];
 
 /// What is known of the problems of one peer.
@@ -53,8 +54,8 @@ pub struct NetworkProblems {
 }
 
 impl NetworkProblems {
-    /// Merges the operator's `own` problems with those of the peers. `is_expected` is asked about each problem of a peer that a rollout or
-    /// scaling may have caused, and returns true to leave it out.
+    /// Merges the operator's `own` problems with those of the peers. `is_expected` is asked about each
+    /// problem of a peer that a rollout or scaling may have caused, and returns true to leave it out.
     pub fn merge(
         own: Vec<Problem>,
         peers: &PeerAnswers,
@@ -69,7 +70,8 @@ impl NetworkProblems {
         Self::combine(own.collect(), peers, style, is_expected)
     }
 
-    /// Merges the operator's problems in a status with newer answers of the peers. A silent peer keeps its stored problems.
+    /// Merges the operator's problems in a status with newer answers of the peers. A silent peer keeps its
+    /// stored problems.
     pub fn refresh(status: &SorchaPeerNetworkStatus, peers: &PeerAnswers, style: &CommandStyle) -> Self {
         let own = Self::list_own_entries(status);
         let own = own.map(|entry| Problem { muted_until_unix_ms: 0, ..stored::from_entry(entry) });

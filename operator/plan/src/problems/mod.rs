@@ -1,7 +1,8 @@
 //! The problems of a whole network: the lists of its peers, merged with the operator's own findings.
 //!
-//! The controller and local mode build the list with [`NetworkProblems::merge`], and store it in the network's status. The dashboard and
-//! `kubectl sorcha status` call the peers themselves, and bring the stored list up to date with [`NetworkProblems::refresh`].
+//! The controller and local mode build the list with [`NetworkProblems::merge`], and store it in the
+//! network's status. The dashboard and `kubectl sorcha status` call the peers themselves, and bring the
+//! stored list up to date with [`NetworkProblems::refresh`].
 
 mod commands;
 mod findings;

@@ -1,5 +1,5 @@
-//! Finds running peers that have split into groups. No peer can report that if the groups have never met, because each group looks complete
-//! from the inside.
+//! Finds running peers that have split into groups. No peer can report that if the groups have never met,
+//! because each group looks complete from the inside.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use sorcha_problems::{Code, Problem, Severity};
 use crate::model::observed::ObservedPeer;
 use crate::model::peer_state::PeerState;
 
-/// Peers may be apart this long before it is a problem (a guess: a kubelet takes up to 90 s to deliver new addresses, and a peer waits up
-/// to 30 s between two dials).
+/// Peers may be apart this long before it is a problem (a guess: a kubelet takes up to 90 s to deliver new
+/// addresses, and a peer waits up to 30 s between two dials).
 pub const PARTITION_DELAY: Duration = Duration::from_secs(3 * 60);
 
 /// The problem of a network whose `peers`, given by name and report, have split.
 ///
-/// The smallest group of any split has at most half of the peers, so a single missing link is not taken for a split. A peer that drains, or
-/// reports an error that keeps it from linking, is left out.
+/// The smallest group of any split has at most half of the peers, so a single missing link is not taken for a
+/// split. A peer that drains, or reports an error that keeps it from linking, is left out.
 pub fn find_partition<'a>(peers: impl Iterator<Item = (&'a str, &'a ObservedPeer)>) -> Option<Problem> {
     let count_reached =
         |report: &ObservedPeer| report.own_peers.map_or(report.peers_known, |own| own.reachable) as usize;

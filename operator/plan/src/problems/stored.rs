@@ -10,8 +10,8 @@ pub(super) const OPERATOR: &str = "operator";
 const ENTRIES_MAX: usize = 32;
 const TEXT_CHARACTERS_MAX: usize = 1024;
 
-/// An entry of `before` keeps its time. It stays as it is if only a number in a peer's sentence has changed, because every change costs a
-/// write to the API server.
+/// An entry of `before` keeps its time. It stays as it is if only a number in a peer's sentence has changed,
+/// because every change costs a write to the API server.
 pub(super) fn to_entries(
     problems: &[Problem],
     before: &[ProblemStatus],

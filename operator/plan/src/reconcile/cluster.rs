@@ -1,4 +1,5 @@
-//! The requests by which a plan is executed. The controller sends them to Kubernetes and to the peers, and tests answer them from a model.
+//! The requests by which a plan is executed. The controller sends them to Kubernetes and to the peers, and
+//! tests answer them from a model.
 
 use serde_json::Value;
 
@@ -50,7 +51,8 @@ pub trait Cluster {
     /// A failed request. It may have taken effect nevertheless.
     type Error;
 
-    /// Compares each object. The comparison of a StatefulSet fails if the set has changed since it was observed.
+    /// Compares each object. The comparison of a StatefulSet fails if the set has changed since it was
+    /// observed.
     async fn compare(&mut self, objects: &[Value]) -> Vec<Result<Comparison, Self::Error>>;
 
     /// Fails if the manifest was deleted since it was observed.

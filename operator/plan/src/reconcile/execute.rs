@@ -1,7 +1,8 @@
-//! Executes a plan: the steps that must precede the objects, then the objects that differ, then the other steps.
+//! Executes a plan: the steps that must precede the objects, then the objects that differ, then the other
+//! steps.
 //!
-//! The other steps are skipped if the API server refuses an object, or if a new foreign object is found: one that has a planned name but
-//! another owner.
+//! The other steps are skipped if the API server refuses an object, or if a new foreign object is found: one
+//! that has a planned name but another owner.
 
 use serde_json::Value;
 
@@ -65,7 +66,8 @@ async fn send_steps<C: Cluster>(
 struct Changes<'a, E> {
     /// The objects to write, each with whether it exists.
     writes: Vec<(&'a Value, bool)>,
-    /// Pools whose StatefulSet is not known to match the plan, or was not processed by its controller since it was written.
+    /// Pools whose StatefulSet is not known to match the plan, or was not processed by its controller since
+    /// it was written.
     unsettled_pools: Vec<&'a str>,
     foreign: Vec<ForeignObject>,
     refused: Vec<RefusedObject>,
@@ -105,8 +107,8 @@ impl<'a, E> Changes<'a, E> {
         changes
     }
 
-    /// Writes the objects in their order. After a failure the others are still written, so that every reconcile makes progress.
-    /// StatefulSets are then left out, because their pods need the other objects.
+    /// Writes the objects in their order. After a failure the others are still written, so that every
+    /// reconcile makes progress. StatefulSets are then left out, because their pods need the other objects.
     async fn write(&mut self, cluster: &mut impl Cluster<Error = E>) -> Result<(), E> {
         for (object, exists) in std::mem::take(&mut self.writes) {
             let pool = pool_of_set(object);
@@ -131,7 +133,8 @@ fn pool_of_set(object: &Value) -> Option<&str> {
     object["metadata"]["labels"][LABEL_POOL].as_str().filter(|_| object["kind"] == "StatefulSet")
 }
 
-/// Checks a StatefulSet with a dry run, so that nothing is changed if the API server refuses its pod template.
+/// Checks a StatefulSet with a dry run, so that nothing is changed if the API server refuses its pod
+/// template.
 async fn check_set<C: Cluster>(
     cluster: &mut C,
     set: &Value,
@@ -140,7 +143,8 @@ async fn check_set<C: Cluster>(
 ) -> Result<Option<RefusedObject>, C::Error> {
     let mut name = name_of(set).name;
     if !exists {
-        // Kubernetes would delete the set of a deleted manifest again, with all transactions that its peers have accepted meanwhile.
+        // Kubernetes would delete the set of a deleted manifest again, with all transactions that its peers
+        // have accepted meanwhile.
         cluster.confirm_manifest().await?;
     } else if steps.iter().any(|step| matches!(step, Step::RecreateSet { set, .. } if *set == name)) {
         // The API server would refuse this change of the existing set.

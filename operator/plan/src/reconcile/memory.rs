@@ -1,4 +1,5 @@
-//! What the operator has learned by executing plans, and no watch reports. A restarted operator begins without it.
+//! What the operator has learned by executing plans, and no watch reports. A restarted operator begins
+//! without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,8 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Adds the refused objects, the deleted pods and the drains to what the watches show. `generation` is that of the manifest.
+    /// Adds the refused objects, the deleted pods and the drains to what the watches show. `generation` is
+    /// that of the manifest.
     pub fn complete(&mut self, observed: &mut ObservedNetwork, generation: Option<i64>) {
         if std::mem::replace(&mut self.generation, generation) != generation {
             self.refused.clear();

@@ -1,5 +1,6 @@
-//! The course of one reconcile after the cluster was observed: plan and write the Secrets, check the plan, execute it, run the backup,
-//! and write the status. All I/O is behind [`Operator`], so the controller and the simulator run this same code.
+//! The course of one reconcile after the cluster was observed: plan and write the Secrets, check the plan,
+//! execute it, run the backup, and write the status. All I/O is behind [`Operator`], so the controller and
+//! the simulator run this same code.
 
 mod cluster;
 mod execute;
@@ -18,11 +19,14 @@ use crate::plan::{NetworkPlan, plan};
 
 /// Time to the next reconcile while a foreign object has a planned name (a guess: a person removes it).
 const REQUEUE_FOREIGN: Duration = Duration::from_secs(30);
-/// Time to the next reconcile while pods are missing, because no watch reports why their controller does not create them.
+/// Time to the next reconcile while pods are missing, because no watch reports why their controller does not
+/// create them.
 const REQUEUE_SHORT: Duration = Duration::from_secs(10);
-/// Time to the next reconcile after a write for the backup, because no watch reports how its writer starts (a guess).
+/// Time to the next reconcile after a write for the backup, because no watch reports how its writer starts (a
+/// guess).
 const REQUEUE_BACKUP: Duration = Duration::from_secs(3);
-/// Longest time to the next reconcile while an object is refused, because the peers may still be running (a guess).
+/// Longest time to the next reconcile while an object is refused, because the peers may still be running (a
+/// guess).
 const REQUEUE_REFUSED_MAX: Duration = Duration::from_secs(60);
 /// Most rounds of writes for one group of Secrets: a new root or a rotation step, then the certificates.
 const SECRET_ROUNDS_MAX: usize = 3;
@@ -61,7 +65,8 @@ pub trait Operator: Cluster {
         observed: &mut ObservedNetwork,
     ) -> Result<SecretsReply, Self::Error>;
 
-    /// Executes the plan of the backup, and notes failures in `observed`. Returns whether it has written, or should try again soon.
+    /// Executes the plan of the backup, and notes failures in `observed`. Returns whether it has written, or
+    /// should try again soon.
     async fn write_backup(&mut self, plan: &BackupPlan, observed: &mut ObservedNetwork) -> bool;
 
     /// Writes the status. `failure` is the request that has ended the execution early.
@@ -84,8 +89,8 @@ pub enum Failure<E> {
     Request(E),
 }
 
-/// Reconciles a network once. Returns the longest time to the next reconcile. If `observed.refused` is not empty afterwards, the caller
-/// tries again sooner, with a backoff.
+/// Reconciles a network once. Returns the longest time to the next reconcile. If `observed.refused` is not
+/// empty afterwards, the caller tries again sooner, with a backoff.
 pub async fn reconcile<O: Operator>(
     operator: &mut O,
     memory: &mut Memory,

@@ -1,5 +1,5 @@
-//! Tracks whether the manifest as its author wrote it is in effect. A change waits while the network is paused or a request fails, and
-//! an older CustomResourceDefinition drops fields.
+//! Tracks whether the manifest as its author wrote it is in effect. A change waits while the network is
+//! paused or a request fails, and an older CustomResourceDefinition drops fields.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,8 @@ impl AppliedSpec {
         }
     }
 
-    /// While a change waits, gives conditions the generation that they had before. `kubectl wait` then goes on waiting.
+    /// While a change waits, gives conditions the generation that they had before. `kubectl wait` then goes
+    /// on waiting.
     pub(super) fn keep_generations(
         &self,
         conditions: &mut [Condition],
@@ -55,7 +56,8 @@ impl AppliedSpec {
     }
 }
 
-/// Covers what a pause holds back. Defaults are left out, so that a later version with more fields computes the same digest.
+/// Covers what a pause holds back. Defaults are left out, so that a later version with more fields computes
+/// the same digest.
 fn digest_spec(spec: &SorchaPeerNetworkSpec) -> String {
     // Changes of applications take effect during a pause, but no pool begins to serve them.
     let serving_pools: BTreeSet<&str> = spec.applications.iter().map(pool_of).collect();

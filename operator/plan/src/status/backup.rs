@@ -1,5 +1,5 @@
-//! The conditions `BackedUp` and `Restored`. They follow from what the backup's writer has reported to its source peer, and affect no
-//! other condition.
+//! The conditions `BackedUp` and `Restored`. They follow from what the backup's writer has reported to its
+//! source peer, and affect no other condition.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -114,7 +114,8 @@ fn is_writer_being_replaced(state: &BackupState<'_>, last: &Condition) -> bool {
     has_result && is_unconfirmed && !state.observed.backup.is_rolled_out
 }
 
-/// Whether a new writer has not completed a run yet. Until then, the source repeats the time of the previous writer's last run.
+/// Whether a new writer has not completed a run yet. Until then, the source repeats the time of the previous
+/// writer's last run.
 fn awaits_first_run(state: &BackupState<'_>, last: &Condition) -> bool {
     let is_earlier = state.completed_unix_ms() < Some(last.last_transition_time.0.as_millisecond());
     let has_failed = state.report.is_some_and(|report| report.fault.is_some());

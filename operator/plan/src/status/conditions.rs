@@ -48,7 +48,8 @@ pub(super) fn unknown_because(finding: Finding) -> Verdict {
     Verdict { status: "Unknown", ..no_because(finding) }
 }
 
-/// Builds a condition from each type and verdict. A condition whose status is the same in `before` keeps its transition time.
+/// Builds a condition from each type and verdict. A condition whose status is the same in `before` keeps its
+/// transition time.
 pub(super) fn build(
     verdicts: Vec<(&str, Verdict)>,
     before: Option<&SorchaPeerNetworkStatus>,

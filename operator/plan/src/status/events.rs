@@ -16,8 +16,8 @@ pub struct Note {
     pub note: String,
 }
 
-/// The Events for a change of status: problems that begin or change, and states that are reached. A change of messages alone
-/// gives none, except in `Warnings`.
+/// The Events for a change of status: problems that begin or change, and states that are reached. A change of
+/// messages alone gives none, except in `Warnings`.
 pub fn events(before: Option<&SorchaPeerNetworkStatus>, after: &SorchaPeerNetworkStatus) -> Vec<Note> {
     let mut notes: Vec<Note> = Vec::new();
     for condition in &after.conditions {

@@ -1,4 +1,5 @@
-//! Reports whether gateways and load balancers lead to the peers (the condition `Exposed`), and at which addresses.
+//! Reports whether gateways and load balancers lead to the peers (the condition `Exposed`), and at which
+//! addresses.
 
 use sorcha_crds::{Gateway, Pool, ServiceType};
 use sorcha_problems::Command;
@@ -13,7 +14,8 @@ use crate::names;
 use crate::peer_config::SEEDS;
 use crate::wording::{count_peers, without_full_stop};
 
-/// The condition `Exposed`, and a finding for `Degraded` if a person has to act. No condition without a gateway or `perPeer`.
+/// The condition `Exposed`, and a finding for `Degraded` if a person has to act. No condition without a
+/// gateway or `perPeer`.
 pub(super) fn assess(network: &Validated, observed: &ObservedNetwork) -> (Option<Verdict>, Option<Finding>) {
     let mut is_asked = false;
     let mut obstacles = Vec::new();

@@ -1,5 +1,5 @@
-//! Says what going back takes when the peers' image changes. The message appears with the reconcile that sees the new manifest, also a
-//! paused one, and pods are replaced only by later reconciles.
+//! Says what going back takes when the peers' image changes. The message appears with the reconcile that sees
+//! the new manifest, also a paused one, and pods are replaced only by later reconciles.
 
 use sorcha_crds::Pool;
 
@@ -8,7 +8,8 @@ use crate::model::members::Members;
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 
-/// The message, until every peer has the new image. The operator cannot tell from an image's name which of the two is older.
+/// The message, until every peer has the new image. The operator cannot tell from an image's name which of
+/// the two is older.
 pub(super) fn describe(
     network: &Validated,
     observed: &ObservedNetwork,

@@ -1,5 +1,6 @@
-//! Computes the `status` of a `SorchaPeerNetwork` object, its peer counts and conditions, from the observed state and the plan. A finding
-//! is a reason and message that the planner or `problems` contributes to a condition.
+//! Computes the `status` of a `SorchaPeerNetwork` object, its peer counts and conditions, from the observed
+//! state and the plan. A finding is a reason and message that the planner or `problems` contributes to a
+//! condition.
 //!
 //! The status is written only when it changes, so no message contains a value that changes by itself.
 
@@ -36,7 +37,8 @@ use crate::{names, partners, warnings};
 
 pub use self::events::{Note, events};
 
-/// The status of a planned network. Conditions whose status is the same in `before` keep their transition time.
+/// The status of a planned network. Conditions whose status is the same in `before` keep their transition
+/// time.
 pub fn status(
     network: &Validated,
     plan: &NetworkPlan,
@@ -141,7 +143,8 @@ pub fn status_invalid(
     )
 }
 
-/// The status of a network that the operator cannot observe or plan: the numbers of `before` stay, and the conditions name the failure.
+/// The status of a network that the operator cannot observe or plan: the numbers of `before` stay, and the
+/// conditions name the failure.
 pub fn status_blocked(
     failure: &FailureReason,
     generation: Option<i64>,
@@ -201,7 +204,8 @@ fn status_without_plan(
     status
 }
 
-/// Whether Kubernetes has yet to process a change of the pool's StatefulSet. Its outdated pods are not known until then.
+/// Whether Kubernetes has yet to process a change of the pool's StatefulSet. Its outdated pods are not known
+/// until then.
 fn has_just_changed(pool: &ObservedPool) -> bool {
     pool.uid.is_some() && !pool.is_settled
 }
@@ -358,8 +362,8 @@ impl Report<'_> {
         }
     }
 
-    /// `CertificatesReady` for peers that request their own certificates (enrolment), from their reports. A ready peer has a valid
-    /// certificate; that of a starting peer is unknown.
+    /// `CertificatesReady` for peers that request their own certificates (enrolment), from their reports. A
+    /// ready peer has a valid certificate; that of a starting peer is unknown.
     fn enrolled_certificates(&self) -> Verdict {
         let now = self.observed.now_unix_ms;
         let has_expired = |member: &&Member<'_>| {

@@ -1,4 +1,5 @@
-//! Finds the problems of a network's pods: peers and applications that do not run, pods that do not end, and peers that share a node.
+//! Finds the problems of a network's pods: peers and applications that do not run, pods that do not end, and
+//! peers that share a node.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +17,8 @@ use crate::wording::{count_peers, without_full_stop};
 /// A pod that is not ready for this long is reported even without a known reason, in milliseconds (a guess).
 const STARTING_MS: i64 = 2 * 60 * 1000;
 
-/// A pod that still exists this long after its grace period is reported as stuck, in milliseconds (a guess: the kubelet takes a second or
-/// two).
+/// A pod that still exists this long after its grace period is reported as stuck, in milliseconds (a guess:
+/// the kubelet takes a second or two).
 const ENDING_MS: i64 = 30 * 1000;
 
 /// The part of a pod that fails.
@@ -37,7 +38,8 @@ struct PodFault<'a> {
     step: NextStep,
 }
 
-/// One finding for each cause. `planned` are the findings of the plan, which knows better why a volume is not bound.
+/// One finding for each cause. `planned` are the findings of the plan, which knows better why a volume is not
+/// bound.
 pub(super) fn find(
     network: &Validated,
     members: &Members<'_>,
@@ -141,7 +143,8 @@ fn describe_pod(pod: &ObservedPod) -> NextStep {
     NextStep::run("Look at the pod", Command::kubectl(["describe", "pod", &pod.name]))
 }
 
-/// The scheduler gives its causes only as text (the `ErrReason...` constants of its plugins). The most specific one comes first.
+/// The scheduler gives its causes only as text (the `ErrReason...` constants of its plugins). The most
+/// specific one comes first.
 fn explain_scheduler(message: &str) -> (Reason, &'static str) {
     let mentions = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
     let make_room = "Make room on the nodes, or lower resources or relax placement in the manifest.";
@@ -168,7 +171,8 @@ fn explain_scheduler(message: &str) -> (Reason, &'static str) {
     }
 }
 
-/// Deleted pods whose node does not confirm their termination. Kubernetes waits indefinitely, and creates no replacement meanwhile.
+/// Deleted pods whose node does not confirm their termination. Kubernetes waits indefinitely, and creates no
+/// replacement meanwhile.
 fn find_unconfirmed_deletions(members: &Members<'_>, now_unix_ms: i64) -> Option<Finding> {
     let pods = members.all.iter().filter_map(|member| member.pod);
     let late: Vec<&ObservedPod> =

@@ -1,4 +1,5 @@
-//! Chooses which findings and conditions of a network in a cluster need an administrator, and merges them with the peers' problems.
+//! Chooses which findings and conditions of a network in a cluster need an administrator, and merges them
+//! with the peers' problems.
 //!
 //! A delay counts from the last transition of a condition, so it survives a restart of the operator.
 
@@ -81,7 +82,8 @@ impl ProblemSources<'_> {
                 .is_some_and(|since| self.observed.now_unix_ms - since >= delay.as_millis() as i64)
     }
 
-    /// Peers that became ready recently are left out, because `Linked` can stay false throughout a long rollout or scale-up.
+    /// Peers that became ready recently are left out, because `Linked` can stay false throughout a long
+    /// rollout or scale-up.
     fn select_partition(&self) -> Option<Problem> {
         if self.status.condition("Linked")?.status != "False" || !self.has_lasted("Linked", PARTITION_DELAY) {
             return None;
@@ -137,7 +139,8 @@ impl ProblemSources<'_> {
         finding.clone().with_subject(OPERATOR_BACKUP).to_problem().filter(|_| self.has_lasted(type_, delay))
     }
 
-    /// Whether a peer is away, drained or alone because of a change, or because of pods whose trouble the operator reports itself.
+    /// Whether a peer is away, drained or alone because of a change, or because of pods whose trouble the
+    /// operator reports itself.
     fn is_expected(&self, problem: &Problem, member: &Member<'_>) -> bool {
         if problem.is(Code::NoLinks) {
             // A peer before version 0.4 does not know that it is meant to be the only one.

@@ -1,5 +1,5 @@
-//! Finds problems in the observed state of a network, such as refused objects or peers that do not answer. Each becomes a finding
-//! for the `Degraded` condition. `pods` finds those of pods.
+//! Finds problems in the observed state of a network, such as refused objects or peers that do not answer.
+//! Each becomes a finding for the `Degraded` condition. `pods` finds those of pods.
 
 use sorcha_problems::Command;
 use sorcha_registers::trust_domain_of;
@@ -117,9 +117,10 @@ fn explain_controller(failure: &FailureReason) -> (Reason, &'static str) {
     }
 }
 
-/// Reports peers that have set aside (quarantined) transactions of their own network, because these were signed under an authority that is
-/// no longer trusted. Quarantined transactions of other networks and of revoked peers are expected. Nothing is reported during a rotation
-/// of the root, when peers check their quarantine again.
+/// Reports peers that have set aside (quarantined) transactions of their own network, because these were
+/// signed under an authority that is no longer trusted. Quarantined transactions of other networks and of
+/// revoked peers are expected. Nothing is reported during a rotation of the root, when peers check their
+/// quarantine again.
 fn find_quarantined(
     network: &Validated,
     observed: &ObservedNetwork,
@@ -146,7 +147,8 @@ fn find_quarantined(
     )
 }
 
-/// Reports quarantined transactions of an entry of `spec.partners` that the peers have roots for: it signs under a root that they lack.
+/// Reports quarantined transactions of an entry of `spec.partners` that the peers have roots for: it signs
+/// under a root that they lack.
 fn find_quarantined_of_partners(network: &Validated, members: &Members<'_>) -> Option<Finding> {
     let is_revoked = |origin: &str| network.spec.revoked.iter().any(|revoked| revoked.peer == origin);
     let is_listed = |domain: &str| network.active_partners().any(|partner| partner.trust_domain == domain);

@@ -1,5 +1,6 @@
-//! The condition `Stalled`: the network cannot become ready until a person acts. Flux and Argo CD then fail a deployment at once, and
-//! may roll it back. So nothing counts that can end by itself, such as a full quota, a missing node or a crash.
+//! The condition `Stalled`: the network cannot become ready until a person acts. Flux and Argo CD then fail a
+//! deployment at once, and may roll it back. So nothing counts that can end by itself, such as a full quota,
+//! a missing node or a crash.
 
 use super::applied::AppliedSpec;
 use super::conditions::{Verdict, yes};
@@ -24,7 +25,8 @@ pub(super) fn assess(
     if network.spec.paused && (applied.is_outdated || members.wanted().any(needs_operator)) {
         return Some(yes("Paused", "The network cannot match its manifest until spec.paused is false."));
     }
-    // The change that waits may be the fix, and Kubernetes deletes the objects of an earlier network by itself.
+    // The change that waits may be the fix, and Kubernetes deletes the objects of an earlier network by
+    // itself.
     if applied.is_outdated
         || observed.foreign.iter().any(|object| matches!(object.owner, ForeignOwner::EarlierNetwork(_)))
     {

@@ -1,5 +1,6 @@
-//! Validates `spec.applications` and `spec.exposeApplications` beyond the bounds of single fields. Peers refuse all applications if one
-//! entry of their list is wrong, so everything that they check is checked here first.
+//! Validates `spec.applications` and `spec.exposeApplications` beyond the bounds of single fields. Peers
+//! refuse all applications if one entry of their list is wrong, so everything that they check is checked here
+//! first.
 
 use core::net::IpAddr;
 

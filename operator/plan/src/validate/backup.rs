@@ -1,5 +1,5 @@
-//! Validates `spec.backup` beyond the bounds of single fields. The writer would refuse a wrong argument at each start, so its arguments
-//! are checked here first.
+//! Validates `spec.backup` beyond the bounds of single fields. The writer would refuse a wrong argument at
+//! each start, so its arguments are checked here first.
 
 use sorcha_crds::{Backup, Problem, Restore};
 use sorcha_text::{excerpt, parse_fingerprint, parse_zoned_time};

@@ -1,4 +1,5 @@
-//! Validates `expose` of a pool (a group of peers with the same settings): its address, load balancers and gateway.
+//! Validates `expose` of a pool (a group of peers with the same settings): its address, load balancers and
+//! gateway.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -10,7 +11,8 @@ use sorcha_text::address::is_dns_label;
 use crate::model::exposure::route_host;
 use crate::model::network::pool_path;
 
-/// Maximum number of peers with their own Service, per pool (a guess: what an API server and a cloud's load balancers can handle).
+/// Maximum number of peers with their own Service, per pool (a guess: what an API server and a cloud's load
+/// balancers can handle).
 const SERVICES_MAX: u32 = 256;
 /// The same limit for type NodePort, where the last digit of the port is the peer's ordinal.
 const NODE_PORTS_MAX: u32 = 10;

@@ -1,6 +1,7 @@
 //! Validates a `SorchaPeerNetwork` manifest before it is planned, and reports all problems at once.
 //!
-//! Local mode and `render` have no API server, so this applies the bounds of the schema and the CEL rules too.
+//! Local mode and `render` have no API server, so this applies the bounds of the schema and the CEL rules
+//! too.
 
 mod applications;
 mod backup;
@@ -63,7 +64,8 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     if problems.is_empty() { Ok(network) } else { Err(Invalid { problems }) }
 }
 
-/// Problems that peers would find in their configuration, such as an unreadable log filter, with the fields of the manifest.
+/// Problems that peers would find in their configuration, such as an unreadable log filter, with the fields
+/// of the manifest.
 fn peer_problems(network: &Validated) -> Vec<Problem> {
     let file = peer_config::shared(network)
         .with("name", names::peer(&network.name, names::POOL, network.peers()))
@@ -77,8 +79,8 @@ fn peer_problems(network: &Validated) -> Vec<Problem> {
     problems.iter().map(|problem| Problem::new(path(&problem.key), problem.message.clone())).collect()
 }
 
-/// Checks each pool's `hold`, the list of open registers (named series of transactions) that its peers store. Reports names that peers
-/// would refuse, and pools that have no peer with all open registers to connect to.
+/// Checks each pool's `hold`, the list of open registers (named series of transactions) that its peers store.
+/// Reports names that peers would refuse, and pools that have no peer with all open registers to connect to.
 fn hold_problems(network: &Validated) -> Vec<Problem> {
     let is_complete = network.has_full_peer()
         || !network.spec.bootstrap.addresses.is_empty()

@@ -2,7 +2,8 @@
 
 use sorcha_crds::{Problem, SorchaPeerNetworkSpec};
 
-/// Peers accept 64 roots, current and retired ones together. The network's own take up to 18: two during a rotation, and 16 retired ones.
+/// Peers accept 64 roots, current and retired ones together. The network's own take up to 18: two during a
+/// rotation, and 16 retired ones.
 const FOREIGN_ROOTS_MAX: usize = 46;
 
 pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {

@@ -1,12 +1,13 @@
-//! Validates a manifest's `podTemplate`, as documented in docs/reference/manifest.md. Unknown fields are left to the API server.
+//! Validates a manifest's `podTemplate`, as documented in docs/reference/manifest.md. Unknown fields are left
+//! to the API server.
 
 use serde_json::Value;
 use sorcha_crds::Problem;
 
 use crate::names::{CONTAINER, ORDINAL_VARIABLE, PORT_ADMIN, PORT_API, PORT_PEER};
 
-/// Longest `podTemplate` as JSON, in bytes. An annotation holds the merged template, and all annotations of an object may have
-/// 256 KiB.
+/// Longest `podTemplate` as JSON, in bytes. An annotation holds the merged template, and all annotations of
+/// an object may have 256 KiB.
 const BYTES_MAX: usize = 64 * 1024;
 
 /// Volumes of the peer.

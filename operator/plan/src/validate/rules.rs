@@ -1,5 +1,6 @@
-//! Validation rules for a manifest that the schema's bounds on single fields cannot express: the CRD's CEL rules, and further ones. A pool
-//! is a group of peers with the same settings; the top-level fields of the spec form the default pool.
+//! Validation rules for a manifest that the schema's bounds on single fields cannot express: the CRD's CEL
+//! rules, and further ones. A pool is a group of peers with the same settings; the top-level fields of the
+//! spec form the default pool.
 
 use sorcha_crds::{Problem, Resources, SorchaPeerNetworkSpec, TaintEffect, Toleration, TolerationOperator};
 
@@ -84,7 +85,8 @@ fn forgetting(spec: &SorchaPeerNetworkSpec) -> Option<Problem> {
     is_short.then(|| Problem::new("spec.discovery.forgetAfter", message))
 }
 
-/// Reports resource requests above their limits. Kubernetes itself would refuse them only when it creates the pod.
+/// Reports resource requests above their limits. Kubernetes itself would refuse them only when it creates the
+/// pod.
 pub(super) fn resources(path: &str, given: Option<&Resources>) -> Vec<Problem> {
     let given = given.cloned().unwrap_or_default();
     let requests = given.requests.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Tests that a pool's rendered template is kept until the manifest changes it, so that an operator upgrade replaces no pod.
+//! Tests that a pool's rendered template is kept until the manifest changes it, so that an operator upgrade
+//! replaces no pod.
 
 use serde_json::{Value, json};
 use sorcha_crds::{EVERYTHING, QUICKSTART, SorchaPeerNetwork, Traces, load, spec_schema};
@@ -9,7 +10,8 @@ fn quickstart() -> SorchaPeerNetwork {
     load(QUICKSTART).expect("the example is right")
 }
 
-/// Plans with this default image for a pool last rendered as `before`. Returns the rendered pool, StatefulSet and ConfigMap.
+/// Plans with this default image for a pool last rendered as `before`. Returns the rendered pool, StatefulSet
+/// and ConfigMap.
 fn rendered(
     manifest: &SorchaPeerNetwork,
     before: Option<RenderedPool>,

@@ -1,4 +1,5 @@
-//! Tests of invalid manifests: each error names the field, the value and the fix. An API server refuses the same manifests.
+//! Tests of invalid manifests: each error names the field, the value and the fix. An API server refuses the
+//! same manifests.
 
 use sorcha_crds::{API_VERSION, KIND, load};
 use sorcha_operator_plan::validate;

@@ -1,6 +1,8 @@
-//! The HTTP server of the operator's dashboard, a web page that shows all peers of a network and how soon a test transaction reaches them.
+//! The HTTP server of the operator's dashboard, a web page that shows all peers of a network and how soon a
+//! test transaction reaches them.
 //!
-//! It accepts only clients on the same machine, which includes forwarded ports. It calls peers only while a page is open.
+//! It accepts only clients on the same machine, which includes forwarded ports. It calls peers only while a
+//! page is open.
 
 mod source;
 mod view;

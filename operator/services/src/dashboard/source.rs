@@ -1,4 +1,5 @@
-//! The trait through which the dashboard finds networks and their peers. The Kubernetes controller and local mode each implement it.
+//! The trait through which the dashboard finds networks and their peers. The Kubernetes controller and local
+//! mode each implement it.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Produces the data for the dashboard's HTTP handlers. Polls the peers of a network while a page is open and combines their reports as
-//! JSON; also publishes test transactions and finds out when they reach each peer.
+//! Produces the data for the dashboard's HTTP handlers. Polls the peers of a network while a page is open and
+//! combines their reports as JSON; also publishes test transactions and finds out when they reach each peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use super::{DashboardError, NetworkMember, NetworkMembers, NetworkSource};
 use crate::error_chain;
 use crate::peers::{Connections, read_problems};
 
-/// A poll is reused for this long, plus `AGE_MAX_PER_PEER` for each peer (guess: a call costs 1 ms of processor time).
+/// A poll is reused for this long, plus `AGE_MAX_PER_PEER` for each peer (guess: a call costs 1 ms of
+/// processor time).
 const AGE_MAX: Duration = Duration::from_millis(700);
 const AGE_MAX_PER_PEER: Duration = Duration::from_millis(5);
 /// Longest wait for reports before the page is answered. Calls to silent peers have timed out by then.
@@ -77,7 +78,8 @@ impl Poll {
     fn to_json(&self, network: &NetworkRef) -> Value {
         let answers = self.answers.lock().clone();
         let peers = self.members.peers.iter().map(|NetworkMember { pool, peer, .. }| {
-            // An empty `silent` without a `report` tells the page that the peer's first answer is still awaited.
+            // An empty `silent` without a `report` tells the page that the peer's first answer is still
+            // awaited.
             let mut shown = json!({ "name": peer.pod, "pool": pool, "uri": peer.uri, "silent": "" });
             match answers.get(&peer.pod).map(|answer| &**answer) {
                 Some(Ok(report)) => shown["report"] = summarise_report(report),
@@ -169,7 +171,8 @@ impl Dashboard {
         poll
     }
 
-    /// Reads a peer's report. It has the peer's links, or if `arrival_of` is not empty, the arrival of that transaction.
+    /// Reads a peer's report. It has the peer's links, or if `arrival_of` is not empty, the arrival of that
+    /// transaction.
     async fn read_report(
         &self,
         members: &NetworkMembers,
@@ -210,8 +213,8 @@ impl Dashboard {
         Ok(hex::encode(published.await.map_err(DashboardError::Unavailable)?.id))
     }
 
-    /// When a transaction reached each peer: the time since its publication, by the clocks of both machines; none while it has
-    /// not arrived.
+    /// When a transaction reached each peer: the time since its publication, by the clocks of both machines;
+    /// none while it has not arrived.
     pub(super) async fn arrivals(
         &self,
         network: &NetworkRef,

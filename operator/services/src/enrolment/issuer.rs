@@ -1,8 +1,9 @@
 //! Decides whether a peer that asks the enrolment server for a certificate gets one, and issues it.
 //!
-//! The peer proves its identity with its pod's service-account token, a single-use join token, or the certificate that it renews. The
-//! request is refused if the manifest revokes that identity, or has scaled the peer away and its StatefulSet no longer keeps its pod. A
-//! peer that is scaled away must use its pod's token.
+//! The peer proves its identity with its pod's service-account token, a single-use join token, or the
+//! certificate that it renews. The request is refused if the manifest revokes that identity, or has scaled
+//! the peer away and its StatefulSet no longer keeps its pod. A peer that is scaled away must use its pod's
+//! token.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -27,7 +28,8 @@ use crate::Signer;
 
 /// Longest request: names, a signing request of 200 bytes, and a token (a projected one has about 1,200).
 pub(super) const REQUEST_BYTES_MAX: usize = 16 * 1024;
-/// Burst of requests allowed per address. A peer asks once in ten days, but peers behind a NAT or a load balancer share an address (guess).
+/// Burst of requests allowed per address. A peer asks once in ten days, but peers behind a NAT or a load
+/// balancer share an address (guess).
 const BURST: u32 = 30;
 /// Time until an address may send another request. Each costs the API server five reads.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -61,7 +63,8 @@ impl CertificateIssuer {
         Self { source: Box::new(source), limiter: Mutex::new(RateLimiter::new(BURST, INTERVAL)) }
     }
 
-    /// Answers a request and logs the outcome. If a peer that has proven its identity is refused, records an Event on the network.
+    /// Answers a request and logs the outcome. If a peer that has proven its identity is refused, records an
+    /// Event on the network.
     pub(super) async fn answer(
         &self,
         caller: &Caller,
@@ -94,8 +97,8 @@ impl CertificateIssuer {
         }
     }
 
-    /// Issues or refuses. Once the caller has proven its identity, `proven` gets it with `metadata.uid` of the manifest, for the
-    /// Event about a refusal.
+    /// Issues or refuses. Once the caller has proven its identity, `proven` gets it with `metadata.uid` of
+    /// the manifest, for the Event about a refusal.
     async fn decide(
         &self,
         caller: &Caller,
@@ -216,8 +219,8 @@ fn check_planned(network: &Validated, peer: &str) -> Result<(), Refusal> {
     }
 }
 
-/// The identity that a peer proves with the certificate that it renews. The certificate may have expired within the grace period, and may
-/// have been issued by a former root while that root was in use.
+/// The identity that a peer proves with the certificate that it renews. The certificate may have expired
+/// within the grace period, and may have been issued by a former root while that root was in use.
 fn renewing_peer(
     chain: &[Vec<u8>],
     signer: &Signer,
@@ -235,8 +238,8 @@ fn renewing_peer(
         intermediates,
         now.min(details.not_after),
     )?;
-    // A stolen key of a former root can sign certificates with any date. Later dates are refused here, and earlier ones expire,
-    // so the key is useless after 60 days.
+    // A stolen key of a former root can sign certificates with any date. Later dates are refused here, and
+    // earlier ones expire, so the key is useless after 60 days.
     let is_former = hex::encode(found.root_sha256) != seen.root;
     if is_former && signer.signs_since.is_some_and(|since| details.not_before > since) {
         return Err(Refusal::AfterItsRoot);

@@ -1,5 +1,6 @@
-//! Creates and checks join tokens. With a join token, a peer that the operator does not run gets its certificate, once. The Kubernetes
-//! operator and local mode share this code, and each stores the tokens' records in its own way.
+//! Creates and checks join tokens. With a join token, a peer that the operator does not run gets its
+//! certificate, once. The Kubernetes operator and local mode share this code, and each stores the tokens'
+//! records in its own way.
 
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ use super::Refusal;
 /// Longest validity, to limit the harm of a leaked token.
 pub const VALIDITY_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// Creates a token for a peer that the operator does not run. `root` (DER) is the network's root, by which the peer recognises
-/// the enrolment server.
+/// Creates a token for a peer that the operator does not run. `root` (DER) is the network's root, by which
+/// the peer recognises the enrolment server.
 pub fn new_join_token(
     network: &Validated,
     peer: &str,
@@ -54,7 +55,8 @@ pub fn expiry(validity: Duration, now: Timestamp) -> Timestamp {
     now + SignedDuration::try_from(validity.min(VALIDITY_MAX)).unwrap_or_default()
 }
 
-/// The stored record of a token: the peer's URI, a digest of the secret, and the expiry. The token cannot be rebuilt from it.
+/// The stored record of a token: the peer's URI, a digest of the secret, and the expiry. The token cannot be
+/// rebuilt from it.
 pub fn token_record(token: &JoinToken, expires: Timestamp) -> [String; 3] {
     [token.uri.to_string(), hex::encode(Sha256::digest(token.secret)), format!("{expires:.0}")]
 }

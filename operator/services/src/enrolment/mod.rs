@@ -1,9 +1,11 @@
-//! Enrolment: a peer generates its key, sends a signing request with a proof of its identity, and gets a certificate.
+//! Enrolment: a peer generates its key, sends a signing request with a proof of its identity, and gets a
+//! certificate.
 //!
-//! No input of a decision is cached. Manifest, pod and authority are read for each request, so that no replica signs from a stale view; a
-//! replica that cannot read them refuses.
+//! No input of a decision is cached. Manifest, pod and authority are read for each request, so that no
+//! replica signs from a stale view; a replica that cannot read them refuses.
 //!
-//! [`serve`] handles connections, `issuer.rs` decides, and [`IdentitySource`] reads manifests and authorities.
+//! [`serve`] handles connections, `issuer.rs` decides, and [`IdentitySource`] reads manifests and
+//! authorities.
 
 mod issuer;
 mod join_token;

@@ -1,4 +1,5 @@
-//! Limits how often one IP address may connect to the enrolment server (which issues certificates to peers) or send it a request.
+//! Limits how often one IP address may connect to the enrolment server (which issues certificates to peers)
+//! or send it a request.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -7,7 +8,8 @@ use std::time::Duration;
 use sorcha_rate_limit::{RateLimit, address_key};
 use tokio::time::Instant;
 
-/// Maximum number of tracked addresses (guess), about 64 bytes each. The one whose allowance is full again soonest is evicted.
+/// Maximum number of tracked addresses (guess), about 64 bytes each. The one whose allowance is full again
+/// soonest is evicted.
 const ADDRESSES_MAX: usize = 8_192;
 
 /// A rate limit for each address.

@@ -1,5 +1,5 @@
-//! The reasons for which the enrolment server refuses a peer's request for a certificate, each with its gRPC code and its label for logs
-//! and metrics. The messages are sent to the peer, which logs them.
+//! The reasons for which the enrolment server refuses a peer's request for a certificate, each with its gRPC
+//! code and its label for logs and metrics. The messages are sent to the peer, which logs them.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,8 @@ use tonic::{Code, Status};
 use crate::error_chain;
 use crate::peers::printable;
 
-/// Why no certificate was issued. Nothing else has changed, except that [`Refusal::Authority`] may have used up a join token.
+/// Why no certificate was issued. Nothing else has changed, except that [`Refusal::Authority`] may have used
+/// up a join token.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
     #[error("{source_address} has sent too many requests: try again in {seconds} s")]

@@ -1,6 +1,6 @@
-//! The gRPC server at which peers request their certificates (enrolment, port 7460). It serves all networks: the client names one by SNI,
-//! and the server presents a certificate of that network's authority. This file handles TLS, HTTP/2 and the limits on connections;
-//! `CertificateIssuer` decides each request.
+//! The gRPC server at which peers request their certificates (enrolment, port 7460). It serves all networks:
+//! the client names one by SNI, and the server presents a certificate of that network's authority. This file
+//! handles TLS, HTTP/2 and the limits on connections; `CertificateIssuer` decides each request.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -31,20 +31,21 @@ use super::rate_limit::RateLimiter;
 use super::{CertificateIssuer, IdentitySource, Refusal};
 use crate::tls;
 
-/// Maximum number of open connections, about 60 KiB each. Further ones wait in the listen backlog (guess: 500 peers that start together are
-/// served within seconds).
+/// Maximum number of open connections, about 60 KiB each. Further ones wait in the listen backlog (guess: 500
+/// peers that start together are served within seconds).
 const CONNECTIONS_MAX: usize = 128;
 /// Timeout of a handshake, which includes reading manifest and authority.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum lifetime of a connection: an enrolment takes one short call.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
-/// Burst and refill interval of connections per address. Higher than the issuer's request limit, so that a client learns why it is refused;
-/// low enough that handshakes (1 ms each) cannot saturate a CPU.
+/// Burst and refill interval of connections per address. Higher than the issuer's request limit, so that a
+/// client learns why it is refused; low enough that handshakes (1 ms each) cannot saturate a CPU.
 const BURST: u32 = 60;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// gRPC refuses longer messages unread. Larger than the issuer's own limit, whose refusal gives the reason.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;
-/// How long a network's endpoint is cached before the authority is read again. Shorter than any stage of a root rotation.
+/// How long a network's endpoint is cached before the authority is read again. Shorter than any stage of a
+/// root rotation.
 const ENDPOINT_AGE_MAX: Duration = Duration::from_secs(20);
 /// Maximum number of cached endpoints. The cache is cleared when it is full.
 const ENDPOINTS_MAX: usize = 1_024;
@@ -92,8 +93,8 @@ struct NetworkEndpoint {
     roots: Arc<GetRootsResponse>,
 }
 
-/// Caches the server's TLS configuration (endpoint) for each network. Each network needs its own server certificate, because its peers
-/// trust no other root.
+/// Caches the server's TLS configuration (endpoint) for each network. Each network needs its own server
+/// certificate, because its peers trust no other root.
 struct EndpointCache {
     issuer: Arc<CertificateIssuer>,
     cached: Mutex<BTreeMap<NetworkRef, NetworkEndpoint>>,

@@ -1,5 +1,5 @@
-//! The trait through which the enrolment server, which issues certificates to peers, reads its data. The Kubernetes controller implements
-//! it with the API server, and local mode with the network's folder.
+//! The trait through which the enrolment server, which issues certificates to peers, reads its data. The
+//! Kubernetes controller implements it with the API server, and local mode with the network's folder.
 
 use jiff::Timestamp;
 use sorcha_operator_plan::Validated;
@@ -14,8 +14,8 @@ use crate::Signer;
 pub struct PodPeer {
     /// `metadata.name` of the pod.
     pub name: String,
-    /// Its ordinal is still within its StatefulSet's replicas. A peer that the manifest no longer asks for needs a certificate until it has
-    /// passed its transactions to other peers.
+    /// Its ordinal is still within its StatefulSet's replicas. A peer that the manifest no longer asks for
+    /// needs a certificate until it has passed its transactions to other peers.
     pub is_kept: bool,
 }
 

@@ -1,5 +1,5 @@
-//! The operator's gRPC connections to peers. Connects over TCP, TLS and HTTP/2, checks that the certificate is that of the expected peer,
-//! and caches the connection for later calls.
+//! The operator's gRPC connections to peers. Connects over TCP, TLS and HTTP/2, checks that the certificate
+//! is that of the expected peer, and caches the connection for later calls.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,9 +22,11 @@ use tonic::{Code, Response, Status};
 use super::Identity;
 use super::error::{PeerError, printable};
 
-/// Timeout of TCP connect and TLS handshake together, which take two round trips and 2 ms of work within a cluster (guess).
+/// Timeout of TCP connect and TLS handshake together, which take two round trips and 2 ms of work within a
+/// cluster (guess).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of cached connections, about 60 KiB each (guess: 16 MiB in all). The least recently used one is evicted.
+/// Maximum number of cached connections, about 60 KiB each (guess: 16 MiB in all). The least recently used
+/// one is evicted.
 const CONNECTIONS_MAX: usize = 256;
 /// Maximum age of a connection, so that a replaced or revoked certificate is noticed.
 const AGE_MAX: Duration = Duration::from_secs(120);
@@ -48,7 +50,8 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Calls a peer on this port. If a cached connection has closed, for example because the peer restarted, retries the call on a new one.
+    /// Calls a peer on this port. If a cached connection has closed, for example because the peer restarted,
+    /// retries the call on a new one.
     pub async fn call<T>(
         &self,
         peer: &PeerAddress,

@@ -5,8 +5,8 @@ use std::time::Duration;
 /// Maximum length of a peer's text that the operator passes on, in characters.
 pub const TEXT_CHARACTERS_MAX: usize = 512;
 
-/// Why a call failed. After [`PeerError::TimedOut`] and [`PeerError::Broken`] the peer may have executed the call, which can
-/// safely be repeated.
+/// Why a call failed. After [`PeerError::TimedOut`] and [`PeerError::Broken`] the peer may have executed the
+/// call, which can safely be repeated.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
     #[error("{pod} cannot be reached: {why}")]

@@ -13,7 +13,8 @@ pub struct Identity {
     pub(crate) issued: IssuedCertificate,
     /// The roots (PEM) that issued the peers' certificates.
     pub bundle_pem: String,
-    /// The retired roots and those of a restored backup (PEM), under which the operator may have signed declarations.
+    /// The retired roots and those of a restored backup (PEM), under which the operator may have signed
+    /// declarations.
     pub retired_pem: String,
     /// When it has to be replaced.
     pub renew_at: Timestamp,

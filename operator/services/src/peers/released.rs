@@ -1,5 +1,6 @@
-//! Finds the causes in the sentences of peers and backup writers before 0.4.0, which report no typed causes. Those versions no longer
-//! change, so their phrases are fixed. No other code of the operator may decide by the words of a peer.
+//! Finds the causes in the sentences of peers and backup writers before 0.4.0, which report no typed causes.
+//! Those versions no longer change, so their phrases are fixed. No other code of the operator may decide by
+//! the words of a peer.
 
 use sorcha_proto::v1::{BackupReport, FailedDial, PeerReport, ReportedCauses};
 

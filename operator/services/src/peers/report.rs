@@ -72,7 +72,8 @@ fn read_text(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| printable(text))
 }
 
-/// The problems in an answer of `peer`; `None` if the peer does not know them, which it shows by an empty `health`.
+/// The problems in an answer of `peer`; `None` if the peer does not know them, which it shows by an empty
+/// `health`.
 pub fn read_problems(
     peer: &str,
     health: &str,
@@ -132,8 +133,8 @@ fn read_finding(finding: &v1::BackupFinding) -> BackupFinding {
     BackupFinding { kind: printable(&finding.kind), text: text.trim().to_owned() }
 }
 
-/// The first certificate of the text, if peers would accept it as a root. It is encoded again, so that the fingerprint covers all that
-/// the operator may adopt.
+/// The first certificate of the text, if peers would accept it as a root. It is encoded again, so that the
+/// fingerprint covers all that the operator may adopt.
 fn read_root(pem: &str) -> Option<BackupRoot> {
     let bundle = TrustBundle::from_pem(pem.as_bytes()).ok()?;
     let root = bundle.roots().next()?;

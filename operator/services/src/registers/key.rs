@@ -1,5 +1,6 @@
-//! Signs declarations with the operator's key, and verifies that a declaration which a peer reports was signed by this network's operator.
-//! A declaration lists the members and writers of a private register (a series of transactions that only its members get).
+//! Signs declarations with the operator's key, and verifies that a declaration which a peer reports was
+//! signed by this network's operator. A declaration lists the members and writers of a private register (a
+//! series of transactions that only its members get).
 
 use std::sync::Arc;
 
@@ -69,8 +70,8 @@ impl DeclarationKey {
     }
 }
 
-/// The roots that the manifest lists for the network's own trust domain, as PEM. Those in `spec.tls.federated` count too, because the peers
-/// accept declarations under them.
+/// The roots that the manifest lists for the network's own trust domain, as PEM. Those in
+/// `spec.tls.federated` count too, because the peers accept declarations under them.
 fn list_former_roots(network: &Validated) -> String {
     let tls = &network.spec.tls;
     let mut pem = network.own_retired_roots().concat();

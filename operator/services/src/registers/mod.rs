@@ -1,8 +1,9 @@
-//! Brings the private registers at the peers in line with `spec.registers` of the manifest. A private register is a named series of
-//! transactions that only its members get; its declaration is the signed history of its members and writers.
+//! Brings the private registers at the peers in line with `spec.registers` of the manifest. A private
+//! register is a named series of transactions that only its members get; its declaration is the signed
+//! history of its members and writers.
 //!
-//! One pass (`Declarer::reconcile`) reads the peers' declarations, lets `plan_registers` decide, signs and sends the new declarations, and
-//! reads the peers again to report the result.
+//! One pass (`Declarer::reconcile`) reads the peers' declarations, lets `plan_registers` decide, signs and
+//! sends the new declarations, and reads the peers again to report the result.
 
 mod key;
 
@@ -52,7 +53,8 @@ pub struct RegistersOutcome {
 pub struct Declarer {
     connections: Connections,
     calls: Semaphore,
-    /// By the namespace and name of each network that has any. An entry is dropped when its manifest changes that retention.
+    /// By the namespace and name of each network that has any. An entry is dropped when its manifest changes
+    /// that retention.
     delayed: Mutex<BTreeMap<(Option<String>, String), DelayedRetentions>>,
 }
 
@@ -67,7 +69,8 @@ impl Default for Declarer {
 }
 
 impl Declarer {
-    /// Brings the peers' declarations in line with the manifest, as far as the peers answer. A paused network is only read.
+    /// Brings the peers' declarations in line with the manifest, as far as the peers answer. A paused network
+    /// is only read.
     pub async fn reconcile(
         &self,
         network: &Validated,
@@ -131,7 +134,8 @@ struct Pass<'a> {
     identity: &'a Arc<Identity>,
     key: DeclarationKey,
     restore_stage: RestoreStage,
-    /// Verification results by digest. Members report the same declarations, so each is verified and kept only once.
+    /// Verification results by digest. Members report the same declarations, so each is verified and kept
+    /// only once.
     verified: Mutex<BTreeMap<[u8; 32], Option<VerifiedDeclaration>>>,
 }
 
@@ -218,7 +222,8 @@ impl Pass<'_> {
         self.verified.lock().entry(Sha256::digest(encoded).into()).or_insert_with(verify).clone()
     }
 
-    /// Sends declarations to a peer, and returns its refusals as sentences. Declarations that do not arrive stay pending for the next pass.
+    /// Sends declarations to a peer, and returns its refusals as sentences. Declarations that do not arrive
+    /// stay pending for the next pass.
     async fn send(&self, peer: &PoolPeer, declarations: Vec<v1::SignedDeclaration>) -> Vec<String> {
         let mut refusals = Vec::new();
         let Some((address, port)) = &peer.address else { return refusals };

@@ -1,5 +1,6 @@
-//! The checks of the operator simulator: no pod or volume is removed with the only copy of a transaction, peers keep their way of getting
-//! certificates, the status conditions are true, and the network recovers after the last disturbance.
+//! The checks of the operator simulator: no pod or volume is removed with the only copy of a transaction,
+//! peers keep their way of getting certificates, the status conditions are true, and the network recovers
+//! after the last disturbance.
 
 use serde_json::Value;
 use sorcha_crds::{Delivery, Pool};
@@ -41,7 +42,8 @@ pub(crate) fn check_scaled_away(world: &mut World, set: &StatefulSet, pod: &Pod)
     }
 }
 
-/// Called when a pod is deleted for good. Reports a violation if its volume has the only copy of a transaction.
+/// Called when a pod is deleted for good. Reports a violation if its volume has the only copy of a
+/// transaction.
 pub(crate) fn check_removed(world: &mut World, pod: &Pod) {
     let Some(claim) = world.cluster.claim_of(pod).filter(|claim| !claim.is_deleting) else { return };
     let alone = world.cluster.held_alone(&world.ledger, claim.volume).count();
@@ -51,8 +53,8 @@ pub(crate) fn check_removed(world: &mut World, pod: &Pod) {
     }
 }
 
-/// Records the transactions that a person has given up: those only on volumes that are deleted by hand or with a StatefulSet. Copies
-/// on leaving peers do not count.
+/// Records the transactions that a person has given up: those only on volumes that are deleted by hand or
+/// with a StatefulSet. Copies on leaving peers do not count.
 pub(crate) fn record_given_up_volumes(world: &mut World) {
     let is_given_up = |claim: &&Claim| {
         let given_up = &world.cluster.given_up_sets;
@@ -71,7 +73,8 @@ pub(crate) fn record_given_up_volumes(world: &mut World) {
     world.ledger.given_up.add(&lost);
 }
 
-/// Called when a claim is deleted with its volume. Reports a violation if that has the only copy of a transaction.
+/// Called when a claim is deleted with its volume. Reports a violation if that has the only copy of a
+/// transaction.
 pub(crate) fn check_volume_deleted(world: &mut World, claim: &Claim) {
     let alone = world.cluster.held_alone(&world.ledger, claim.volume).count();
     if alone > 0 {
@@ -90,7 +93,8 @@ pub(crate) fn authorize(world: &mut World, verb: &str, kind: &str) {
     }
 }
 
-/// Called when the operator has had time to act. Reports a violation if a StatefulSet is kept larger for a peer that never ran.
+/// Called when the operator has had time to act. Reports a violation if a StatefulSet is kept larger for a
+/// peer that never ran.
 pub(crate) fn check_unused_peers_left(world: &mut World) {
     let Some(manifest) = &world.cluster.manifest else { return };
     let kept = manifest.validated.pools.iter().find_map(|pool| {
@@ -121,7 +125,8 @@ pub(crate) fn check_delivery(world: &mut World, manifest: &Manifest, set: &State
     }
 }
 
-/// Called when the backup's writer gets another peer. Reports a violation if it leaves a peer early that the manifest still allows.
+/// Called when the backup's writer gets another peer. Reports a violation if it leaves a peer early that the
+/// manifest still allows.
 pub(crate) fn check_backup_move(
     world: &mut World,
     manifest: &Manifest,
@@ -258,7 +263,8 @@ fn left_by_earlier_network(world: &World) -> Transactions {
     world.ledger.held_by(world.cluster.claims.values().filter(is_left).map(|claim| claim.volume))
 }
 
-/// The peers that lack accepted transactions, with their number. Transactions that a person gave up do not count.
+/// The peers that lack accepted transactions, with their number. Transactions that a person gave up do not
+/// count.
 pub(crate) fn missing_transactions(world: &World) -> Vec<(&str, u64)> {
     let owed = world.ledger.owed().without(&left_by_earlier_network(world));
     let missing_transactions = world.cluster.pods.values().filter_map(|pod| {

@@ -1,5 +1,6 @@
-//! Models Kubernetes' StatefulSet controller and garbage collector, following pkg/controller/statefulset/stateful_set_control.go,
-//! stateful_set_utils.go and pkg/controller/garbagecollector.
+//! Models Kubernetes' StatefulSet controller and garbage collector, following
+//! pkg/controller/statefulset/stateful_set_control.go, stateful_set_utils.go and
+//! pkg/controller/garbagecollector.
 
 use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::FailureReason;
@@ -181,7 +182,8 @@ fn delete_condemned(world: &mut World, set: &StatefulSet) {
     }
 }
 
-/// Deletes objects whose owners are all gone. With orphan propagation, the dependents first lose their owner reference.
+/// Deletes objects whose owners are all gone. With orphan propagation, the dependents first lose their owner
+/// reference.
 fn collect_garbage(world: &mut World) {
     let manifest = world.cluster.manifest.as_ref().map(|manifest| manifest.uid);
     world.cluster.backup_writer.take_if(|writer| Some(writer.owner) != manifest);

@@ -1,5 +1,5 @@
-//! What disturbs a simulated run: faults of nodes, pods and API requests, and changes that users make to the network's manifest or objects.
-//! `run` picks the disturbances at random and applies them with `disturb`.
+//! What disturbs a simulated run: faults of nodes, pods and API requests, and changes that users make to the
+//! network's manifest or objects. `run` picks the disturbances at random and applies them with `disturb`.
 
 use clap::ValueEnum as _;
 
@@ -82,7 +82,8 @@ pub(crate) fn choose(random: &mut RandomSource) -> Vec<Disturbance> {
     chosen
 }
 
-/// Applies a disturbance. Returns a follow-up disturbance, if any, which the caller applies a few seconds later.
+/// Applies a disturbance. Returns a follow-up disturbance, if any, which the caller applies a few seconds
+/// later.
 pub(crate) fn disturb(world: &mut World, disturbance: Disturbance) -> Option<Disturbance> {
     match disturbance {
         Disturbance::Scale => {

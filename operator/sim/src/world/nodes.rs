@@ -1,4 +1,5 @@
-//! The scheduler, the node controller and the kubelets: assign pods to nodes, run them, and report their status.
+//! The scheduler, the node controller and the kubelets: assign pods to nodes, run them, and report their
+//! status.
 
 use sorcha_crds::Delivery;
 use sorcha_operator_plan::names;
@@ -16,8 +17,8 @@ const CRASHES_AFTER_MS: i64 = 2_000;
 const RESTARTS_AFTER_MS: (i64, i64) = (10_000, 300_000);
 /// A reason that appears only in Events, not in the pod's status.
 pub(crate) const FAILED_MOUNT: &str = "FailedMount";
-/// A node that is unresponsive for this long is not ready, and 300 s later its pods are deleted (kube-controller-manager's
-/// `--node-monitor-grace-period`, and the default toleration of every pod).
+/// A node that is unresponsive for this long is not ready, and 300 s later its pods are deleted
+/// (kube-controller-manager's `--node-monitor-grace-period`, and the default toleration of every pod).
 const NOT_READY_MS: i64 = 40_000;
 const EVICTED_MS: i64 = NOT_READY_MS + 300_000;
 

@@ -1,5 +1,5 @@
-//! A coarse model of the peer processes in the pods: they get certificates, link, accept and exchange transactions, and drain (accept
-//! nothing more and hand their transactions over to the peers that stay).
+//! A coarse model of the peer processes in the pods: they get certificates, link, accept and exchange
+//! transactions, and drain (accept nothing more and hand their transactions over to the peers that stay).
 
 use sorcha_crds::Delivery;
 
@@ -12,7 +12,8 @@ const CATCHING_UP_MS: i64 = 3_000;
 
 /// A peer that gets no certificate serves its applications after this time.
 const WITHOUT_CERTIFICATE_MS: i64 = 5_000;
-/// A peer that started to serve within this time may have been missed by the operator's last check of its pod.
+/// A peer that started to serve within this time may have been missed by the operator's last check of its
+/// pod.
 const JUST_BEGUN_MS: i64 = 5_000;
 
 /// The process in a pod.

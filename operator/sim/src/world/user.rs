@@ -91,7 +91,8 @@ pub(crate) fn follow_advice(world: &mut World) -> bool {
     true
 }
 
-/// Runs the command of a problem. A claim that is deleted this way does not count as given up, so a check fails if it held data.
+/// Runs the command of a problem. A claim that is deleted this way does not count as given up, so a check
+/// fails if it held data.
 fn run_command(world: &mut World, command: &str) {
     let Some((_, claims)) = command.split_once(" delete pvc ") else { return };
     world.note(&format!("a person runs `{command}`"));

@@ -52,8 +52,8 @@ fn filter(level: &str) -> Result<EnvFilter, Failure> {
         .map_err(|error| Failure::Usage(format!("--log-level {level:?} cannot be read: {error}. Try info.")))
 }
 
-/// Replaces a module name with its actual path. `sorcha_operator` alone already matches all crates of the operator, because a filter
-/// matches by prefix.
+/// Replaces a module name with its actual path. `sorcha_operator` alone already matches all crates of the
+/// operator, because a filter matches by prefix.
 fn with_module_path(directive: &str) -> String {
     let moved = directive.strip_prefix("sorcha_operator::").and_then(|path| {
         MODULES.iter().find_map(|(module, target)| {

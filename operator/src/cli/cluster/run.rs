@@ -15,7 +15,8 @@ pub(in crate::cli) struct RunArgs {
     #[command(flatten)]
     options: Options,
 
-    /// Log level: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as `info,sorcha_operator::apply=debug`.
+    /// Log level: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as
+    /// `info,sorcha_operator::apply=debug`.
     #[arg(long, value_name = "LEVEL", env = "SORCHA_LOG", default_value = "info")]
     pub log_level: String,
 

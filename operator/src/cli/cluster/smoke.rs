@@ -1,5 +1,5 @@
-//! `sorcha-operator smoke`, an end-to-end test of an installed operator. This file has the arguments and prints the progress; `steps` runs
-//! the test.
+//! `sorcha-operator smoke`, an end-to-end test of an installed operator. This file has the arguments and
+//! prints the progress; `steps` runs the test.
 
 mod peer;
 mod steps;
@@ -21,7 +21,8 @@ pub(in crate::cli) struct SmokeArgs {
     #[arg(short, long, value_name = "NS", default_value = "default")]
     namespace: String,
 
-    /// Name of the test network. If an earlier test left a network with this name, that network is deleted first.
+    /// Name of the test network. If an earlier test left a network with this name, that network is deleted
+    /// first.
     #[arg(long, value_name = "NAME", default_value = "smoke-test")]
     name: String,
 
@@ -41,7 +42,8 @@ pub(in crate::cli) struct SmokeArgs {
     #[arg(long, value_name = "CLASS")]
     storage_class: Option<String>,
 
-    /// Timeout for the whole test, in seconds. On timeout, the command deletes the network and exits with code 5.
+    /// Timeout for the whole test, in seconds. On timeout, the command deletes the network and exits with
+    /// code 5.
     #[arg(long, value_name = "SECONDS", default_value = "240", value_parser = |text: &str| seconds(text, 10..=3600))]
     deadline: Duration,
 

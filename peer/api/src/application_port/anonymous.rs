@@ -1,6 +1,7 @@
 //! The connections that have shown no valid token yet.
 //!
-//! At the bound, the address with the most of them loses its oldest. So a flood evicts its own connections, and a real caller gets in.
+//! At the bound, the address with the most of them loses its oldest. So a flood evicts its own connections,
+//! and a real caller gets in.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};

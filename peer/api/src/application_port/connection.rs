@@ -1,4 +1,5 @@
-//! The life of one connection to the port for applications: its handshake, its deadline for a valid token, and its end.
+//! The life of one connection to the port for applications: its handshake, its deadline for a valid token,
+//! and its end.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -33,9 +34,11 @@ const TLS_HANDSHAKE_RECORD: u8 = 22;
 const PLAIN_HTTP_ANSWER: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n\
     this port speaks TLS: use https://\n";
-/// An HTTP/1.1 connection without a request is closed after this time. Longer than clients and load balancers keep an idle one.
+/// An HTTP/1.1 connection without a request is closed after this time. Longer than clients and load balancers
+/// keep an idle one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// HTTP/2 pings find the connections of machines that have gone, which would use up their application's share. Guess.
+/// HTTP/2 pings find the connections of machines that have gone, which would use up their application's
+/// share. Guess.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// Time for the last answers on a connection that no listed application owns.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -16,7 +16,8 @@ use crate::auth::applications::ApplicationList;
 
 /// The applications and the serving peers.
 pub const APPLICATIONS_FILE: &str = "applications.yaml";
-/// The status warns this long before the certificate expires, as does the alert `SorchaApplicationCertificateEnds`.
+/// The status warns this long before the certificate expires, as does the alert
+/// `SorchaApplicationCertificateEnds`.
 const EXPIRY_WARNING_MS: i64 = 30 * 24 * 3600 * 1000;
 const RENEWAL_ADVICE: &str = "renew it, outside Kubernetes with `sorcha-peer application init`";
 

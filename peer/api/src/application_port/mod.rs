@@ -1,4 +1,5 @@
-//! The port for applications (`listen.applications`): the routes of the local API behind TLS, for callers with an application's token.
+//! The port for applications (`listen.applications`): the routes of the local API behind TLS, for callers
+//! with an application's token.
 //!
 //! | module | job |
 //! |---|---|
@@ -71,7 +72,8 @@ pub struct ApplicationPort {
 }
 
 impl ApplicationPort {
-    /// Opens the port. The files of `directory` need not exist yet. `submissions_max` is `limits.submissionsMax`.
+    /// Opens the port. The files of `directory` need not exist yet. `submissions_max` is
+    /// `limits.submissionsMax`.
     pub fn bind(address: SocketAddr, directory: PathBuf, submissions_max: usize) -> Result<Self, BindError> {
         let failed = |source| BindError::new(address.to_string(), source);
         let listener = sorcha_web::listen::listen(address).map_err(failed)?;
@@ -89,7 +91,8 @@ impl ApplicationPort {
         self.address
     }
 
-    /// Serves until the peer stops. Then returns when the connections are closed, or after `SHUTDOWN_TIMEOUT`.
+    /// Serves until the peer stops. Then returns when the connections are closed, or after
+    /// `SHUTDOWN_TIMEOUT`.
     pub async fn serve(self, api: LocalApi) {
         let Self { listener, directory, submissions_max, limits, .. } = self;
         let shutdown = api.shutdown.clone();
@@ -148,7 +151,8 @@ fn resource_pool(api: &LocalApi, submissions_max: usize, limits: PortLimits) -> 
     })
 }
 
-/// Never returns. It accepts at any load, because a connection in the kernel's backlog would wait behind those without a token.
+/// Never returns. It accepts at any load, because a connection in the kernel's backlog would wait behind
+/// those without a token.
 async fn accept(
     listener: TcpListener,
     server: &Arc<ConnectionServer>,

@@ -87,7 +87,8 @@ impl Reloader {
         }
     }
 
-    /// Applies the present content at the first call, and later waits for a change. A cancelled call misses no change.
+    /// Applies the present content at the first call, and later waits for a change. A cancelled call misses
+    /// no change.
     pub(super) async fn reload(&mut self) {
         let content = self.watcher.next_change().await;
         if self.applied.as_ref().is_none_or(|applied| applied.certificate != content.certificate) {

@@ -1,4 +1,5 @@
-//! The checks of every request to the port for applications: its token, its application's share, and the permission of a gRPC method.
+//! The checks of every request to the port for applications: its token, its application's share, and the
+//! permission of a gRPC method.
 
 use std::sync::Arc;
 
@@ -28,8 +29,8 @@ use crate::cursor_service::driver::CursorDriver;
 use crate::error::{ApiError, is_grpc};
 use crate::grpc::permissions;
 
-/// Bytes of a body without a valid token that are discarded, so that a client that sends before it reads gets its refusal. Guess: most
-/// bodies are smaller.
+/// Bytes of a body without a valid token that are discarded, so that a client that sends before it reads gets
+/// its refusal. Guess: most bodies are smaller.
 const ANONYMOUS_DISCARDED_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Answers the requests of all connections.

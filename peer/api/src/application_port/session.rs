@@ -1,4 +1,5 @@
-//! What a connection and its requests share: whether an application has authenticated on it, and how much it may send until then.
+//! What a connection and its requests share: whether an application has authenticated on it, and how much it
+//! may send until then.
 
 use std::io;
 use std::pin::Pin;
@@ -19,7 +20,8 @@ use crate::auth::application_table::Authenticated;
 use crate::auth::quota::{Reservation, Resource};
 use crate::error::ApiError;
 
-/// Bytes that are read before a valid token: a handshake and the heads of requests. HTTP/2 would buffer a megabyte of bodies otherwise.
+/// Bytes that are read before a valid token: a handshake and the heads of requests. HTTP/2 would buffer a
+/// megabyte of bodies otherwise.
 const ANONYMOUS_BYTES_MAX: i64 = 64 * 1024;
 /// Refused tokens after which a connection is closed. Guess: a client reads its token again after the first.
 const REFUSALS_MAX: u32 = 8;
@@ -68,7 +70,8 @@ impl Session {
         self.owner.get().map(|owner| owner.application.as_str())
     }
 
-    /// Counts an anonymous connection for the caller's application. Fails, and closes the connection, if that has its share already.
+    /// Counts an anonymous connection for the caller's application. Fails, and closes the connection, if that
+    /// has its share already.
     pub(super) fn assign_to(&self, caller: &Authenticated, metrics: &Metrics) -> Result<(), ApiError> {
         if self.owner.get().is_some() {
             return Ok(());

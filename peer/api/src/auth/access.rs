@@ -1,7 +1,9 @@
-//! What the caller of a request may do: which routes and methods, which registers, and whose cursors and idempotency keys it uses.
+//! What the caller of a request may do: which routes and methods, which registers, and whose cursors and
+//! idempotency keys it uses.
 //!
-//! Authentication finds the `Access` of a request from its token, and the handlers check it. An application is an entry of
-//! `listen.applicationsFile` or of the port for applications, with the registers (named series of transactions) that it may read and write.
+//! Authentication finds the `Access` of a request from its token, and the handlers check it. An application
+//! is an entry of `listen.applicationsFile` or of the port for applications, with the registers (named series
+//! of transactions) that it may read and write.
 
 use std::sync::Arc;
 
@@ -21,7 +23,8 @@ use crate::auth::quota::{Reservation, Resource};
 use crate::error::{ApiError, ErrorKind};
 use crate::shares::ShareOwner;
 
-/// Which callers may use a REST route or a gRPC method. Without `listen.applicationsFile` every caller of the local API has all permissions.
+/// Which callers may use a REST route or a gRPC method. Without `listen.applicationsFile` every caller of the
+/// local API has all permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permission {
     /// Every caller, on this machine also without a token.
@@ -39,7 +42,8 @@ pub(crate) enum Access {
     Full,
     /// The caller has the token of an application.
     Application(Arc<Grant>),
-    /// The caller has no valid token, and the peer has `listen.applicationsFile`. Only `Permission::Public` is granted.
+    /// The caller has no valid token, and the peer has `listen.applicationsFile`. Only `Permission::Public`
+    /// is granted.
     Anonymous,
 }
 
@@ -70,8 +74,8 @@ impl Access {
         self.grant().is_some_and(Grant::is_on_application_port)
     }
 
-    /// The same rights, which do not end when the caller's token expires. For a subscription that serves later requests too, each of which
-    /// brings its own token.
+    /// The same rights, which do not end when the caller's token expires. For a subscription that serves
+    /// later requests too, each of which brings its own token.
     pub(crate) fn without_expiry(&self) -> Self {
         self.grant().map_or_else(|| self.clone(), |grant| Self::Application(Arc::new(grant.without_token())))
     }
@@ -138,7 +142,8 @@ impl Access {
             || self.may_write_only_privately(register)
     }
 
-    /// Whether the caller's submissions to this register are refused unless it is private, also if `write` covers it too.
+    /// Whether the caller's submissions to this register are refused unless it is private, also if `write`
+    /// covers it too.
     pub(crate) fn may_write_only_privately(&self, register: &str) -> bool {
         self.application().is_some_and(|it| matches_any(&it.write_private, register))
     }
@@ -174,13 +179,15 @@ impl Access {
         self.grant().map_or(Ok(()), |grant| grant.caller.quota.admit_submission())
     }
 
-    /// What stands between an application's name and its cursor. The two ports have different lists of applications.
+    /// What stands between an application's name and its cursor. The two ports have different lists of
+    /// applications.
     fn cursor_separator(&self) -> char {
         if self.is_on_application_port() { '/' } else { ':' }
     }
 
-    /// The name under which the caller's cursor is stored: `application/cursor` on the port for applications, and `application:cursor` for
-    /// an application elsewhere. No client can choose a name with these characters, so applications cannot reach each other's cursors.
+    /// The name under which the caller's cursor is stored: `application/cursor` on the port for applications,
+    /// and `application:cursor` for an application elsewhere. No client can choose a name with these
+    /// characters, so applications cannot reach each other's cursors.
     pub(crate) fn stored_cursor(&self, cursor: &str) -> String {
         match self.application() {
             Some(Application { name, .. }) if !cursor.is_empty() => {
@@ -206,8 +213,8 @@ impl Access {
         }
     }
 
-    /// The idempotency key to submit. An application's key is hashed with its name, so that keys of different applications do not collide. A
-    /// key that is too long stays unchanged, so that the core refuses it.
+    /// The idempotency key to submit. An application's key is hashed with its name, so that keys of different
+    /// applications do not collide. A key that is too long stays unchanged, so that the core refuses it.
     pub(crate) fn submission_key(&self, key: String, submitted: Option<WallTime>) -> SubmissionKey {
         let Some(grant) = self.grant().filter(|_| (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()))
         else {
@@ -219,7 +226,8 @@ impl Access {
         SubmissionKey::Local(hex::encode(Sha256::digest(format!("{}:{key}", grant.caller.application.name))))
     }
 
-    /// Fails if the application's token has expired, or its token or rights have changed since the request began. For streams.
+    /// Fails if the application's token has expired, or its token or rights have changed since the request
+    /// began. For streams.
     pub(crate) async fn check_unchanged(&self) -> Result<(), ApiError> {
         match self.grant() {
             Some(grant) => grant.check_unchanged().await,

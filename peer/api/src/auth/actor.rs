@@ -7,14 +7,16 @@ use sorcha_peer_node::admin_log::{Actor, Source};
 use crate::auth::access::Access;
 use crate::listen::RemoteEnd;
 
-/// Where a request to the local API or the admin port comes from. Every request has one, so it is put into words only when needed.
+/// Where a request to the local API or the admin port comes from. Every request has one, so it is put into
+/// words only when needed.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RequestOrigin {
     pub(crate) remote: RemoteEnd,
     /// Whether the peer has checked a token.
     pub(crate) has_token: bool,
     pub(crate) is_dashboard: bool,
-    /// The header [`sorcha_proto::USER_HEADER`]. The user name of `Basic` is not used, because people paste tokens there.
+    /// The header [`sorcha_proto::USER_HEADER`]. The user name of `Basic` is not used, because people paste
+    /// tokens there.
     pub(crate) stated_user: Option<HeaderValue>,
 }
 
@@ -44,7 +46,8 @@ impl RequestOrigin {
     }
 }
 
-/// The caller of a request to any port. The peer port serves only the operator and its backup, whose certificates name them.
+/// The caller of a request to any port. The peer port serves only the operator and its backup, whose
+/// certificates name them.
 pub(crate) fn find_actor(extensions: &Extensions) -> Actor {
     match extensions.get::<PeerInfo>() {
         Some(caller) => Actor::new(Source::Operator, &caller.peer.uri),

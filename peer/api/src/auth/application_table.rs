@@ -15,7 +15,8 @@ use crate::auth::service_accounts::{AccountVerifier, VerifiedToken};
 /// The applications that are in force. A change of the file makes a new table.
 #[derive(Debug, Default)]
 pub(crate) struct ApplicationTable {
-    /// While the file is not valid all are refused, so that a mistake never leaves a withdrawn right in force.
+    /// While the file is not valid all are refused, so that a mistake never leaves a withdrawn right in
+    /// force.
     is_valid: bool,
     /// The file has entries or token files that could not be read, to which an unknown token may belong.
     is_incomplete: bool,
@@ -43,7 +44,8 @@ impl Authenticated {
 }
 
 impl ApplicationTable {
-    /// The table that follows this one. Applications keep their quotas, and verified tokens stay cached unless the keys have changed.
+    /// The table that follows this one. Applications keep their quotas, and verified tokens stay cached
+    /// unless the keys have changed.
     pub(crate) fn successor(&self, list: &ApplicationList, pool: Option<&Arc<ResourcePool>>) -> Self {
         let mut next = Self::default();
         for entry in &list.entries {

@@ -1,5 +1,5 @@
-//! Protects the local APIs from web pages of other origins, also from those whose host name was rebound to this machine
-//! (DNS rebinding).
+//! Protects the local APIs from web pages of other origins, also from those whose host name was rebound to
+//! this machine (DNS rebinding).
 
 use http::{HeaderMap, Uri, header};
 use sorcha_text::excerpt;
@@ -27,8 +27,8 @@ impl BrowserGuard {
         Self { bound, any_host_beyond_loopback: true }
     }
 
-    /// Fails if a request with these headers is refused. A caller with the token may use any host name, because a rebound page does not
-    /// have it.
+    /// Fails if a request with these headers is refused. A caller with the token may use any host name,
+    /// because a rebound page does not have it.
     pub(crate) fn check(&self, caller: Caller, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
         let BoundAddress::Tcp(listen) = self.bound else { return Ok(()) };
         let host = match (uri.authority(), headers.get(header::HOST)) {

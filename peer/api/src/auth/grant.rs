@@ -76,7 +76,8 @@ impl Grant {
         Self { token: None, ..self.clone() }
     }
 
-    /// Fails if the token has expired, or a new request with it would not get the same rights. The error is one that clients retry.
+    /// Fails if the token has expired, or a new request with it would not get the same rights. The error is
+    /// one that clients retry.
     pub(super) async fn check_unchanged(&self) -> Result<(), ApiError> {
         let name = &self.caller.application.name;
         let message = if self.token.is_some() && self.caller.has_expired() {

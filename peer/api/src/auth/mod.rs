@@ -1,4 +1,5 @@
-//! Decides who may use the APIs: tokens, the rights and limits of applications, and the protection from foreign web pages.
+//! Decides who may use the APIs: tokens, the rights and limits of applications, and the protection from
+//! foreign web pages.
 
 pub(crate) mod access;
 pub(crate) mod actor;

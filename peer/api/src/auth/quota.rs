@@ -1,7 +1,9 @@
-//! Keeps one application from starving another: its share of each bounded resource, and its rate of submissions.
+//! Keeps one application from starving another: its share of each bounded resource, and its rate of
+//! submissions.
 //!
-//! An application may hold as much of a resource as is still free. So one gets at most half, two get a third each, and a newcomer always
-//! finds some (dynamic thresholds: Choudhury and Hahne, IEEE/ACM Transactions on Networking 6(2), 1998).
+//! An application may hold as much of a resource as is still free. So one gets at most half, two get a third
+//! each, and a newcomer always finds some (dynamic thresholds: Choudhury and Hahne, IEEE/ACM Transactions on
+//! Networking 6(2), 1998).
 
 use std::num::NonZeroU32;
 use std::sync::Arc;

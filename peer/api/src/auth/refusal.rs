@@ -1,4 +1,5 @@
-//! Why a caller is not accepted as an application, with the message that it gets on the port for applications.
+//! Why a caller is not accepted as an application, with the message that it gets on the port for
+//! applications.
 
 use sorcha_peer_node::telemetry::metrics::RefusalReason;
 use sorcha_text::excerpt;
@@ -6,7 +7,8 @@ use sorcha_text::excerpt;
 use crate::auth::applications::ServiceAccount;
 use crate::error::{ApiError, ErrorKind};
 
-/// Where the applications of the port are listed. The peer cannot tell whether an operator has written its file.
+/// Where the applications of the port are listed. The peer cannot tell whether an operator has written its
+/// file.
 pub(crate) const PORT_LIST: &str =
     "the network's applications (spec.applications of the manifest, or applications.yaml)";
 

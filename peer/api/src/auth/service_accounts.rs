@@ -1,4 +1,5 @@
-//! Verifies the tokens of service accounts, and caches the valid ones so that a request costs no check of a signature.
+//! Verifies the tokens of service accounts, and caches the valid ones so that a request costs no check of a
+//! signature.
 
 use std::collections::HashMap;
 use std::sync::Arc;

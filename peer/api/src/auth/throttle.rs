@@ -1,4 +1,5 @@
-//! Bounds the processor time of work that callers without a token can cause: TLS handshakes and checks of signatures.
+//! Bounds the processor time of work that callers without a token can cause: TLS handshakes and checks of
+//! signatures.
 
 use std::time::Duration;
 
@@ -6,9 +7,11 @@ use sorcha_rate_limit::RateLimit;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// The work gets one part in so many of one processor. Guess: thousands of handshakes a second, and the peer keeps its speed.
+/// The work gets one part in so many of one processor. Guess: thousands of handshakes a second, and the peer
+/// keeps its speed.
 const PROCESSOR_PARTS: u32 = 4;
-/// How far the work may be ahead of its share, so that a few hundred callers that come together do not wait. Guess.
+/// How far the work may be ahead of its share, so that a few hundred callers that come together do not wait.
+/// Guess.
 const BURST: Duration = Duration::from_millis(200);
 /// No signature takes longer; more is time in which the thread did not run.
 const COST_MAX: Duration = Duration::from_millis(10);

@@ -1,7 +1,7 @@
 //! Authentication of the APIs: callers on this machine need none, others the token of `listen.tokenFile`.
 //!
-//! The file is read for each request from another machine, so that a new token works at once. With `listen.applicationsFile`, callers on
-//! this machine need a token too, which decides what they may do.
+//! The file is read for each request from another machine, so that a new token works at once. With
+//! `listen.applicationsFile`, callers on this machine need a token too, which decides what they may do.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -37,13 +37,14 @@ impl ApiAuth {
         Self { token_file: token_file.map(Into::into), applications: None, is_open: false }
     }
 
-    /// Treats callers on other machines like those on this machine, which need no token. Only for `sorcha-peer dev --listen`.
+    /// Treats callers on other machines like those on this machine, which need no token. Only for
+    /// `sorcha-peer dev --listen`.
     pub fn open_to_all() -> Self {
         Self { is_open: true, ..Self::default() }
     }
 
-    /// With a file of applications, every caller needs a token, and applications have only the rights that the file gives them. `log`
-    /// records changes of these rights.
+    /// With a file of applications, every caller needs a token, and applications have only the rights that
+    /// the file gives them. `log` records changes of these rights.
     #[must_use]
     pub fn with_applications(self, file: Option<PathBuf>, log: &AdminLog) -> Self {
         let applications =
@@ -55,8 +56,8 @@ impl ApiAuth {
         self.applications.is_some()
     }
 
-    /// The rights that the request's token gives. Applications are checked first, so that a token that is in both files does not get all
-    /// rights.
+    /// The rights that the request's token gives. Applications are checked first, so that a token that is in
+    /// both files does not get all rights.
     async fn find_access(&self, file: &ApplicationSource, headers: &HeaderMap) -> Access {
         let Some(presented) = presented_token(headers) else { return Access::Anonymous };
         let presented = decode_text_leniently(&presented);
@@ -133,8 +134,8 @@ pub(crate) async fn authenticate(auth: &ApiAuth, request: &mut Request) {
         let caller = if is_valid { Caller::Authenticated } else { Caller::Unauthenticated };
         request.extensions_mut().insert(ConnectInfo(caller));
     }
-    // Without applications, all callers that a port admits have the same rights. The local API and the dashboard admit by `Caller`; the
-    // metrics are open to every machine.
+    // Without applications, all callers that a port admits have the same rights. The local API and the
+    // dashboard admit by `Caller`; the metrics are open to every machine.
     request.extensions_mut().insert(Access::Full);
 }
 
@@ -144,7 +145,8 @@ pub(crate) fn refuse_unauthenticated(request: &Request) -> Option<Response> {
     is_unknown.then(|| challenge(request.headers()))
 }
 
-/// Refuses a request without a valid token. A browser then asks for a user name, which is ignored, and a password.
+/// Refuses a request without a valid token. A browser then asks for a user name, which is ignored, and a
+/// password.
 pub(crate) fn challenge(request: &HeaderMap) -> Response {
     let message = "requests from another machine need the token in the file that listen.tokenFile names: send it as \
                     `Authorization: Bearer TOKEN` (sorcha-peer --token-file FILE), or as the password in a browser";

@@ -1,5 +1,5 @@
-//! Backs up and restores the progress of cursors. Positions belong to one store, so a backup has the acknowledged sequence numbers, as
-//! the peers that keep a cursor for failover do.
+//! Backs up and restores the progress of cursors. Positions belong to one store, so a backup has the
+//! acknowledged sequence numbers, as the peers that keep a cursor for failover do.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use crate::store_reads::read_store;
 /// Transactions whose numbers are read at a time.
 const STEP: usize = 16_384;
 
-/// The numbers of all transactions up to some positions, so that a backup reads only what cursors have acknowledged since the last one.
-/// It has one entry for each cursor at most.
+/// The numbers of all transactions up to some positions, so that a backup reads only what cursors have
+/// acknowledged since the last one. It has one entry for each cursor at most.
 #[derive(Debug, Default)]
 pub(crate) struct NumbersCache(BTreeMap<u64, AcknowledgedNumbers>);
 
@@ -55,7 +55,8 @@ impl NumbersCache {
                 ..CursorReplica::clone(&node.store().replica(name).unwrap_or_default())
             };
             replica.acknowledged.merge(&numbers);
-            // A cursor that was deleted and created again meanwhile must not get the progress of the earlier one.
+            // A cursor that was deleted and created again meanwhile must not get the progress of the earlier
+            // one.
             if node.store().cursor(name)?.is_some_and(|position| position >= state.position) {
                 exported.push((name.clone(), encode_replica(name, &replica)));
             }
@@ -68,8 +69,8 @@ impl NumbersCache {
     }
 }
 
-/// Merges the progress in an encoded replica into its cursor. A subscription then skips what it has acknowledged. The inner error is a
-/// sentence.
+/// Merges the progress in an encoded replica into its cursor. A subscription then skips what it has
+/// acknowledged. The inner error is a sentence.
 pub(super) async fn restore(node: &NodeHandle, encoded: &[u8]) -> Result<Result<(), String>, ApiError> {
     let (name, replica) = match decode_replica(encoded) {
         Ok(decoded) => decoded,
@@ -86,8 +87,8 @@ pub(super) async fn restore(node: &NodeHandle, encoded: &[u8]) -> Result<Result<
     }
 }
 
-/// Removes the reasons in the private registers of which this peer is not a member, because a reason may quote the body. Such an entry
-/// loses against the complete one, so the members keep their reason.
+/// Removes the reasons in the private registers of which this peer is not a member, because a reason may
+/// quote the body. Such an entry loses against the complete one, so the members keep their reason.
 async fn remove_foreign_reasons(node: &NodeHandle, parked: &ParkedSet) -> Result<ParkedSet, ApiError> {
     let registers = parked.with_private_reason().map(|(register, _)| register).collect();
     let own = node.disclosable(vec![node.identity().id], registers).await?.pop().unwrap_or_default();
@@ -101,7 +102,8 @@ async fn remove_foreign_reasons(node: &NodeHandle, parked: &ParkedSet) -> Result
     Ok(entries.collect())
 }
 
-/// Acknowledges the positions whose numbers the replicas of the cursors have, so that they no longer count as behind.
+/// Acknowledges the positions whose numbers the replicas of the cursors have, so that they no longer count as
+/// behind.
 pub(crate) async fn skip_acknowledged(node: &NodeHandle) -> Result<(), ApiError> {
     let store = node.store();
     let is_partial = node.is_partial();

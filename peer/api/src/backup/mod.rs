@@ -1,4 +1,5 @@
-//! The peer's side of a backup: what `sorcha-peer backup write` reads, and how `backup restore` puts it back (docs/internals/backup.md).
+//! The peer's side of a backup: what `sorcha-peer backup write` reads, and how `backup restore` puts it back
+//! (docs/internals/backup.md).
 
 pub(crate) mod cursors;
 pub(crate) mod locations;

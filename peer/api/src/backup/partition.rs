@@ -1,6 +1,8 @@
-//! Tells a backup writer about the peers that are away. Their latest transactions are in no backup of this peer, although it has links.
+//! Tells a backup writer about the peers that are away. Their latest transactions are in no backup of this
+//! peer, although it has links.
 //!
-//! A peer cannot tell a partition from machines that are off. It takes itself for cut off unless it reaches the majority of its network.
+//! A peer cannot tell a partition from machines that are off. It takes itself for cut off unless it reaches
+//! the majority of its network.
 
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::partners::Partners;
@@ -14,7 +16,8 @@ use crate::error::ApiError;
 use crate::mutes::Mute;
 use crate::problems::{Attendance, take_attendance};
 
-/// Adds the absent peers to what `source` says about being behind. An absence that an administrator has muted is expected, and ignored.
+/// Adds the absent peers to what `source` says about being behind. An absence that an administrator has muted
+/// is expected, and ignored.
 pub(crate) async fn note_absences(
     node: &NodeHandle,
     partners: &Partners,

@@ -69,7 +69,8 @@ pub(crate) async fn describe(
     })
 }
 
-/// Adds a transaction with its whole body. Returns the bytes that it takes; `None` if it has just left the store.
+/// Adds a transaction with its whole body. Returns the bytes that it takes; `None` if it has just left the
+/// store.
 fn add_transaction(
     store: &Store,
     stored: &StoredTransaction,

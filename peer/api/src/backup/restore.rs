@@ -1,4 +1,5 @@
-//! Hands the content of a backup to the core, which verifies it like anything from another peer, and sums up what became of it.
+//! Hands the content of a backup to the core, which verifies it like anything from another peer, and sums up
+//! what became of it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -120,7 +121,8 @@ async fn restore_erasure(
     }
 }
 
-/// Restores a register, and that this peer had left it. A register that the peer knows already is not left: a restore discards nothing.
+/// Restores a register, and that this peer had left it. A register that the peer knows already is not left: a
+/// restore discards nothing.
 async fn restore_register(
     node: &NodeHandle,
     register: &v1::BackedUpRegister,
@@ -136,7 +138,8 @@ async fn restore_register(
     Ok(result)
 }
 
-/// Admits the declarations of one register. The inner error says why the latest is refused: the others may have been superseded.
+/// Admits the declarations of one register. The inner error says why the latest is refused: the others may
+/// have been superseded.
 async fn restore_declarations(
     node: &NodeHandle,
     register: &v1::BackedUpRegister,

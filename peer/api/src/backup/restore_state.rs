@@ -1,4 +1,5 @@
-//! Keeps the progress of a restore in the state directory, so that the restore can resume without writing to the backup.
+//! Keeps the progress of a restore in the state directory, so that the restore can resume without writing to
+//! the backup.
 
 use std::path::PathBuf;
 
@@ -16,7 +17,8 @@ fn find_file(node: &NodeHandle) -> Option<PathBuf> {
     node.state_directory().map(|directory| directory.join(STATE_FILE))
 }
 
-/// The saved state. It is empty if the file is missing, is damaged or belongs to another store, and the restore then starts again.
+/// The saved state. It is empty if the file is missing, is damaged or belongs to another store, and the
+/// restore then starts again.
 pub(crate) async fn read(node: &NodeHandle) -> RestoreState {
     let Some(file) = find_file(node) else { return RestoreState::default() };
     let content = tokio::fs::read(file).await.unwrap_or_default();

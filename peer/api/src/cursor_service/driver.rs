@@ -1,4 +1,5 @@
-//! Passes inputs to the cursor service and carries out its outputs. Each caller does so under one lock, and each disk access gets a task.
+//! Passes inputs to the cursor service and carries out its outputs. Each caller does so under one lock, and
+//! each disk access gets a task.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -229,7 +230,8 @@ impl CursorDriver {
         None
     }
 
-    /// Polls an effect once under the lock, which puts writes into the store's queue in their order. A task waits for the rest.
+    /// Polls an effect once under the lock, which puts writes into the store's queue in their order. A task
+    /// waits for the rest.
     fn start(self: &Arc<Self>, effect: impl Future<Output = Input> + Send + 'static) -> Option<Input> {
         let mut effect = effect.boxed();
         let _entered = self.runtime.enter();

@@ -18,7 +18,8 @@ use super::reports::name_keeper;
 /// How often the service learns of the peer's health, and how often while it waits for the peer to catch up.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 const STARTING_HEALTH_INTERVAL: Duration = Duration::from_millis(200);
-/// Messages that wait for the service. Each keeper has one with updates under way, and sends two heartbeats a second.
+/// Messages that wait for the service. Each keeper has one with updates under way, and sends two heartbeats a
+/// second.
 const MESSAGES_MAX: usize = 256;
 
 /// Runs until the peer stops.
@@ -75,7 +76,8 @@ async fn report_health(
 fn is_best_keeper(others: &[PeerId], is_shut_out: impl Fn(&PeerId) -> bool, hears_any_peer: bool) -> bool {
     match others.iter().filter(|peer| !is_shut_out(peer)).count() {
         0 => true,
-        // Two keepers always lose each other together, so only their other links tell which of them is cut off.
+        // Two keepers always lose each other together, so only their other links tell which of them is cut
+        // off.
         1 => hears_any_peer,
         _ => false,
     }

@@ -1,4 +1,5 @@
-//! Runs the cursor service of `sorcha_peer_cursors` in a real peer (docs/internals/failover.md). Nothing here decides about a cursor.
+//! Runs the cursor service of `sorcha_peer_cursors` in a real peer (docs/internals/failover.md). Nothing here
+//! decides about a cursor.
 //!
 //! | module | job |
 //! |---|---|

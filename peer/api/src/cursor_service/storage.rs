@@ -24,7 +24,8 @@ use crate::store_reads::position_before_time;
 const KEPT_BODY_BYTES_MAX: usize = 4 * 1024;
 /// Positions that are read together if they lie so close to each other.
 const NEAR_POSITIONS: u64 = 256;
-/// Stands for a private register that this peer does not know. No peer is a member of it, so none learns its name.
+/// Stands for a private register that this peer does not know. No peer is a member of it, so none learns its
+/// name.
 const UNKNOWN_REGISTER: RegisterId = RegisterId([0; 16]);
 
 /// The store as the cursor service sees it. Cheap to clone.
@@ -76,7 +77,8 @@ impl CursorStorage {
                 LogData::Transactions(store.transactions_around(position, before, after)?)
             }
             LogRead::After { position, limit, stretch } => {
-                // A peer that holds only some registers orders each by itself, and needs no numbers of the others.
+                // A peer that holds only some registers orders each by itself, and needs no numbers of the
+                // others.
                 if let Some((end_max, selection)) = stretch
                     && let Some(mut found) = store.filtered_log_after(
                         position,
@@ -182,8 +184,9 @@ pub(crate) fn find_start(store: &Store, start: Start) -> Result<StartPosition, S
     Ok((after(position), None))
 }
 
-/// Moves a cursor's start past the first transactions of a store that is younger than `time`, while they were published before that
-/// time. A restore or a catch-up has brought them, so their arrival here says nothing about their age. Blocks.
+/// Moves a cursor's start past the first transactions of a store that is younger than `time`, while they were
+/// published before that time. A restore or a catch-up has brought them, so their arrival here says nothing
+/// about their age. Blocks.
 fn skip_restored_history(store: &Store, mut position: u64, time: WallTime) -> Result<u64, StoreFault> {
     /// Index entries that are read at a time.
     const STEP: usize = 16_384;
@@ -204,8 +207,9 @@ fn skip_restored_history(store: &Store, mut position: u64, time: WallTime) -> Re
     Ok(position)
 }
 
-/// Continues at the client's position. If this store has never assigned it, because the peer has a new store, the subscription
-/// starts at the earliest transaction: an error would end a browser's `EventSource` for good. Blocks.
+/// Continues at the client's position. If this store has never assigned it, because the peer has a new store,
+/// the subscription starts at the earliest transaction: an error would end a browser's `EventSource` for
+/// good. Blocks.
 pub(crate) fn resume_at(store: &Store, state: CursorState) -> Result<StartPosition, StoreFault> {
     let head = *store.head().borrow();
     // After a wrong clock, a restored store may have later transactions below a position of its original.

@@ -1,4 +1,5 @@
-//! Keeps the last hour of the peer's activity in memory, so that the dashboard's charts are full when the page opens.
+//! Keeps the last hour of the peer's activity in memory, so that the dashboard's charts are full when the
+//! page opens.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

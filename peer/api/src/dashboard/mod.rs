@@ -47,7 +47,8 @@ const FILES: &[File] = &[
     ("settings.js", SCRIPT, include_str!("files/settings.js")),
 ];
 
-/// The routes of the dashboard: its files, and the REST routes that they use. Starts to record the history for its charts.
+/// The routes of the dashboard: its files, and the REST routes that they use. Starts to record the history
+/// for its charts.
 pub fn routes(api: LocalApi, settings: &[Setting]) -> Router {
     let settings: Arc<[SettingJson]> = settings.iter().map(SettingJson::from).collect();
     let history = History::default();

@@ -1,5 +1,5 @@
-//! Lists the network's problems for the dashboard. Each command selects its peer, or the step says on which machine to run it: a bare
-//! `sorcha-peer` would act on whichever peer has the default address.
+//! Lists the network's problems for the dashboard. Each command selects its peer, or the step says on which
+//! machine to run it: a bare `sorcha-peer` would act on whichever peer has the default address.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,6 @@
-//! The gRPC service `sorcha.peer.v1.Backup`. The local API serves it to the administrator, and the peer port to the backup that an operator
-//! runs. Both check the caller before a message is read. The peer's own backup writer calls it without a socket.
+//! The gRPC service `sorcha.peer.v1.Backup`. The local API serves it to the administrator, and the peer port
+//! to the backup that an operator runs. Both check the caller before a message is read. The peer's own backup
+//! writer calls it without a socket.
 
 use std::sync::Arc;
 

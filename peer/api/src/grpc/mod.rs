@@ -1,5 +1,5 @@
-//! The gRPC services. The local API has `sorcha.peer.v1.Node`, `grpc.health.v1` and server reflection; the peer port has `Operate`.
-//! Both have `Backup`.
+//! The gRPC services. The local API has `sorcha.peer.v1.Node`, `grpc.health.v1` and server reflection; the
+//! peer port has `Operate`. Both have `Backup`.
 //!
 //! A new method of `Node` needs a handler in `node.rs` and a line in `permissions.rs`.
 
@@ -37,14 +37,16 @@ pub(crate) fn router(api: LocalApi, health: &HealthReporter) -> Router {
     reflection::add_routes(app.add_service(health).into_axum_router().merge(backup))
 }
 
-/// The gRPC services that the operator and its backup call at the peer port. `config_sha256`: the digest of the configuration file.
+/// The gRPC services that the operator and its backup call at the peer port. `config_sha256`: the digest of
+/// the configuration file.
 pub fn peer_port_router(parts: PeerPortParts, config_sha256: [u8; 32]) -> Router {
     let PeerPortParts { node, tls, readiness, partners, transport } = parts;
     let backup = BackupService::new(node.clone()).with_partners(partners.clone()).peer_port_router();
     OperateService { node, tls, readiness, partners, config_sha256, transport }.router().merge(backup)
 }
 
-/// Replaces tonic's error for a message that is too large by one with advice. No handler returns its code, `OutOfRange`.
+/// Replaces tonic's error for a message that is too large by one with advice. No handler returns its code,
+/// `OutOfRange`.
 async fn explain_too_large(answer: axum::response::Response) -> axum::response::Response {
     if answer.extensions().get::<Status>().is_none_or(|status| status.code() != Code::OutOfRange) {
         return answer;

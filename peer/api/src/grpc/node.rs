@@ -1,5 +1,6 @@
-//! The gRPC service `sorcha.peer.v1.Node`, for applications beside the peer. Most methods only unpack the request and call a function that
-//! the REST API shares. The permission of a method is checked before, see `permissions.rs`.
+//! The gRPC service `sorcha.peer.v1.Node`, for applications beside the peer. Most methods only unpack the
+//! request and call a function that the REST API shares. The permission of a method is checked before, see
+//! `permissions.rs`.
 
 use std::pin::Pin;
 use std::sync::Arc;

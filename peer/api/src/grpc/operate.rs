@@ -1,5 +1,6 @@
-//! The gRPC service `sorcha.peer.v1.Operate` on the peer port. Through it the operator, the program that manages the network, reads the
-//! peer's state, reloads its certificates, drains it, declares private registers and submits test transactions.
+//! The gRPC service `sorcha.peer.v1.Operate` on the peer port. Through it the operator, the program that
+//! manages the network, reads the peer's state, reloads its certificates, drains it, declares private
+//! registers and submits test transactions.
 //!
 //! Each method first checks that the caller's certificate is that of the operator.
 
@@ -90,8 +91,8 @@ impl OperateService {
         }
     }
 
-    /// The digests of the root certificates that open links depend on. Runs on a blocking thread, because with several roots it verifies
-    /// the certificates of all links.
+    /// The digests of the root certificates that open links depend on. Runs on a blocking thread, because
+    /// with several roots it verifies the certificates of all links.
     async fn link_roots(&self) -> Vec<Bytes> {
         let transport = Arc::clone(&self.transport);
         let roots = move || transport.get().map(Transport::roots_in_use).unwrap_or_default();
@@ -131,8 +132,9 @@ impl OperateService {
         Ok(origins.into_iter().take(ORIGINS_MAX).collect())
     }
 
-    /// The private registers of this peer's trust domain whose names sort after `after`. Stops once it has more than one page, which tells
-    /// the caller that another page follows. Registers of other organisations are not shown to the operator.
+    /// The private registers of this peer's trust domain whose names sort after `after`. Stops once it has
+    /// more than one page, which tells the caller that another page follows. Registers of other organisations
+    /// are not shown to the operator.
     async fn own_registers(&self, after: &str) -> Result<Vec<RegisterView>, ApiError> {
         let mut names = self.node.register_names().await?;
         let domain = trust_domain_of(&self.node.identity().uri);
@@ -148,7 +150,8 @@ impl OperateService {
         Ok(registers)
     }
 
-    /// The owners of the registers that have no owner online. Only the operator knows whether those peers will return.
+    /// The owners of the registers that have no owner online. Only the operator knows whether those peers
+    /// will return.
     async fn absent_owners(&self) -> Result<Vec<v1::RegisterOwners>, ApiError> {
         let own = &self.node.identity().uri;
         let mut registers = self.node.register_names().await?;

@@ -1,7 +1,7 @@
 //! The permission of each method of the gRPC service `Node`.
 //!
-//! It is checked by the path of the request, before tonic reads the message. The trait that tonic generates has no place for a permission,
-//! so a test compares this table with the `.proto` file.
+//! It is checked by the path of the request, before tonic reads the message. The trait that tonic generates
+//! has no place for a permission, so a test compares this table with the `.proto` file.
 
 use axum::extract::Request;
 use sorcha_proto::v1::backup_server;
@@ -66,8 +66,8 @@ const METHODS: &[(&str, Permission)] = &[
     ("Erase", Permission::Admin),
 ];
 
-/// Fails if the request is for a method of `Node` that the caller may not use. A method that is not in the table is administrative, as
-/// are all methods of `Backup`.
+/// Fails if the request is for a method of `Node` that the caller may not use. A method that is not in the
+/// table is administrative, as are all methods of `Backup`.
 pub(crate) fn check(request: &Request) -> Result<(), ApiError> {
     let path = request.uri().path().trim_start_matches('/');
     if path.starts_with(backup_server::SERVICE_NAME) {

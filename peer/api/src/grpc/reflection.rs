@@ -1,6 +1,7 @@
 //! gRPC server reflection for the local API, by which tools such as `grpcurl` list its services and messages.
 //!
-//! The decoded descriptors take more than half a MiB, and most peers are never asked for them. They are decoded at the first request.
+//! The decoded descriptors take more than half a MiB, and most peers are never asked for them. They are
+//! decoded at the first request.
 
 use std::sync::LazyLock;
 

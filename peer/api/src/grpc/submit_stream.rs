@@ -1,8 +1,8 @@
-//! The gRPC methods `SubmitStream` and `SubmitPrivateStream`: each transaction arrives in parts (`start`, `body`, `end`), and is
-//! submitted and answered in the order of the stream.
+//! The gRPC methods `SubmitStream` and `SubmitPrivateStream`: each transaction arrives in parts (`start`,
+//! `body`, `end`), and is submitted and answered in the order of the stream.
 //!
-//! The first error ends the stream. Later transactions that were already submitted are awaited, and the error lists them, so that the
-//! client knows of each transaction whether it was accepted.
+//! The first error ends the stream. Later transactions that were already submitted are awaited, and the error
+//! lists them, so that the client knows of each transaction whether it was accepted.
 
 use std::sync::Arc;
 
@@ -27,8 +27,8 @@ use crate::publish::pipeline::Pipeline;
 use crate::publish::submit::{CompleteSubmission, SubmissionAnswer};
 use crate::state::LocalApi;
 
-/// Request metadata that sets the window: how many submissions may wait to become durable, and how many more may wait for other peers to
-/// hold them. While the window is full the stream is not read.
+/// Request metadata that sets the window: how many submissions may wait to become durable, and how many more
+/// may wait for other peers to hold them. While the window is full the stream is not read.
 const WINDOW: &str = "sorcha-window";
 /// With this window [`ACCEPTED_AFTER`] has at most 4 KiB, half of what gRPC clients accept.
 const WINDOW_DEFAULT: usize = 64;
@@ -36,7 +36,8 @@ const WINDOW_DEFAULT: usize = 64;
 const WINDOW_MAX: usize = 1024;
 /// Bytes of one part.
 const PART_BYTES_MAX: usize = 1024 * 1024;
-/// Metadata of the error that ends a stream: the ids of later transactions that were accepted, and `-` for refused ones.
+/// Metadata of the error that ends a stream: the ids of later transactions that were accepted, and `-` for
+/// refused ones.
 const ACCEPTED_AFTER: &str = "sorcha-accepted-after";
 
 /// The window that a request asks for.

@@ -1,5 +1,5 @@
-//! Lists, sets and lifts bans for the REST and gRPC handlers. A ban keeps a peer or an IP network from connecting to this peer. This module
-//! checks the request; the core holds the bans.
+//! Lists, sets and lifts bans for the REST and gRPC handlers. A ban keeps a peer or an IP network from
+//! connecting to this peer. This module checks the request; the core holds the bans.
 
 use sorcha_cli::text::second;
 use sorcha_peer_core::Input;

@@ -1,5 +1,5 @@
-//! Drains the peer, or takes it out of the network. The last owner of a private register leaves only by force, because only an owner can
-//! change the register's members.
+//! Drains the peer, or takes it out of the network. The last owner of a private register leaves only by
+//! force, because only an owner can change the register's members.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ pub(crate) const DRAIN_WAIT_MS_MAX: u64 = 60_000;
 /// Other leaving peers in one drain request.
 const LEAVING_MAX: usize = 10_000;
 
-/// Starts or continues a drain, in which the peer refuses submissions and hands its transactions to other peers. Waits up to `wait_ms` for
-/// the end, and returns the progress.
+/// Starts or continues a drain, in which the peer refuses submissions and hands its transactions to other
+/// peers. Waits up to `wait_ms` for the end, and returns the progress.
 pub(crate) async fn drain(
     node: &NodeHandle,
     actor: Actor,

@@ -1,8 +1,9 @@
-//! Builds the list of the network's members for the REST and gRPC handlers: which are connected or away, how many transactions each lacks,
-//! and where its dashboard is.
+//! Builds the list of the network's members for the REST and gRPC handlers: which are connected or away, how
+//! many transactions each lacks, and where its dashboard is.
 //!
-//! The names come from the roster, the signed list of members of a network without an operator, or else from the known peers. The details
-//! come from the reports that other peers send on request (`sorcha_peer_node::presence::reports`).
+//! The names come from the roster, the signed list of members of a network without an operator, or else from
+//! the known peers. The details come from the reports that other peers send on request
+//! (`sorcha_peer_node::presence::reports`).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -22,8 +23,8 @@ use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::store_reads::read_store;
 
-/// All members with what they report now. Without a roster the members are the peers that this one knows. Without `reports` no peer is
-/// asked.
+/// All members with what they report now. Without a roster the members are the peers that this one knows.
+/// Without `reports` no peer is asked.
 pub(crate) async fn list(
     context: &RequestContext,
     reports: Option<&Reports>,
@@ -111,8 +112,8 @@ fn add_report(member: &mut v1::MemberInfo, report: &v1::Report) {
     member.problem.clone_from(&report.problem);
 }
 
-/// The most transactions that another peer holds beyond this peer's count. Peers whose retention cutoff (`floor_unix_ms`) is earlier keep
-/// older transactions, and are not compared.
+/// The most transactions that another peer holds beyond this peer's count. Peers whose retention cutoff
+/// (`floor_unix_ms`) is earlier keep older transactions, and are not compared.
 fn own_lag(round: &Round) -> u64 {
     let comparable = round.others.values().filter(|report| report.floor_unix_ms >= round.own.floor_unix_ms);
     comparable.map(|report| report.transactions.saturating_sub(round.own.transactions)).max().unwrap_or(0)
@@ -134,7 +135,8 @@ pub(crate) fn count(store: &Store, from_unix_ms: u64, until_unix_ms: u64) -> Res
     Ok(store.inspect_ranges(&[query], None)?.iter().map(|range| range.fingerprint.count).sum())
 }
 
-/// The dashboard of a peer that listens at `admin_address` and is dialled at `address`; `None` if this machine cannot open it.
+/// The dashboard of a peer that listens at `admin_address` and is dialled at `address`; `None` if this
+/// machine cannot open it.
 ///
 /// Both texts come from that peer, so the URL is made only of what parses as a host and a port.
 fn dashboard_url(admin_address: &str, address: Option<&str>) -> Option<String> {

@@ -1,4 +1,5 @@
-//! Shows and changes the state of the peer for REST and gRPC: status, members, outbox, bans, pings and drains.
+//! Shows and changes the state of the peer for REST and gRPC: status, members, outbox, bans, pings and
+//! drains.
 
 pub(crate) mod admin_events;
 pub(crate) mod bans;

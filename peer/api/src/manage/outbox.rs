@@ -1,7 +1,7 @@
-//! Lists, retries and discards entries of the outbox for the REST and gRPC handlers. The outbox holds the transactions that this peer has
-//! accepted and no other peer is known to hold. An entry is *returned* if it is back in the outbox because this peer was removed as a
-//! writer of its private register. It is *undeliverable* if the core names a reason why it does not spread; one that only waits for a link
-//! is not.
+//! Lists, retries and discards entries of the outbox for the REST and gRPC handlers. The outbox holds the
+//! transactions that this peer has accepted and no other peer is known to hold. An entry is *returned* if it
+//! is back in the outbox because this peer was removed as a writer of its private register. It is
+//! *undeliverable* if the core names a reason why it does not spread; one that only waits for a link is not.
 
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::IDS_PER_FRAME_MAX;
@@ -35,7 +35,8 @@ pub(crate) async fn list(node: &NodeHandle, limit: u64) -> Result<v1::Outbox, Ap
     Ok(view::outbox(transactions, &views))
 }
 
-/// The ids of the oldest entries, including those that wait in the store because the core tracks only a part of the outbox.
+/// The ids of the oldest entries, including those that wait in the store because the core tracks only a part
+/// of the outbox.
 pub(crate) async fn list_ids(node: &NodeHandle) -> Result<v1::Outbox, ApiError> {
     let (reply, listed) = oneshot::channel();
     node.store().list_outbox(LISTED_IDS_MAX, Box::new(move |list| drop(reply.send(list))));
@@ -53,16 +54,16 @@ pub(crate) fn parse_id(field: &'static str, id: &[u8]) -> Result<TxId, ApiError>
     TxId::from_slice(id).ok_or_else(|| ApiError::invalid(field, message()))
 }
 
-/// Sends these transactions to linked peers now, and returns the outbox. Without ids it sends up to `IDS_MAX` undeliverable ones, also
-/// returned ones.
+/// Sends these transactions to linked peers now, and returns the outbox. Without ids it sends up to `IDS_MAX`
+/// undeliverable ones, also returned ones.
 pub(crate) async fn retry(node: &NodeHandle, ids: Vec<TxId>) -> Result<v1::Outbox, ApiError> {
     let ids = select(node, ids, |_| true).await?;
     node.retry_outbox(ids).await?;
     list(node, LISTED_DEFAULT).await
 }
 
-/// Removes these transactions from the outbox, and returns the outbox. Without ids it removes up to `IDS_MAX` undeliverable ones, but no
-/// returned one: discarding a returned transaction also deletes it from the store.
+/// Removes these transactions from the outbox, and returns the outbox. Without ids it removes up to `IDS_MAX`
+/// undeliverable ones, but no returned one: discarding a returned transaction also deletes it from the store.
 pub(crate) async fn discard(context: &RequestContext, ids: Vec<TxId>) -> Result<v1::Outbox, ApiError> {
     let node = &context.node;
     let ids = select(node, ids, |view| !view.is_returned).await?;
@@ -79,8 +80,8 @@ pub(crate) async fn discard(context: &RequestContext, ids: Vec<TxId>) -> Result<
     list(node, LISTED_DEFAULT).await
 }
 
-/// Returns `ids`, or an error if one is not in the outbox. Without ids, returns the undeliverable entries that `is_included_by_default`
-/// accepts.
+/// Returns `ids`, or an error if one is not in the outbox. Without ids, returns the undeliverable entries
+/// that `is_included_by_default` accepts.
 async fn select(
     node: &NodeHandle,
     ids: Vec<TxId>,
@@ -90,7 +91,8 @@ async fn select(
         let message = format!("a request has at most {IDS_MAX} ids, not {}", ids.len());
         return Err(ApiError::invalid("id", message));
     }
-    // The core bounds the entries that it tracks in memory. Further ones wait in the store, and are not found here.
+    // The core bounds the entries that it tracks in memory. Further ones wait in the store, and are not found
+    // here.
     let listed = node.outbox(usize::MAX).await?;
     if ids.is_empty() {
         let undeliverable = listed

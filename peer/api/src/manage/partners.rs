@@ -1,4 +1,5 @@
-//! The part of the operator's report that tells the peers of this peer's trust domain from those of partners (other trust domains).
+//! The part of the operator's report that tells the peers of this peer's trust domain from those of partners
+//! (other trust domains).
 
 use bytes::Bytes;
 use sorcha_peer_core::types::WallTime;
@@ -81,7 +82,8 @@ fn trusted_own_roots(credentials: &Credentials, answers: &PartnerAnswers<'_>) ->
     digests.filter(|digest| lists().next().is_some() && lists().all(|list| list.contains(digest))).collect()
 }
 
-/// How many of the `held` transactions the partner's best peer lacks, apart from those that its retention has removed.
+/// How many of the `held` transactions the partner's best peer lacks, apart from those that its retention has
+/// removed.
 async fn lag(node: &NodeHandle, held: u64, answers: &PartnerAnswers<'_>) -> Result<Option<u64>, ApiError> {
     // The counts of peers that hold only some registers cannot be compared.
     let comparable = answers.reports.iter().filter(|(peer, _)| !peer.is_partial && !node.is_partial());

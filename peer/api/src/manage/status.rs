@@ -1,4 +1,5 @@
-//! Reads the status of the peer, the peers that it knows, its quarantine and its events, as far as the caller may see them.
+//! Reads the status of the peer, the peers that it knows, its quarantine and its events, as far as the caller
+//! may see them.
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -26,7 +27,8 @@ pub(crate) async fn peers(context: &RequestContext) -> Result<v1::ListPeersRespo
     Ok(v1::ListPeersResponse { peers })
 }
 
-/// The transactions that are set aside because their signer is not trusted. With `retry` they are checked again first.
+/// The transactions that are set aside because their signer is not trusted. With `retry` they are checked
+/// again first.
 pub(crate) async fn quarantine(node: &NodeHandle, retry: bool) -> Result<v1::Quarantine, ApiError> {
     Ok(view::quarantine(&node.quarantine(retry).await?))
 }
@@ -84,8 +86,8 @@ pub(crate) async fn accept_loss(context: &RequestContext) -> Result<v1::Accepted
     Ok(v1::AcceptedLoss { transactions, uncounted })
 }
 
-/// The latest `recent` events, and with `follow` new ones until the peer stops. A slow reader gets an event with the number that it
-/// has missed.
+/// The latest `recent` events, and with `follow` new ones until the peer stops. A slow reader gets an event
+/// with the number that it has missed.
 pub(crate) fn events(context: &RequestContext, recent: usize, follow: bool) -> BoxStream<'static, v1::Event> {
     let (past, new) = context.node.recent_events(recent);
     let past = futures::stream::iter(past).map(|event| view::event(&event));

@@ -14,7 +14,8 @@ use sorcha_proto::v1;
 
 use crate::registers::condition::RegisterCondition;
 
-/// A cursor with more unread transactions than this should be catching up, as in the alert `SorchaSubscriberBehind`.
+/// A cursor with more unread transactions than this should be catching up, as in the alert
+/// `SorchaSubscriberBehind`.
 pub(super) const LARGE_BACKLOG: u64 = 1_000;
 
 /// A peer at one moment.
@@ -35,7 +36,8 @@ pub(super) struct Facts {
     pub(super) custom_config: Option<PathBuf>,
     pub(super) config_warnings: Vec<ConfigWarning>,
     pub(super) network: NetworkFacts,
-    /// The validity of the peer's certificate in Unix milliseconds; `None` if other peers refuse it regardless of the time.
+    /// The validity of the peer's certificate in Unix milliseconds; `None` if other peers refuse it
+    /// regardless of the time.
     pub(super) certificate: Option<Range<u64>>,
     /// The same for the root that has signed the certificate.
     pub(super) authority: Option<Range<u64>>,

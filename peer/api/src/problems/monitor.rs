@@ -15,7 +15,8 @@ use crate::state::LocalApi;
 
 /// Between two checks that no caller has asked for. Guess: short beside the interval of a scrape.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// The longest pause before a check that a caller has asked for. Guess: well below the time that the caller waits.
+/// The longest pause before a check that a caller has asked for. Guess: well below the time that the caller
+/// waits.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Keeps the peer's list of problems up to date until the peer stops. Run it once for each peer.

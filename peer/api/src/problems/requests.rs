@@ -23,7 +23,8 @@ use crate::view;
 /// Names in `unknown_peers` (`problem.proto`).
 const UNKNOWN_PEERS_MAX: usize = 100;
 
-/// The problems of this peer. With `all`, they are merged with those that the other peers of its trust domain report.
+/// The problems of this peer. With `all`, they are merged with those that the other peers of its trust domain
+/// report.
 pub(crate) async fn list(api: &LocalApi, all: bool) -> Result<v1::Problems, ApiError> {
     api.node.problems().refresh(ProblemBoard::REQUEST_WAIT).await;
     let mutes = api.mutes.list_in_force(wall_now().as_unix_ms());
@@ -74,7 +75,8 @@ async fn list_other_peers(node: &NodeHandle) -> Result<BTreeSet<String>, ApiErro
     Ok(uris)
 }
 
-/// Mutes the problems of a code and a subject; with an empty subject, all of the code. Returns the problems of this peer.
+/// Mutes the problems of a code and a subject; with an empty subject, all of the code. Returns the problems
+/// of this peer.
 pub(crate) async fn mute(
     api: &LocalApi,
     context: &RequestContext,
@@ -127,7 +129,8 @@ pub(crate) async fn unmute(
     save_and_list(api).await
 }
 
-/// A failed write is only a warning, because a full disk is one of the problems that an administrator may mute.
+/// A failed write is only a warning, because a full disk is one of the problems that an administrator may
+/// mute.
 async fn save_and_list(api: &LocalApi) -> Result<v1::Problems, ApiError> {
     let mutes = Arc::clone(&api.mutes);
     let saved = tokio::task::spawn_blocking(move || mutes.save()).await;
@@ -148,7 +151,8 @@ fn parse_code(name: &str) -> Result<Code, ApiError> {
     })
 }
 
-/// The names of peers, networks and trust domains are in lower case. In other subjects, such as cursors and paths, the case matters.
+/// The names of peers, networks and trust domains are in lower case. In other subjects, such as cursors and
+/// paths, the case matters.
 fn normalize_subject(code: Code, subject: &str) -> String {
     let keeps_case = ["Cursor", "Register", "Backup"].iter().any(|prefix| code.as_str().starts_with(prefix))
         || matches!(code, Code::NetworkDegraded | Code::ChangeStuck)

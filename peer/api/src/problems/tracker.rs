@@ -1,4 +1,5 @@
-//! Decides which of the problems that the rules find are shown, by the delays of their codes. Pure: the caller passes the time.
+//! Decides which of the problems that the rules find are shown, by the delays of their codes. Pure: the
+//! caller passes the time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,8 +29,8 @@ pub(super) struct ProblemTracker {
 }
 
 impl ProblemTracker {
-    /// Takes the result of a check, the most urgent problem first, and returns the problems to show. The delays use `uptime`, so that setting
-    /// the clock does not affect them.
+    /// Takes the result of a check, the most urgent problem first, and returns the problems to show. The
+    /// delays use `uptime`, so that setting the clock does not affect them.
     pub(super) fn update(
         &mut self,
         found: impl IntoIterator<Item = Problem>,

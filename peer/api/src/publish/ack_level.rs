@@ -1,7 +1,8 @@
 //! The acknowledgement level of a submission, which says when the caller gets its response.
 //!
-//! The level `local` is reached when the transaction is durable at this peer. A number is reached when that many holders (other peers that
-//! have the transaction on disk) are known. `site` and `zone` are reached with one holder outside this peer's.
+//! The level `local` is reached when the transaction is durable at this peer. A number is reached when that
+//! many holders (other peers that have the transaction on disk) are known. `site` and `zone` are reached with
+//! one holder outside this peer's.
 
 use std::time::Duration;
 
@@ -33,8 +34,8 @@ pub(crate) struct AckLevel {
 }
 
 impl AckLevel {
-    /// Without `holders` the level is `local`, or one holder if this peer's storage is not durable. A `wait_ms` of 0 means the default
-    /// wait.
+    /// Without `holders` the level is `local`, or one holder if this peer's storage is not durable. A
+    /// `wait_ms` of 0 means the default wait.
     fn counting(node: &NodeHandle, holders: Option<u32>, wait_ms: u64) -> Result<Self, ApiError> {
         let holders = match holders {
             None if node.submit_settings().is_durable => 0,

@@ -1,7 +1,7 @@
 //! Limits the memory of submitted bodies, of each and of all together, and the wait for their parts.
 //!
-//! A submit handler takes semaphore permits, one per KiB, as a body arrives. It never waits for them: without free permits the request is
-//! refused as busy. An application also needs room in its own share.
+//! A submit handler takes semaphore permits, one per KiB, as a body arrives. It never waits for them: without
+//! free permits the request is refused as busy. An application also needs room in its own share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,8 @@ const UNIT_BYTES: u64 = 1024;
 const BATCH_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Longest wait between two parts of a body. Guess.
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most that a slow upload gets in addition. Measured: behind a router buffer of 16 s, TCP needs over 30 s to repair a loss.
+/// The most that a slow upload gets in addition. Measured: behind a router buffer of 16 s, TCP needs over 30
+/// s to repair a loss.
 const REPAIR_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The memory budget of submitted bodies.
@@ -69,7 +70,8 @@ impl BodyBudget {
         Self { is_for_batch: true, ..self.clone() }.start(access, declared)
     }
 
-    /// A batch that is larger than a very small budget takes all of that budget. Otherwise it would be refused as busy for ever.
+    /// A batch that is larger than a very small budget takes all of that budget. Otherwise it would be
+    /// refused as busy for ever.
     fn charged_bytes(&self, bytes: u64) -> u64 {
         bytes.min(self.bytes_max.max(self.body_bytes_max))
     }
@@ -139,8 +141,8 @@ impl BufferedBody {
 }
 
 impl IncomingBody {
-    /// How long to wait for the next part. No part arrives while TCP repairs a loss, which takes longer the more the upload has filled
-    /// the buffers of its line.
+    /// How long to wait for the next part. No part arrives while TCP repairs a loss, which takes longer the
+    /// more the upload has filled the buffers of its line.
     pub(crate) fn part_timeout(&self) -> Duration {
         PART_TIMEOUT + self.began.elapsed().min(REPAIR_TIME_MAX)
     }

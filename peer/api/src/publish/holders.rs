@@ -1,4 +1,5 @@
-//! Continues the wait for the holders of submitted transactions by their ids, so that a caller need not send the bodies again.
+//! Continues the wait for the holders of submitted transactions by their ids, so that a caller need not send
+//! the bodies again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +28,8 @@ pub(crate) struct WaitOutcome {
     pub(crate) is_stranded: bool,
 }
 
-/// Returns when all transactions have reached the level, or its wait is over. The caller needs the right to write them.
+/// Returns when all transactions have reached the level, or its wait is over. The caller needs the right to
+/// write them.
 pub(crate) async fn await_holders(
     context: &RequestContext,
     holder_waits: &HolderWaits,

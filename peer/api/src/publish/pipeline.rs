@@ -1,8 +1,8 @@
-//! Keeps many submissions of one caller in flight, so that they share signatures and disk commits, and has them numbered in order. The gRPC
-//! streams and `POST /v1/submissions` use it.
+//! Keeps many submissions of one caller in flight, so that they share signatures and disk commits, and has
+//! them numbered in order. The gRPC streams and `POST /v1/submissions` use it.
 //!
-//! A temporary refusal stops the pipeline, because later submissions would overtake the caller's retry. Only if the store fails may later
-//! submissions be too far along to be stopped.
+//! A temporary refusal stops the pipeline, because later submissions would overtake the caller's retry. Only
+//! if the store fails may later submissions be too far along to be stopped.
 
 use std::sync::OnceLock;
 
@@ -14,7 +14,8 @@ use crate::error::{ApiError, ErrorKind};
 use crate::publish::ack_level::HolderWaits;
 use crate::publish::submit::{self, CompleteSubmission, DurableSubmission};
 
-/// A longer body must be durable before the next one is submitted, so that one caller does not fill the store's queue (guess).
+/// A longer body must be durable before the next one is submitted, so that one caller does not fill the
+/// store's queue (guess).
 const PIPELINED_BYTES_MAX: usize = 256 * 1024;
 
 /// The submissions of one stream or request.
@@ -40,13 +41,14 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Submits what `prepare` returns, and waits until it is durable. One task must poll all calls, the first time in their order, as
-    /// `buffered` does.
+    /// Submits what `prepare` returns, and waits until it is durable. One task must poll all calls, the first
+    /// time in their order, as `buffered` does.
     pub(crate) async fn submit(
         &self,
         prepare: impl FnOnce() -> Result<CompleteSubmission, ApiError>,
     ) -> Result<DurableSubmission, ApiError> {
-        // Without `unconstrained`, tokio may yield before this call has its place in the lock's queue, and a later call could take that place.
+        // Without `unconstrained`, tokio may yield before this call has its place in the lock's queue, and a
+        // later call could take that place.
         let guard = tokio::task::unconstrained(self.order_lock.lock()).await;
         if let Some(error) = self.stopped_by.get() {
             return Err(error.clone());

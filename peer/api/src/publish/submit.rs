@@ -1,6 +1,6 @@
-//! The path of a submission, for REST and gRPC. `accept` checks the caller's rights, passes the transaction to the node and returns when it
-//! is durable. `DurableSubmission::answer` then waits until as many other peers have stored it (its holders) as the caller has asked
-//! for: the acknowledgement level.
+//! The path of a submission, for REST and gRPC. `accept` checks the caller's rights, passes the transaction
+//! to the node and returns when it is durable. `DurableSubmission::answer` then waits until as many other
+//! peers have stored it (its holders) as the caller has asked for: the acknowledgement level.
 //!
 //! If the wait ends first, the response says `pending`; the transaction is accepted in each case.
 
@@ -31,7 +31,8 @@ use crate::registers::{label_warnings, warnings};
 use crate::shares::HeldShare;
 use crate::store_reads::read_store;
 
-/// Ends the warning of a submission that is pending because this peer's clock was ahead. A stream has no headers to say that in.
+/// Ends the warning of a submission that is pending because this peer's clock was ahead. A stream has no
+/// headers to say that in.
 const STRANDED: &str = "the transaction is dated in the future, so other peers hold it back: submit it at another peer with the same key";
 
 /// A transaction that is durable at this peer, and whose submission is not answered yet.
@@ -101,7 +102,8 @@ pub(super) fn is_dated_ahead(dated_unix_ms: u64) -> bool {
     dated_unix_ms.saturating_sub(wall_now().as_unix_ms()) > PUBLISHED_AHEAD_MS_MAX
 }
 
-/// The headers or gRPC metadata for these answers. They send the client to another peer if a retry at this one cannot succeed.
+/// The headers or gRPC metadata for these answers. They send the client to another peer if a retry at this
+/// one cannot succeed.
 pub(crate) fn failover_headers<'a>(answers: impl IntoIterator<Item = &'a SubmissionAnswer>) -> HeaderMap {
     stranded_headers(answers.into_iter().any(|answer| answer.is_stranded))
 }
@@ -135,13 +137,14 @@ pub(crate) struct CompleteSubmission {
     pub(crate) privacy: Privacy,
 }
 
-/// The caller's clock in the header or gRPC metadata `Sorcha-Time`. A wrong value is ignored, because the peer's clock can stand in.
+/// The caller's clock in the header or gRPC metadata `Sorcha-Time`. A wrong value is ignored, because the
+/// peer's clock can stand in.
 pub(crate) fn read_caller_time(headers: &HeaderMap) -> Option<WallTime> {
     SharedKey::check_time(headers.get("sorcha-time")?.to_str().ok()?.parse().ok()?)
 }
 
-/// Submits a transaction and returns when it is durable. That frees the body's share of the memory budget, before any wait for holders.
-/// `series` and `on_queued` are passed to [`NodeHandle::submit_for`].
+/// Submits a transaction and returns when it is durable. That frees the body's share of the memory budget,
+/// before any wait for holders. `series` and `on_queued` are passed to [`NodeHandle::submit_for`].
 pub(crate) async fn accept(
     context: &RequestContext,
     holder_waits: &HolderWaits,
@@ -257,7 +260,8 @@ async fn is_other_body(header: &Header, body: Bytes) -> bool {
     root.is_ok_and(|root| root != header.body_root)
 }
 
-/// Whether the earlier transaction of an idempotency key is private. Fails if it is open although the caller requires privacy.
+/// Whether the earlier transaction of an idempotency key is private. Fails if it is open although the caller
+/// requires privacy.
 async fn is_duplicate_private(
     node: &NodeHandle,
     accepted: Accepted,
@@ -279,7 +283,8 @@ async fn is_duplicate_private(
     Err(ApiError { field: Some("idempotencyKey"), ..ApiError::new(ErrorKind::Conflict, message) })
 }
 
-/// Saves the name (label) of a new open register, so that after a restart the peer accepts it before it has reached another peer.
+/// Saves the name (label) of a new open register, so that after a restart the peer accepts it before it has
+/// reached another peer.
 async fn remember_open_label(node: &NodeHandle, label: &str) {
     let labels = &node.register_settings().own_labels;
     if labels.add(label) {

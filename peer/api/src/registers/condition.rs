@@ -34,7 +34,8 @@ impl RegisterCondition {
         RegisterWarning { condition: self, text: text.into() }
     }
 
-    /// False if the condition is intended, or if the problem about the quarantine or about an absent peer covers it.
+    /// False if the condition is intended, or if the problem about the quarantine or about an absent peer
+    /// covers it.
     pub(crate) fn is_problem(self) -> bool {
         !matches!(self, Self::NotMember | Self::Quarantined | Self::OwnerAway)
     }

@@ -1,4 +1,5 @@
-//! Erases bodies in a private register, and lists its erasures with the members' confirmations, for the REST and gRPC handlers.
+//! Erases bodies in a private register, and lists its erasures with the members' confirmations, for the REST
+//! and gRPC handlers.
 
 use std::sync::Arc;
 
@@ -25,7 +26,8 @@ pub(super) fn parse_name(context: &RequestContext, name: &str) -> Result<String,
         .map_err(|error| ApiError::invalid("name", error.to_string()))
 }
 
-/// Answers once the erasure is durable here. If everything was erased before, the answer has no id and no transaction.
+/// Answers once the erasure is durable here. If everything was erased before, the answer has no id and no
+/// transaction.
 pub(crate) async fn erase(
     context: &RequestContext,
     request: v1::EraseRequest,

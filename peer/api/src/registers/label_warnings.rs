@@ -1,12 +1,13 @@
-//! Warns a caller whose open label may be meant as the name of a private register. A warning names only private registers that the caller
-//! may read or write.
+//! Warns a caller whose open label may be meant as the name of a private register. A warning names only
+//! private registers that the caller may read or write.
 
 use sorcha_peer_core::label::{Spelling, has_private_form};
 use sorcha_text::excerpt;
 
 use crate::context::RequestContext;
 
-/// The warning for a transaction that was published under an open label. Also counts it for the administrator's list of problems.
+/// The warning for a transaction that was published under an open label. Also counts it for the
+/// administrator's list of problems.
 pub(crate) fn for_submission(context: &RequestContext, label: &str) -> Option<String> {
     if context.node.is_listed_as_open(label) {
         return None;

@@ -1,5 +1,6 @@
-//! Lists, shows and changes private registers for the REST and gRPC handlers. A private register is a series of transactions that only its
-//! members get; its declaration is the signed history of its members, writers and owners. `sorcha_peer_node::registers` signs the changes.
+//! Lists, shows and changes private registers for the REST and gRPC handlers. A private register is a series
+//! of transactions that only its members get; its declaration is the signed history of its members, writers
+//! and owners. `sorcha_peer_node::registers` signs the changes.
 
 pub(crate) mod condition;
 pub(crate) mod erasures;
@@ -26,14 +27,15 @@ use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::store_reads::read_store;
 
-/// A register with other members is not created sooner after the start: if this peer has lost its disk, they first bring it the register
-/// that it created before. Guess: two dials and one exchange of declarations.
+/// A register with other members is not created sooner after the start: if this peer has lost its disk, they
+/// first bring it the register that it created before. Guess: two dials and one exchange of declarations.
 const CREATE_AFTER_START: Duration = Duration::from_secs(2);
 /// For a register that was created while none of its members was linked.
 const NO_MEMBER_ASKED_WARNING: &str = "no member was asked: if this peer has lost its disk, the members may keep an earlier register of this name \
                          and refuse this one; submit when `sorcha-peer register list` says ok";
 
-/// The first `limit` registers that the caller may read or write, by name. With `short_name` only those of that name, in any trust domain.
+/// The first `limit` registers that the caller may read or write, by name. With `short_name` only those of
+/// that name, in any trust domain.
 pub(crate) async fn list(
     context: &RequestContext,
     short_name: &str,
@@ -152,7 +154,8 @@ fn parse_removal(request: v1::RemoveFromRegisterRequest) -> Result<(String, Regi
     Ok((name, RegisterChange::Remove { peers, role, force }))
 }
 
-/// Sets how long members keep transactions. A retention that is probably a mistake waits, unless the caller has confirmed it.
+/// Sets how long members keep transactions. A retention that is probably a mistake waits, unless the caller
+/// has confirmed it.
 pub(crate) async fn set_retention(
     context: &RequestContext,
     request: v1::SetRegisterRetentionRequest,

@@ -1,4 +1,5 @@
-//! Works out what a change of a private register would do, for `--dry-run` and for the question on a terminal.
+//! Works out what a change of a private register would do, for `--dry-run` and for the question on a
+//! terminal.
 
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_node::handle::{NodeHandle, count_published_before};

@@ -1,4 +1,5 @@
-//! Describes the removals of writers from a private register: which members they wait for, and which transactions they have affected here.
+//! Describes the removals of writers from a private register: which members they wait for, and which
+//! transactions they have affected here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +33,8 @@ pub(super) fn describe_pending(view: &RegisterView) -> Vec<v1::PendingRemovalInf
     view.removals.writers().filter(|_| view.is_member).map(describe).collect()
 }
 
-/// Adds the void transactions, and the valid ones that were stored after their writer's removal, if the caller may read the register.
+/// Adds the void transactions, and the valid ones that were stored after their writer's removal, if the
+/// caller may read the register.
 pub(super) async fn list_transactions(
     context: &RequestContext,
     view: &RegisterView,

@@ -1,5 +1,5 @@
-//! The warnings about a private register, which `register list`, `register show` and the dashboard print. Each begins with its condition
-//! and a colon; a list shows only that part.
+//! The warnings about a private register, which `register list`, `register show` and the dashboard print.
+//! Each begins with its condition and a colon; a list shows only that part.
 
 use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::types::PeerId;

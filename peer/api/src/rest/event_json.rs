@@ -1,5 +1,5 @@
-//! Converts the events of a subscription to JSON for REST: singly for server-sent events, and in batches for the consumers of a shared
-//! cursor.
+//! Converts the events of a subscription to JSON for REST: singly for server-sent events, and in batches for
+//! the consumers of a shared cursor.
 
 use std::borrow::Cow;
 

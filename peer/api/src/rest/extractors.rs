@@ -49,7 +49,8 @@ impl<S: Send + Sync> FromRequestParts<S> for RegisterName {
     }
 }
 
-/// A body in JSON. Unlike axum's `Json` it accepts any `Content-Type`, has a timeout, and fails with an `ApiError`.
+/// A body in JSON. Unlike axum's `Json` it accepts any `Content-Type`, has a timeout, and fails with an
+/// `ApiError`.
 #[derive(Debug)]
 pub(super) struct JsonBody<T>(pub(super) T);
 

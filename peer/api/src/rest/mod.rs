@@ -1,4 +1,5 @@
-//! The local API over REST, under `/v1`: the same functions as gRPC's `Node`, for clients that use HTTP and JSON.
+//! The local API over REST, under `/v1`: the same functions as gRPC's `Node`, for clients that use HTTP and
+//! JSON.
 //!
 //! `routes/` declares the routes with their handlers. This file makes routers of them.
 

@@ -9,7 +9,8 @@ use sorcha_text::{excerpt, parse_boolean};
 use crate::error::ApiError;
 use crate::rest::parameters::{Location, Parameter, ValueType, parse_millis};
 
-/// The checked query of a request. A handler reads it with the same `Parameter` constants that its route declares.
+/// The checked query of a request. A handler reads it with the same `Parameter` constants that its route
+/// declares.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Query {
     given: Vec<(&'static str, String)>,

@@ -1,5 +1,5 @@
-//! The page at `/`, which describes the REST API: rendered from the OpenAPI document, without scripts or files of other
-//! origins.
+//! The page at `/`, which describes the REST API: rendered from the OpenAPI document, without scripts or
+//! files of other origins.
 
 use std::fmt::Write as _;
 

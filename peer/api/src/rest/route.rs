@@ -1,6 +1,8 @@
-//! The declaration of a REST route: its handler, the permission that it needs, its parameters and its documentation.
+//! The declaration of a REST route: its handler, the permission that it needs, its parameters and its
+//! documentation.
 //!
-//! Before the handler runs, the route checks a request in this order: the encoding of the path, the query, the permission.
+//! Before the handler runs, the route checks a request in this order: the encoding of the path, the query,
+//! the permission.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The JSON of `POST /v1/submissions`. Lists and maps are bounded while they are parsed, because tiny items take far more memory than
-//! their text.
+//! The JSON of `POST /v1/submissions`. Lists and maps are bounded while they are parsed, because tiny items
+//! take far more memory than their text.
 
 use std::collections::BTreeMap;
 use std::fmt;

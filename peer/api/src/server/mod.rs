@@ -19,8 +19,8 @@ use crate::{grpc, rest};
 /// Open connections are dropped this long after the shutdown signal.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Serves the local API (gRPC, REST, health, reflection) until the peer stops. Then ends open streams with a reason, and
-/// returns when the connections are closed or after `SHUTDOWN_TIMEOUT`.
+/// Serves the local API (gRPC, REST, health, reflection) until the peer stops. Then ends open streams with a
+/// reason, and returns when the connections are closed or after `SHUTDOWN_TIMEOUT`.
 pub async fn serve_local(listener: Listener, auth: ApiAuth, api: LocalApi) -> Result<(), BindError> {
     let guard = BrowserGuard::local(listener.bound_address().map_err(socket_error)?);
     let readiness = api.readiness.clone();

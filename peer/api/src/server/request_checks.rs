@@ -1,5 +1,5 @@
-//! The checks that every request to the local API and the admin port passes first: its origin, its token, and the permission of a
-//! gRPC method. A REST route checks its permission itself.
+//! The checks that every request to the local API and the admin port passes first: its origin, its token, and
+//! the permission of a gRPC method. A REST route checks its permission itself.
 //!
 //! They share one middleware, because axum clones all inner layers for each layer and request.
 
@@ -49,7 +49,8 @@ impl RequestChecks {
         routes.layer(from_fn_with_state(Arc::new(self), check_request))
     }
 
-    /// Counts the connection against its caller. Beyond the caller's share, returns a refusal and closes the connection.
+    /// Counts the connection against its caller. Beyond the caller's share, returns a refusal and closes the
+    /// connection.
     fn admit_connection(&self, connection: &ConnectionState, request: &Request) -> Option<Response> {
         let connections = self.connections.as_ref()?;
         let mut share = connection.share.lock();

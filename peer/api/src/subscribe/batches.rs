@@ -37,7 +37,8 @@ pub(crate) async fn take(
     let then = if take.max == 0 { AfterResults::Leave } else { AfterResults::Continue };
     let acknowledged = !done.batch.is_empty()
         && settle(context, name, parse_batch(&done.batch, "done")?, done, then).await?;
-    // Half the lifetime, so that no difference of clocks makes a key that was rightly used again look like a retry.
+    // Half the lifetime, so that no difference of clocks makes a key that was rightly used again look like a
+    // retry.
     let duplicate_window_ms = context.node.store().key_lifetime_ms() / 2;
     let empty = v1::Batch { acknowledged, duplicate_window_ms, ..v1::Batch::default() };
     if take.max == 0 {
@@ -156,7 +157,8 @@ fn count_deliveries(context: &RequestContext, events: &[Event]) {
     }
 }
 
-/// Names an origin that no peer can have, or a private register that the application may read and cannot get at this peer.
+/// Names an origin that no peer can have, or a private register that the application may read and cannot get
+/// at this peer.
 fn warn_of_filter(context: &RequestContext, open: &v1::SubscribeOpen) -> Option<String> {
     open.origins.iter().find_map(|origin| origin_warning(origin)).or_else(|| {
         let node = &context.node;

@@ -1,4 +1,5 @@
-//! Tells browsers from programs among subscribers, so that a web page of another site cannot take over the cursor of an application.
+//! Tells browsers from programs among subscribers, so that a web page of another site cannot take over the
+//! cursor of an application.
 
 use http::{HeaderMap, HeaderName, header};
 use sorcha_peer_cursors::ClientKind;
@@ -8,12 +9,14 @@ use crate::error::ApiError;
 /// The `User-Agent` of every browser has one of these words.
 const BROWSER_ENGINES: [&str; 3] = ["AppleWebKit/", "Gecko/", "Trident/"];
 
-/// Checks a `GET` that starts a subscription: refuses to take over a cursor for a request that a page of another site can cause, such as
-/// for an image or a link. Without a cursor such a request changes nothing, and the page cannot read the response.
+/// Checks a `GET` that starts a subscription: refuses to take over a cursor for a request that a page of
+/// another site can cause, such as for an image or a link. Without a cursor such a request changes nothing,
+/// and the page cannot read the response.
 ///
-/// Browsers name the site in `Sec-Fetch-Site` (Fetch Metadata), but not for plain HTTP addresses other than loopback. Without it a
-/// browser may use a cursor only if it accepts an event stream, as [`ClientKind::UnknownPage`]. So may a program that borrows the whole
-/// `User-Agent` of a browser, but not its other headers.
+/// Browsers name the site in `Sec-Fetch-Site` (Fetch Metadata), but not for plain HTTP addresses other than
+/// loopback. Without it a browser may use a cursor only if it accepts an event stream, as
+/// [`ClientKind::UnknownPage`]. So may a program that borrows the whole `User-Agent` of a browser, but not
+/// its other headers.
 pub(crate) fn check_subscription_request(
     headers: &HeaderMap,
     has_cursor: bool,

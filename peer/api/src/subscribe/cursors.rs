@@ -1,5 +1,5 @@
-//! Lists, moves, deletes and acknowledges cursors for the REST and gRPC handlers. A cursor is a subscriber's durable place in this peer's log of
-//! transactions, stored under a name.
+//! Lists, moves, deletes and acknowledges cursors for the REST and gRPC handlers. A cursor is a subscriber's
+//! durable place in this peer's log of transactions, stored under a name.
 
 use prost::Message as _;
 use sorcha_peer_cursors::{CursorStatus, LeaseStatus, Reply, Request};
@@ -15,8 +15,8 @@ use crate::store_reads::read_store;
 use crate::subscribe::batches::name_batch;
 use crate::subscribe::filter::read_start;
 
-/// The filters that one list of cursors describes. Further cursors come without their registers, so that the list stays within the 4 MiB
-/// that gRPC clients accept by default.
+/// The filters that one list of cursors describes. Further cursors come without their registers, so that the
+/// list stays within the 4 MiB that gRPC clients accept by default.
 const LISTED_FILTER_BYTES_MAX: usize = 1024 * 1024;
 
 /// All named cursors; for an application its own.
@@ -49,7 +49,8 @@ async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::
     let all = CursorFilter::default();
     let mut filter_bytes = 0;
     let cursor = |CursorLag { name, state, behind, has_gap, ahead, parked, server }| {
-        // The stored filter is that of the last subscription. If the caller may no longer read all that it selects, the lag is hidden.
+        // The stored filter is that of the last subscription. If the caller may no longer read all that it
+        // selects, the lag is hidden.
         let filter = context.node.store().cursor_filter(&name);
         let may_count = context.access.may_read_all(filter.as_ref().unwrap_or(&all));
         let (behind, gap) = if may_count { (behind, has_gap) } else { (0, false) };
@@ -141,8 +142,8 @@ pub(crate) async fn release(context: &RequestContext, name: &str) -> Result<v1::
     get(context, name).await
 }
 
-/// Sends a request that only the peer which serves the cursor can answer. The administrator cannot follow a redirect to that peer's port
-/// for applications, and gets other advice.
+/// Sends a request that only the peer which serves the cursor can answer. The administrator cannot follow a
+/// redirect to that peer's port for applications, and gets other advice.
 pub(super) async fn ask_serving_peer(
     context: &RequestContext,
     name: &str,

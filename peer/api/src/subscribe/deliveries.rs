@@ -22,7 +22,8 @@ const SMALL_BODY_BYTES_MAX: usize = 4 * 1024;
 #[derive(Debug)]
 pub(crate) struct OutgoingEvent {
     pub(crate) event: Event,
-    /// The id with which a client resumes after this event (`Last-Event-ID`). Empty for clients that acknowledge.
+    /// The id with which a client resumes after this event (`Last-Event-ID`). Empty for clients that
+    /// acknowledge.
     pub(crate) token: String,
 }
 
@@ -97,7 +98,8 @@ impl<'a> Deliveries<'a> {
             });
         }
         let slot = self.reserve(&event).await;
-        // Recorded before the last part is sent, because the client may acknowledge as soon as it receives it.
+        // Recorded before the last part is sent, because the client may acknowledge as soon as it receives
+        // it.
         if let Some(mark) = mark {
             self.record(mark);
         }
@@ -149,8 +151,8 @@ impl<'a> Deliveries<'a> {
     }
 }
 
-/// The error for a body that ends early. A gap cannot replace its next part, because clients read on until the last part; they
-/// receive the gap when they subscribe again.
+/// The error for a body that ends early. A gap cannot replace its next part, because clients read on until
+/// the last part; they receive the gap when they subscribe again.
 fn body_interrupted(error: ApiError, position: u64) -> ApiError {
     if error.kind != ErrorKind::NotFound {
         return error;

@@ -1,4 +1,5 @@
-//! Checks what a subscriber asks for, and combines it with the subscriber's rights into a filter for the cursor service.
+//! Checks what a subscriber asks for, and combines it with the subscriber's rights into a filter for the
+//! cursor service.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ use crate::transactions::register_filter::RegisterFilter;
 pub(crate) const FILTER_MAX: usize = 64;
 /// Characters of a cursor's name.
 pub(crate) const CURSOR_CHARS_MAX: usize = 63;
-/// Transactions that `START_LAST` goes back, and how many of them are read at a time (guesses: more than a person reads).
+/// Transactions that `START_LAST` goes back, and how many of them are read at a time (guesses: more than a
+/// person reads).
 const LAST_MAX: u32 = 10_000;
 const LAST_PAGE_MAX: usize = 256;
 
@@ -146,7 +148,8 @@ fn check_open(open: &SubscribeOpen) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Parses the URI, name or id of a peer. A URI or plain word that no peer can have is accepted, and matches nothing.
+/// Parses the URI, name or id of a peer. A URI or plain word that no peer can have is accepted, and matches
+/// nothing.
 fn parse_origin(own: &SpiffeId, text: &str) -> Result<PeerId, ApiError> {
     let is_word = !text.is_empty()
         && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));

@@ -1,5 +1,6 @@
-//! Lists, retries and drops the transactions that a cursor has parked, for the REST and gRPC handlers. For a cursor that fails over, any
-//! keeper can do that. Only the keeper that serves it can park or drop the transactions that are still being retried.
+//! Lists, retries and drops the transactions that a cursor has parked, for the REST and gRPC handlers. For a
+//! cursor that fails over, any keeper can do that. Only the keeper that serves it can park or drop the
+//! transactions that are still being retried.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ use crate::subscribe::cursors::{ask_serving_peer, check_exists};
 use crate::transactions::lookup::IdPrefix;
 use crate::view::describe_ids;
 
-/// The cursor with the parked transactions that the caller may read. It can neither list nor change the others.
+/// The cursor with the parked transactions that the caller may read. It can neither list nor change the
+/// others.
 async fn find(context: &RequestContext, cursor: &str) -> Result<(String, Arc<CursorReplica>), ApiError> {
     let name = check_exists(context, cursor).await?;
     let mut replica = context.node.store().replica(&name).unwrap_or_default();

@@ -1,9 +1,11 @@
-//! Starts, acknowledges and ends the subscriptions of gRPC streams and server-sent events; `deliveries` sends their events.
+//! Starts, acknowledges and ends the subscriptions of gRPC streams and server-sent events; `deliveries` sends
+//! their events.
 //!
-//! A subscription delivers transactions by position (their order of arrival at this peer), except that those of one origin (publishing
-//! peer) keep its sequence order. It starts where the client asks, or at a cursor: a named place that the store keeps and acknowledgements
-//! advance. Each subscription has a task that waits for its client between events, so a slow client slows only itself and takes the memory
-//! of at most [`EVENTS_QUEUED_MAX`] events.
+//! A subscription delivers transactions by position (their order of arrival at this peer), except that those
+//! of one origin (publishing peer) keep its sequence order. It starts where the client asks, or at a cursor:
+//! a named place that the store keeps and acknowledgements advance. Each subscription has a task that waits
+//! for its client between events, so a slow client slows only itself and takes the memory of at most
+//! [`EVENTS_QUEUED_MAX`] events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,8 +79,8 @@ pub(crate) async fn start_stream(
     }
 }
 
-/// Gets the error that ended a subscription; `None`: the client closed it. It has a channel of its own, so that it also comes if the
-/// queue of events is full.
+/// Gets the error that ended a subscription; `None`: the client closed it. It has a channel of its own, so
+/// that it also comes if the queue of events is full.
 pub(crate) type EndReason = oneshot::Receiver<Option<ApiError>>;
 
 /// Runs a subscription in its own task. Returns its events and its end.

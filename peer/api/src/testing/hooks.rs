@@ -1,7 +1,8 @@
 //! Stands between the test peer's APIs and its main loop, and causes the failures that are hard to provoke.
 //!
-//! A submission whose body names a failure, such as `busy` or `full`, is refused with that failure. One with the body `refused later` is
-//! refused once the next submission is durable, as if the disk had failed for a moment.
+//! A submission whose body names a failure, such as `busy` or `full`, is refused with that failure. One with
+//! the body `refused later` is refused once the next submission is durable, as if the disk had failed for a
+//! moment.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ impl CommandHook {
     }
 }
 
-/// Returns the command if the main loop is to handle it. `postponed`: the submission that waits for its refusal.
+/// Returns the command if the main loop is to handle it. `postponed`: the submission that waits for its
+/// refusal.
 fn refuse_by_body(mut command: Command, postponed: &mut Option<Command>) -> Option<Command> {
     let Command::Submit { body, reply, .. } = &mut command else { return Some(command) };
     let failed = SubmitRefused::Store(StoreFault::Failed("input/output error".to_owned()));

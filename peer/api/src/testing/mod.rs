@@ -1,4 +1,5 @@
-//! The peer for the tests of APIs, metrics and command line: the real main loop, core, store and transport behind the real servers.
+//! The peer for the tests of APIs, metrics and command line: the real main loop, core, store and transport
+//! behind the real servers.
 
 mod hooks;
 
@@ -165,7 +166,8 @@ impl TestPeer {
         peer
     }
 
-    /// Has a peer that this one has revoked publish a transaction, which reaches this peer's quarantine through a third one.
+    /// Has a peer that this one has revoked publish a transaction, which reaches this peer's quarantine
+    /// through a third one.
     pub async fn quarantine_one(&self) -> TxId {
         let holder = self.add_linked_peer("holder").await;
         let stolen = self.start_peer_beside(&holder, "stolen", "attic").await;
@@ -174,8 +176,9 @@ impl TestPeer {
         accepted.expect("accepted").id
     }
 
-    /// Passes each further command through `hook` on its way to the main loop. The hook returns `None` if it has answered by itself.
-    /// This is for states that a real peer reaches only after minutes, or through a hostile peer.
+    /// Passes each further command through `hook` on its way to the main loop. The hook returns `None` if it
+    /// has answered by itself. This is for states that a real peer reaches only after minutes, or through a
+    /// hostile peer.
     pub fn set_hook(&self, hook: fn(Command) -> Option<Command>) {
         self.hook.set(hook);
     }
@@ -201,7 +204,8 @@ impl TestPeer {
         tokio::spawn(async move { serving.await.expect("the server ends in order") })
     }
 
-    /// Serves both ports again with other authentication, until the shutdown. Returns the addresses of the API and the admin port.
+    /// Serves both ports again with other authentication, until the shutdown. Returns the addresses of the
+    /// API and the admin port.
     pub(crate) async fn serve_with(&self, auth: ApiAuth) -> (String, String) {
         let (local, api) = listener().await;
         let (admin, admin_address) = listener().await;

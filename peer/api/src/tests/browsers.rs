@@ -74,7 +74,8 @@ const BY_A_PAGE: &[(&str, Headers<'_>)] = &[
     ),
 ];
 
-/// What programs send that were written against any version, and pages of the peer's own origin, such as behind a proxy.
+/// What programs send that were written against any version, and pages of the peer's own origin, such as
+/// behind a proxy.
 const BY_AN_APPLICATION: &[(&str, Headers<'_>)] = &[
     ("nothing at all", &[]),
     ("curl", &[("user-agent", "curl/7.88.1"), ("accept", "*/*")]),
@@ -140,8 +141,8 @@ async fn a_foreign_page_neither_takes_over_nor_creates_a_cursor() {
     assert_eq!(application.next().await, "acknowledged", "it still has its subscription");
 }
 
-/// An `EventSource` of a page behind a proxy, and what a page of another site can send in the same words: as Chromium 156 does to plain
-/// HTTP addresses.
+/// An `EventSource` of a page behind a proxy, and what a page of another site can send in the same words: as
+/// Chromium 156 does to plain HTTP addresses.
 const BY_ANY_PAGE: Headers<'_> = &[
     ("pragma", "no-cache"),
     ("cache-control", "no-cache"),

@@ -1,4 +1,5 @@
-//! Transactions that retention removed before they were read: the subscriber gets a gap, and the stream continues.
+//! Transactions that retention removed before they were read: the subscriber gets a gap, and the stream
+//! continues.
 
 use http::Method;
 use sorcha_peer_core::failover::{CursorChange, CursorReplica};

@@ -29,8 +29,8 @@ impl Reader {
         Self { requests, events: events.into_inner() }
     }
 
-    /// What comes next, in a word: the origin's number, `late 3`, `gap 1-2`, `gone 1-2` (positions), `acknowledged`,
-    /// `end of what was held`. Further parts of a body are passed over.
+    /// What comes next, in a word: the origin's number, `late 3`, `gap 1-2`, `gone 1-2` (positions),
+    /// `acknowledged`, `end of what was held`. Further parts of a body are passed over.
     pub(super) async fn next(&mut self) -> String {
         let event = loop {
             let next = tokio::time::timeout(TEST_TIMEOUT, self.events.message()).await.expect("in time");

@@ -1,4 +1,5 @@
-//! Callers without a token cannot exhaust the port for applications, and one application cannot starve another.
+//! Callers without a token cannot exhaust the port for applications, and one application cannot starve
+//! another.
 
 use std::time::Duration;
 

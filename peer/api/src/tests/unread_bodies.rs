@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::testing::{BODY_BYTES_MAX, TEST_TIMEOUT, TestPeer};
 
-/// More than a kernel takes for a client that does not read (`net.ipv4.tcp_wmem`, `tcp_rmem`: 10 MB by default).
+/// More than a kernel takes for a client that does not read (`net.ipv4.tcp_wmem`, `tcp_rmem`: 10 MB by
+/// default).
 const LARGE: usize = 24 << 20;
 
 /// What a client gets that reads nothing before it has sent everything, as those of most languages do.

@@ -1,8 +1,8 @@
 //! Finds a transaction by its id, or by a prefix of it.
 //!
-//! A transaction is returned when it is put back into the outbox (the transactions that no other peer is known to hold), because this peer
-//! was removed as a writer of its private register. Ordinary reads of the store skip it. A client can still fetch its body here, and
-//! submit it at another peer.
+//! A transaction is returned when it is put back into the outbox (the transactions that no other peer is
+//! known to hold), because this peer was removed as a writer of its private register. Ordinary reads of the
+//! store skip it. A client can still fetch its body here, and submit it at another peer.
 
 use std::str::FromStr;
 
@@ -48,7 +48,8 @@ impl IdPrefix {
         hex::encode(id.as_bytes()).starts_with(&self.0)
     }
 
-    /// The prefix as bytes. An odd number of digits gives 16 prefixes, one for each value of the missing digit.
+    /// The prefix as bytes. An odd number of digits gives 16 prefixes, one for each value of the missing
+    /// digit.
     fn byte_prefixes(&self) -> Vec<Vec<u8>> {
         let whole = |digits: &str| hex::decode(digits).expect("an even number of digits");
         if self.0.len().is_multiple_of(2) {

@@ -1,4 +1,5 @@
-//! Reads stored transactions for REST and gRPC: by id, in pages, with their holders, and summed up by open register.
+//! Reads stored transactions for REST and gRPC: by id, in pages, with their holders, and summed up by open
+//! register.
 
 pub(crate) mod lookup;
 pub(crate) mod open_registers;

@@ -1,7 +1,7 @@
 //! Reads pages of transaction headers by position, which is the order of arrival at this peer.
 //!
-//! The client keeps its position. A page reports missing positions as gaps. A position beyond the end of the store gets an empty
-//! page with a warning: only the client can decide whether to read everything again.
+//! The client keeps its position. A page reports missing positions as gaps. A position beyond the end of the
+//! store gets an empty page with a warning: only the client can decide whether to read everything again.
 
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,8 +1,8 @@
-//! Selects transactions by register (a named series of transactions) for subscriptions and reads: the registers that the request names, or
-//! else all that the caller may read.
+//! Selects transactions by register (a named series of transactions) for subscriptions and reads: the
+//! registers that the request names, or else all that the caller may read.
 //!
-//! An open register is a free label that any peer may use. A private register is named `<trust domain>/<name>`, and only its members get
-//! it.
+//! An open register is a free label that any peer may use. A private register is named
+//! `<trust domain>/<name>`, and only its members get it.
 
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_cursors::RegisterRule;
@@ -28,7 +28,8 @@ impl RegisterFilter {
         Ok(Self { node: node.clone(), access: access.clone(), named })
     }
 
-    /// Fails where a subscriber would wait for ever: for an open register that this peer does not hold, or without any right to read.
+    /// Fails where a subscriber would wait for ever: for an open register that this peer does not hold, or
+    /// without any right to read.
     pub(crate) fn check_subscription(&self) -> Result<(), ApiError> {
         if self.access.readable().is_some_and(<[String]>::is_empty) {
             return Err(self
@@ -66,7 +67,8 @@ impl RegisterFilter {
             && self.access.may_read(register)
     }
 
-    /// Whether an open transaction has the name of a private register. One that was stored before that register was founded stays readable.
+    /// Whether an open transaction has the name of a private register. One that was stored before that
+    /// register was founded stays readable.
     fn has_private_name(&self, label: &str, received: WallTime) -> bool {
         self.private_since(label).is_some_and(|founded| founded <= received)
     }
@@ -81,7 +83,8 @@ impl RegisterFilter {
         self.node.store().private_names().founded(label).filter(|_| !self.node.is_listed_as_open(label))
     }
 
-    /// The filter for the store. `*` is a wildcard in rights, and an ordinary character in a label that a request names.
+    /// The filter for the store. `*` is a wildcard in rights, and an ordinary character in a label that a
+    /// request names.
     pub(crate) fn for_store(&self) -> CursorFilter {
         let is_pattern = |label: &String| self.named.is_empty() && label.contains('*');
         let (patterns, registers) = self.labels().iter().cloned().partition(is_pattern);

@@ -12,7 +12,8 @@ use crate::publish::ack_level::{HolderWaits, parse_wait};
 use crate::transactions::lookup::{IdPrefix, find_transaction};
 use crate::view;
 
-/// How many other peers hold a transaction. Returns when `wanted` do (0: as many as are counted), or after the wait.
+/// How many other peers hold a transaction. Returns when `wanted` do (0: as many as are counted), or after
+/// the wait.
 pub(crate) async fn holders(
     context: &RequestContext,
     holder_waits: &HolderWaits,

@@ -1,5 +1,5 @@
-//! Converts the views of the core and the store (status, peers, transactions, outbox, events) into the messages of the gRPC service `Node`.
-//! The REST API sends the same messages as JSON.
+//! Converts the views of the core and the store (status, peers, transactions, outbox, events) into the
+//! messages of the gRPC service `Node`. The REST API sends the same messages as JSON.
 
 mod event_text;
 mod origins;

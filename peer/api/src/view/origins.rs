@@ -1,5 +1,5 @@
-//! Caches the SPIFFE URIs of origins, the peers that published transactions. Each delivery names its origin's URI, and parsing it from the
-//! certificate takes several times as long as the rest of the delivery.
+//! Caches the SPIFFE URIs of origins, the peers that published transactions. Each delivery names its origin's
+//! URI, and parsing it from the certificate takes several times as long as the rest of the delivery.
 
 use std::collections::HashMap;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -7,7 +7,8 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::types::PeerId;
 
-/// Cached origins, about 200 bytes each. Beyond it the cache is cleared. Guess: no network has more active writers.
+/// Cached origins, about 200 bytes each. Beyond it the cache is cleared. Guess: no network has more active
+/// writers.
 const CACHED_MAX: usize = 10_000;
 
 static CACHE: LazyLock<Mutex<HashMap<PeerId, String>>> = LazyLock::new(Mutex::default);
@@ -27,7 +28,8 @@ pub(crate) fn origin_uri(envelope: &Envelope) -> String {
         return origin.to_string();
     };
     let uri = identity.as_str().to_owned();
-    // The id is the digest of the URI, so an entry never changes. A URI that does not match the origin's id is not cached.
+    // The id is the digest of the URI, so an entry never changes. A URI that does not match the origin's id
+    // is not cached.
     if PeerId::of_uri(&uri) == origin {
         let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
         if cache.len() >= CACHED_MAX {

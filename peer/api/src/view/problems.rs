@@ -22,7 +22,8 @@ pub(crate) fn for_operator(problems: &[Problem], name: &str) -> v1::Problems {
     for_administrator(&public)
 }
 
-/// Only the kinds of problems that the peer `name` has. Subjects and counts would tell one application about the others.
+/// Only the kinds of problems that the peer `name` has. Subjects and counts would tell one application about
+/// the others.
 pub(crate) fn for_restricted_caller(problems: &[Problem], name: &str) -> v1::Problems {
     let generalise = |problem: &Problem| {
         let code = Code::parse(&problem.code)?;

@@ -1,11 +1,11 @@
 //! Encrypts one object with AES-256-GCM in segments, so that its start can be read alone.
 //!
-//! The construction follows the streaming AEAD of Tink (AES-GCM-HKDF). An object is a salt followed by segments. HKDF derives the
-//! object's own key from the salt and the context. A segment's nonce holds its index and says whether it is the last, so segments
-//! cannot be reordered or cut off.
+//! The construction follows the streaming AEAD of Tink (AES-GCM-HKDF). An object is a salt followed by
+//! segments. HKDF derives the object's own key from the salt and the context. A segment's nonce holds its
+//! index and says whether it is the last, so segments cannot be reordered or cut off.
 //!
-//! Unlike in Tink, the salt is not random. It is an HMAC of the context and the content, as in the SIV mode. A repeated write therefore
-//! produces the same object, while different contents never share a key.
+//! Unlike in Tink, the salt is not random. It is an HMAC of the context and the content, as in the SIV mode.
+//! A repeated write therefore produces the same object, while different contents never share a key.
 
 use std::fmt;
 
@@ -14,7 +14,8 @@ use ring::{hkdf, hmac};
 
 const SALT_BYTES: usize = 32;
 const TAG_BYTES: usize = 16;
-/// Bytes of content in a segment. The first segment holds a pack's whole list of ids, which takes at most 32 KiB.
+/// Bytes of content in a segment. The first segment holds a pack's whole list of ids, which takes at most 32
+/// KiB.
 const SEGMENT_BYTES: usize = 64 * 1024;
 /// The bytes of an object that [`Key::decrypt_start`] needs.
 pub(crate) const START_BYTES: u64 = (SALT_BYTES + SEGMENT_BYTES + TAG_BYTES) as u64;
@@ -93,7 +94,8 @@ impl Key {
         object
     }
 
-    /// Decrypts a whole object. Returns `None` if it was changed, or was encrypted with another key or context.
+    /// Decrypts a whole object. Returns `None` if it was changed, or was encrypted with another key or
+    /// context.
     pub(crate) fn decrypt(&self, context: &str, object: &[u8]) -> Option<Vec<u8>> {
         let lacks_last_segment =
             object.len().checked_sub(SALT_BYTES)?.is_multiple_of(SEGMENT_BYTES + TAG_BYTES);

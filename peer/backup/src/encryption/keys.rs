@@ -1,4 +1,5 @@
-//! Creates keys and reads key files. A key file has one key on each line. The first key encrypts, and all keys decrypt.
+//! Creates keys and reads key files. A key file has one key on each line. The first key encrypts, and all
+//! keys decrypt.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,8 @@ pub(crate) fn generate_key() -> Result<String, Failure> {
     Ok(format!("{PREFIX}{}-{}", Key::new(&secret).id, hex::encode(secret)))
 }
 
-/// Parses what follows the prefix. The secret alone is accepted too, because a double click selects only that part.
+/// Parses what follows the prefix. The secret alone is accepted too, because a double click selects only that
+/// part.
 fn parse_key(word: &str) -> Option<Key> {
     let (id, digits) = word.split_once('-').unwrap_or(("", word));
     let secret: [u8; 32] = hex::FromHex::from_hex(digits).ok()?;
@@ -35,7 +37,8 @@ fn parse_key(word: &str) -> Option<Key> {
     (id.is_empty() || id == key.id.to_string()).then_some(key)
 }
 
-/// A pipe has its content only once, but a writer reads its key file before each run. The command line names two key files at most.
+/// A pipe has its content only once, but a writer reads its key file before each run. The command line names
+/// two key files at most.
 static PIPED_FILES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
 
 fn read_key_file(path: &Path) -> Result<Vec<u8>, Failure> {
@@ -61,19 +64,22 @@ impl Keys {
         }
         let mut bytes = read_key_file(path)?;
         let parsed = Self::parse(&decode_text_leniently(&bytes)).or_else(|_| {
-            // `cat` may have joined files of different encodings. Keys are ASCII, to which UTF-16 adds only zeros and a byte-order mark.
+            // `cat` may have joined files of different encodings. Keys are ASCII, to which UTF-16 adds only
+            // zeros and a byte-order mark.
             bytes.retain(|byte| !matches!(byte, 0 | 0xfe | 0xff));
             Self::parse(&decode_text_leniently(&bytes))
         });
         parsed.map_err(|fault| Failure::Usage(format!("the key file {} {fault}", path.display())))
     }
 
-    /// Parses a key file, and ignores comments, quotes and case. The error is the rest of a sentence about the file.
+    /// Parses a key file, and ignores comments, quotes and case. The error is the rest of a sentence about
+    /// the file.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut keys: Vec<Key> = Vec::new();
         for (index, line) in text.lines().enumerate() {
             let line = plain_letters(line.split('#').next().unwrap_or_default()).to_ascii_lowercase();
-            // Keys share a line if `cat` has joined files without a final line end, or if YAML has folded the lines.
+            // Keys share a line if `cat` has joined files without a final line end, or if YAML has folded the
+            // lines.
             for word in line.replace(PREFIX, " ").replace(['"', '\''], " ").split_whitespace() {
                 let key = parse_key(word).ok_or_else(|| {
                     format!(

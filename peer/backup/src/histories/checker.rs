@@ -1,5 +1,5 @@
-//! Remembers what the writers have acknowledged, and compares that with the verdict and with a restore. Its expectations come from the
-//! model network, and never from the backup's own records.
+//! Remembers what the writers have acknowledged, and compares that with the verdict and with a restore. Its
+//! expectations come from the model network, and never from the backup's own records.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,7 +91,8 @@ impl Checker<'_> {
         kept.map(|(item, _)| item.clone()).collect()
     }
 
-    /// Leaves out the transactions whose erasure may be lost. Only `verify` and the restored peer can notice that loss.
+    /// Leaves out the transactions whose erasure may be lost. Only `verify` and the restored peer can notice
+    /// that loss.
     fn omit_erased(&self, items: &[Item]) -> Vec<Item> {
         let network = self.network.borrow();
         let may_lack_erasure = |item: &Item| {
@@ -151,7 +152,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Searches the bytes of the objects in a folder for overdue bodies. That includes the versions behind delete markers.
+    /// Searches the bytes of the objects in a folder for overdue bodies. That includes the versions behind
+    /// delete markers.
     async fn check_erased(&self, promised: &[Item], folder: &str, claim: &str) {
         let overdue =
             self.promises.overdue.iter().copied().filter(|it| promised.contains(&Item::Erasure(*it)));

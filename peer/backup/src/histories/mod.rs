@@ -1,35 +1,43 @@
-//! Seeded histories that run the real writer, `verify`, `accept-loss` and restore against a model bucket and model peers. They have kills,
-//! throttling, damaged objects, delete markers, locks, partial copies, racing writers, replaced disks, retention, erasures and new keys.
+//! Seeded histories that run the real writer, `verify`, `accept-loss` and restore against a model bucket and
+//! model peers. They have kills, throttling, damaged objects, delete markers, locks, partial copies, racing
+//! writers, replaced disks, retention, erasures and new keys.
 //!
 //! ```text
 //! SORCHA_HISTORIES=3000 SORCHA_FIRST_SEED=1000 cargo test -p sorcha-backup histories::a_whole
 //! ```
 //!
-//! A seed fixes the steps. The certificates are new in each process, so the hashes in the objects' names differ.
-//! The modules `bounds`, `verdicts` and `writing` test fixed cases with the same models.
+//! A seed fixes the steps. The certificates are new in each process, so the hashes in the objects' names
+//! differ. The modules `bounds`, `verdicts` and `writing` test fixed cases with the same models.
 //!
 //! # Rules
 //!
-//! - If any command calls the backup whole, or no object was destroyed, a restore returns everything that a writer has acknowledged.
+//! - If any command calls the backup whole, or no object was destroyed, a restore returns everything that a
+//!   writer has acknowledged.
 //! - Sound data is never called invalid or damaged.
 //! - A whole backup has no erased body whose delay has passed, not even in an earlier version of an object.
-//! - A command with a key writes no readable body or register name, and in the end every object is under the newest key.
+//! - A command with a key writes no readable body or register name, and in the end every object is under the
+//!   newest key.
 //! - The backup becomes whole again. It needs `accept-loss` for that only after damage.
 //!
 //! # What a location cannot reveal
 //!
 //! The histories avoid or allow these cases:
 //!
-//! - The newest checkpoints are lost together with their receipts. What remains looks like the backup of an earlier run.
+//! - The newest checkpoints are lost together with their receipts. What remains looks like the backup of an
+//!   earlier run.
 //! - A whole series is lost before the writer of another series has seen it.
 //! - The journal entry with an erasure is lost. The delay then begins again.
 //! - An earlier version of a damaged pack still has an erased body.
-//! - A body was erased during a run that then failed, and no later run found the erasure. That loss must be accepted.
-//! - A first run was killed between parallel uploads, and its series was never continued. That looks like a loss, and must be accepted.
-//! - A writer returns after a whole retention period, just while the writer of another peer expires its series.
+//! - A body was erased during a run that then failed, and no later run found the erasure. That loss must be
+//!   accepted.
+//! - A first run was killed between parallel uploads, and its series was never continued. That looks like a
+//!   loss, and must be accepted.
+//! - A writer returns after a whole retention period, just while the writer of another peer expires its
+//!   series.
 //!
-//! The writer reads less than `verify`. It misses damage that keeps an object's length, erased bodies in old locked checkpoints, a lost
-//! erasure that no checkpoint has listed, and, with `--follow`, any damage since its last listing.
+//! The writer reads less than `verify`. It misses damage that keeps an object's length, erased bodies in old
+//! locked checkpoints, a lost erasure that no checkpoint has listed, and, with `--follow`, any damage since
+//! its last listing.
 
 mod bounds;
 mod bucket;
@@ -63,7 +71,8 @@ struct FailedHistory {
 fn play(seed: u64) -> Result<(), FailedHistory> {
     let (setup, steps) = generate(seed);
     let mut world = World::new(setup);
-    // The paused clock waits for the one blocking thread, so the seed's delays decide the order of racing requests.
+    // The paused clock waits for the one blocking thread, so the seed's delays decide the order of racing
+    // requests.
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_time().start_paused(true).max_blocking_threads(1).build().unwrap();
     let played = catch_unwind(AssertUnwindSafe(|| runtime.block_on(Box::pin(world.play(steps)))));

@@ -153,7 +153,8 @@ impl Network {
         register.declarations = vec![SIGNERS[self.signer].sign_declaration(declaration)];
     }
 
-    /// Forces the removal of the publisher from the first register. Its transactions after this sequence number become void.
+    /// Forces the removal of the publisher from the first register. Its transactions after this sequence
+    /// number become void.
     pub(super) fn force_removal(&mut self, sequence: u64) {
         let last_valid = Some(TransactionNumber { incarnation: 1, sequence });
         self.edit_register(START_UNIX_MS, |edit| {

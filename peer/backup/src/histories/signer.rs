@@ -1,4 +1,5 @@
-//! Signs the transactions, declarations and erasures of the model network, so that `verify` has real signatures to check.
+//! Signs the transactions, declarations and erasures of the model network, so that `verify` has real
+//! signatures to check.
 
 use std::sync::LazyLock;
 

@@ -25,7 +25,8 @@ pub(super) struct Setup {
     pub(super) writers: Vec<WriterOptions>,
     pub(super) starts_with_key: bool,
     pub(super) batch_max: usize,
-    /// Either the checkpoints or the receipts are never destroyed, because no verdict can notice the loss of both.
+    /// Either the checkpoints or the receipts are never destroyed, because no verdict can notice the loss of
+    /// both.
     pub(super) spared_folder: &'static str,
 }
 

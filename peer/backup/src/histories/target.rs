@@ -1,5 +1,5 @@
-//! A model of the empty peer into which a backup is restored. Like a real peer, it refuses a private transaction without its declaration,
-//! a void one, and a missing body without its erasure.
+//! A model of the empty peer into which a backup is restored. Like a real peer, it refuses a private
+//! transaction without its declaration, a void one, and a missing body without its erasure.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -82,7 +82,8 @@ impl Scene {
         self.repository.keys = Keys::parse(&lines.join("\n")).unwrap_or_default();
     }
 
-    /// Changes the network, and runs a new writer. Returns the kinds of its problems. An erasure is due in the following run.
+    /// Changes the network, and runs a new writer. Returns the kinds of its problems. An erasure is due in
+    /// the following run.
     async fn back_up(&mut self, changes: &[Change]) -> Vec<String> {
         for change in changes {
             self.network.borrow_mut().apply(*change);

@@ -30,7 +30,8 @@ pub(super) struct World {
     /// The following writers that are between two runs.
     processes: RefCell<BTreeMap<usize, (Writer, BackupReport)>>,
     promises: RefCell<Promises>,
-    /// Whether unencrypted objects may have come back into an encrypted backup, which only an administrator may admit.
+    /// Whether unencrypted objects may have come back into an encrypted backup, which only an administrator
+    /// may admit.
     needs_admission: bool,
     /// Whether a run may have failed between copying a transaction without its body and copying the erasure.
     may_lack_erasure: bool,
@@ -137,7 +138,8 @@ impl World {
         Checker { network: &self.network, bucket, keys, promises }
     }
 
-    /// Returns `None` unless the run succeeds, and otherwise whether a new process has found the backup whole.
+    /// Returns `None` unless the run succeeds, and otherwise whether a new process has found the backup
+    /// whole.
     async fn run(&self, Run { writer, faults, is_killed }: Run) -> Option<bool> {
         let options = &self.setup.writers[writer];
         let running = self.processes.borrow_mut().remove(&writer);
@@ -201,8 +203,8 @@ impl World {
         }
     }
 
-    /// Follows the advice of `verify`: moves damaged objects away, backs up each peer, and accepts what stays lost. Returns whether the
-    /// backup was whole before that acceptance.
+    /// Follows the advice of `verify`: moves damaged objects away, backs up each peer, and accepts what stays
+    /// lost. Returns whether the backup was whole before that acceptance.
     async fn repair(&self) -> bool {
         self.bucket.lock().remove_destroyed();
         self.bucket.advance(PAUSE);
@@ -246,7 +248,8 @@ impl World {
         Box::pin(checker.check(false, None)).await;
     }
 
-    /// Lets a writer see all series and write a checkpoint, and then checks a copy without one of the other series.
+    /// Lets a writer see all series and write a checkpoint, and then checks a copy without one of the other
+    /// series.
     async fn check_copy_without_series(&self) {
         if self.promises.borrow().has_losses {
             return;

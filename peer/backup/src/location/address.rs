@@ -16,8 +16,8 @@ pub(crate) enum Address {
 }
 
 impl Address {
-    /// The machine that `scp` would take from this address, with any user: `anna@nas` of `anna@nas:backups`. A name with a time of day,
-    /// such as `monday-12:30`, has none.
+    /// The machine that `scp` would take from this address, with any user: `anna@nas` of `anna@nas:backups`.
+    /// A name with a time of day, such as `monday-12:30`, has none.
     pub(crate) fn remote_machine(&self) -> Option<&str> {
         let Self::Directory(path) = self else { return None };
         let (machine, rest) = path.to_str()?.split_once(':')?;

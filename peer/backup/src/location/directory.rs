@@ -1,6 +1,7 @@
 //! A backup in a directory. An object is written to `unfinished/`, synced, and renamed.
 //!
-//! What root creates gets the owner of the folder around it, so that one run under `sudo` does not shut that user's writer out.
+//! What root creates gets the owner of the folder around it, so that one run under `sudo` does not shut that
+//! user's writer out.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -150,7 +151,8 @@ impl Directory {
     }
 
     fn write_file(&self, path: &str, content: &[u8]) -> io::Result<()> {
-        // An empty mount point lacks this folder, so nothing is written beneath a volume that has been unmounted.
+        // An empty mount point lacks this folder, so nothing is written beneath a volume that has been
+        // unmounted.
         fs::metadata(self.root.join(UNFINISHED_FOLDER))?;
         let (folders, name) = path.rsplit_once('/').unwrap_or(("", path));
         let mut folder = self.root.clone();

@@ -1,7 +1,8 @@
 //! Extends object locks, without any state outside the locks themselves.
 //!
-//! Time is divided into rounds. In each round, all versions from earlier rounds are locked until one lock period after the round's
-//! start. The oldest version of a folder comes last, so its lock tells any writer in one request whether the folder is done.
+//! Time is divided into rounds. In each round, all versions from earlier rounds are locked until one lock
+//! period after the round's start. The oldest version of a folder comes last, so its lock tells any writer in
+//! one request whether the folder is done.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! Where a backup is stored: below a prefix in an S3 bucket, or in a directory. Every error is a sentence that names the location.
+//! Where a backup is stored: below a prefix in an S3 bucket, or in a directory. Every error is a sentence
+//! that names the location.
 //!
-//! An object exists as long as any of its versions does. An attacker who overwrites or deletes the objects of a locked bucket
-//! therefore hides nothing from the backup commands.
+//! An object exists as long as any of its versions does. An attacker who overwrites or deletes the objects of
+//! a locked bucket therefore hides nothing from the backup commands.
 
 mod address;
 mod bucket;
@@ -37,7 +38,8 @@ pub(crate) struct Location {
 }
 
 impl Location {
-    /// Reads the credentials, and sends no request. Files in the directory `credentials` replace the environment's variables.
+    /// Reads the credentials, and sends no request. Files in the directory `credentials` replace the
+    /// environment's variables.
     pub(crate) fn open(address: &Address, credentials: Option<&Path>) -> Result<Self, Failure> {
         let storage: Arc<dyn Storage> = match address {
             Address::Bucket { name, prefix } => {
@@ -70,8 +72,8 @@ impl Location {
         Ok(&*self.storage)
     }
 
-    /// Creates a directory that does not exist. A writer must not call this after its first write, because a directory that has
-    /// vanished since then is on an unmounted volume.
+    /// Creates a directory that does not exist. A writer must not call this after its first write, because a
+    /// directory that has vanished since then is on an unmounted volume.
     pub(crate) async fn prepare_for_writing(&self) -> Result<(), Failure> {
         if let Some(machine) = self.address.remote_machine().filter(|machine| machine.contains('@')) {
             return Err(Failure::Usage(format!(
@@ -88,7 +90,8 @@ impl Location {
         self.writable()?.remove_unfinished().await
     }
 
-    /// In a directory, replaces a folder without objects by a file with this notice, so that no writer can use the folder.
+    /// In a directory, replaces a folder without objects by a file with this notice, so that no writer can
+    /// use the folder.
     pub(crate) async fn close_folder(&self, folder: &str, notice: &'static str) -> Result<(), Failure> {
         self.writable()?.close_folder(folder, notice).await
     }
@@ -115,8 +118,9 @@ impl Location {
         self.read_checked(path, bytes_max, Ok).await?.transpose()
     }
 
-    /// Reads the first `bytes_max` bytes of an object's versions, newest first, until `check` accepts one. If it accepts none, the
-    /// result has its first error. Returns `None` if the object has no version. `check` runs on a thread that may block.
+    /// Reads the first `bytes_max` bytes of an object's versions, newest first, until `check` accepts one. If
+    /// it accepts none, the result has its first error. Returns `None` if the object has no version. `check`
+    /// runs on a thread that may block.
     pub(crate) async fn read_checked<T: Send + 'static, E: Send + 'static>(
         &self,
         path: String,
@@ -128,8 +132,8 @@ impl Location {
         if matches!(current, Ok(Some(Ok(_))) | Err(Failure::Unreachable(_))) {
             return current;
         }
-        // A refused read is not final either. An attacker can add a version that is encrypted with a key of their own, and Ceph can
-        // answer 403 for an object that does not exist.
+        // A refused read is not final either. An attacker can add a version that is encrypted with a key of
+        // their own, and Ceph can answer 403 for an object that does not exist.
         let mut versions = self.list_versions(&path).await?.into_iter().peekable();
         let has_read_newest =
             !matches!(current, Ok(None)) && versions.next_if(|it| it.bytes.is_some()).is_some();
@@ -185,7 +189,8 @@ impl Location {
         self.storage.is_full()
     }
 
-    /// Deletes every version of an object that can be deleted. Its delete markers go only when no version is left behind them.
+    /// Deletes every version of an object that can be deleted. Its delete markers go only when no version is
+    /// left behind them.
     pub(crate) async fn delete(&self, path: String) -> Result<Deletion, Failure> {
         let storage = self.writable()?;
         let (markers, versions): (Vec<_>, Vec<_>) =
@@ -205,7 +210,8 @@ impl Location {
         Ok(Deletion::Deleted)
     }
 
-    /// When the last lock of an object ends. Returns `None` if a version has no lock, or if the location does not tell.
+    /// When the last lock of an object ends. Returns `None` if a version has no lock, or if the location does
+    /// not tell.
     pub(crate) async fn find_lock_end(&self, path: &str) -> Option<u64> {
         let mut end = None;
         for version in self.list_versions(path).await.ok()?.iter().filter(|version| version.bytes.is_some()) {
@@ -214,8 +220,9 @@ impl Location {
         end
     }
 
-    /// Keeps the needed objects below a folder locked for at least three quarters of the lock period. Most calls cost a listing and
-    /// one request for each subfolder. Returns a warning if the bucket refuses, because the backup itself still works.
+    /// Keeps the needed objects below a folder locked for at least three quarters of the lock period. Most
+    /// calls cost a listing and one request for each subfolder. Returns a warning if the bucket refuses,
+    /// because the backup itself still works.
     pub(crate) async fn extend_locks(
         &self,
         folder: &str,

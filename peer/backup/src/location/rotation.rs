@@ -1,6 +1,8 @@
-//! Notices that another disk has taken the place of the one with the backup, as when USB disks take turns at one mount point.
+//! Notices that another disk has taken the place of the one with the backup, as when USB disks take turns at
+//! one mount point.
 //!
-//! A writer must then begin or continue the backup on that disk. A backup that vanishes from a disk that stays is a fault instead.
+//! A writer must then begin or continue the backup on that disk. A backup that vanishes from a disk that
+//! stays is a fault instead.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -18,7 +20,8 @@ pub(crate) struct Volume {
 }
 
 impl Volume {
-    /// The innermost volume with this directory, which need not exist. It blocks while a network file system does not answer.
+    /// The innermost volume with this directory, which need not exist. It blocks while a network file system
+    /// does not answer.
     pub(crate) fn find(directory: &Path) -> Option<Self> {
         let existing =
             std::path::absolute(directory).ok()?.ancestors().find_map(|path| path.canonicalize().ok())?;

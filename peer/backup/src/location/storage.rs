@@ -68,10 +68,12 @@ impl From<Failure> for LockError {
 /// A place that stores objects. Paths are relative to it, with slashes.
 #[tonic::async_trait]
 pub(crate) trait Storage: fmt::Debug + Send + Sync {
-    /// Lists the paths that begin with `prefix`, which is empty, ends with a slash, or is the path of one object.
+    /// Lists the paths that begin with `prefix`, which is empty, ends with a slash, or is the path of one
+    /// object.
     async fn list(&self, prefix: &str) -> Result<VersionList, Failure>;
 
-    /// Reads the first `bytes_max` bytes of a version, by default of the current one. Returns `None` if there is none.
+    /// Reads the first `bytes_max` bytes of a version, by default of the current one. Returns `None` if there
+    /// is none.
     async fn read(&self, path: &str, version: Option<&str>, bytes_max: u64)
     -> Result<Option<Bytes>, Failure>;
 
@@ -91,7 +93,8 @@ pub(crate) trait Storage: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Replaces a folder without objects by a file with this notice, if that keeps other programs from writing below it.
+    /// Replaces a folder without objects by a file with this notice, if that keeps other programs from
+    /// writing below it.
     async fn close_folder(&self, _folder: &str, _notice: &'static str) -> Result<(), Failure> {
         Ok(())
     }

@@ -1,7 +1,9 @@
-//! Keeps a new backup from beginning beneath the mount point of an unmounted volume. The volume would later hide that backup from erasures.
+//! Keeps a new backup from beginning beneath the mount point of an unmounted volume. The volume would later
+//! hide that backup from erasures.
 //!
-//! An unmounted volume looks like an emptied directory. Two files tell them apart: `/etc/fstab`, and a record of the mount points that this
-//! user's writers have used. The record does not identify the volume, so disks can take turns at one mount point.
+//! An unmounted volume looks like an emptied directory. Two files tell them apart: `/etc/fstab`, and a record
+//! of the mount points that this user's writers have used. The record does not identify the volume, so disks
+//! can take turns at one mount point.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -43,7 +45,8 @@ struct KnownMountPoints {
 }
 
 impl KnownMountPoints {
-    /// Fails if the directory is at or below a known mount point, and no volume is mounted there or further down.
+    /// Fails if the directory is at or below a known mount point, and no volume is mounted there or further
+    /// down.
     fn check(&self, directory: &Path, mounted: &[PathBuf]) -> io::Result<()> {
         let is_missing = |point: &&PathBuf| {
             directory.starts_with(point) && !mounted.iter().any(|other| other.starts_with(point))

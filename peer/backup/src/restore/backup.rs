@@ -63,7 +63,8 @@ impl<'a> Backup<'a> {
         }
     }
 
-    /// Restores the members of a network that `init` created. The notes also name the revocations that the peer lacks.
+    /// Restores the members of a network that `init` created. The notes also name the revocations that the
+    /// peer lacks.
     pub(super) async fn restore_access(
         &self,
         client: &Client,
@@ -108,7 +109,8 @@ impl<'a> Backup<'a> {
             whole.retain(|source| !self.evidence.is_half_deleted(source));
             let faults = sender.send_series(self.repository, &whole, &selection, &mut on_progress).await?;
             if sender.restored.has_limited_cursors {
-                // The peer may have become a member meanwhile, and have stored transactions that its cursors must skip.
+                // The peer may have become a member meanwhile, and have stored transactions that its cursors
+                // must skip.
                 cursor_refusals =
                     Box::pin(restore_cursors(target, &sources, &selection, &mut sender.restored)).await?;
             }

@@ -1,12 +1,14 @@
 //! Finds the series that a copy of the network, such as a test network, wrote while the original was running.
 //!
-//! A copy does more harm than to add its own transactions. Its cursors have acknowledged transactions that the original's applications
-//! never got. If it has fewer peers, its declarations remove the other writers, which voids their later transactions.
+//! A copy does more harm than to add its own transactions. Its cursors have acknowledged transactions that
+//! the original's applications never got. If it has fewer peers, its declarations remove the other writers,
+//! which voids their later transactions.
 
 use crate::loaded::LoadedSeries;
 use crate::options::RestoreArgs;
 
-/// The older series of the same peer that were still written after this one began. A peer has only one store at a time.
+/// The older series of the same peer that were still written after this one began. A peer has only one store
+/// at a time.
 fn find_rivals<'a>(own: &'a LoadedSeries, all: &'a [LoadedSeries]) -> impl Iterator<Item = &'a LoadedSeries> {
     let name = &own.series.name;
     all.iter().filter(move |other| {
@@ -16,7 +18,8 @@ fn find_rivals<'a>(own: &'a LoadedSeries, all: &'a [LoadedSeries]) -> impl Itera
     })
 }
 
-/// Whether a series is of another network than its rival, and ended before that rival. One that went on longer may be its successor.
+/// Whether a series is of another network than its rival, and ended before that rival. One that went on
+/// longer may be its successor.
 fn is_copy_of(own: &LoadedSeries, rival: &LoadedSeries) -> bool {
     let ours = &own.checkpoint.network_instances;
     let theirs = &rival.checkpoint.network_instances;

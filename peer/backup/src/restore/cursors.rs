@@ -1,7 +1,8 @@
 //! Decides which cursors of a backup one peer gets, and how much of each.
 //!
-//! A peer gets its own cursors whole. From the cursors of other peers, it gets the progress in a private register only as a member, as it
-//! would by failover. A member by the backup's definitions counts too, because the peer may learn of its membership after the restore.
+//! A peer gets its own cursors whole. From the cursors of other peers, it gets the progress in a private
+//! register only as a member, as it would by failover. A member by the backup's definitions counts too,
+//! because the peer may learn of its membership after the restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,8 +69,8 @@ fn list_backed_up_memberships(sources: &[&LoadedSeries], uri: &str) -> BTreeSet<
     all.into_iter().filter(|(_, register)| register.has(uri, Role::Member)).map(|(id, _)| id).collect()
 }
 
-/// Each cursor by name, from the latest checkpoint that has it. Of other peers only those that fail over: the rest belong to other
-/// applications, also where their names are equal.
+/// Each cursor by name, from the latest checkpoint that has it. Of other peers only those that fail over: the
+/// rest belong to other applications, also where their names are equal.
 fn find_latest(sources: &[&LoadedSeries], uri: &str) -> BTreeMap<String, BackedUpCursor> {
     let mut sources = sources.to_vec();
     sources.sort_by_key(|source| source.checkpoint.written_unix_ms.max(source.series.name.started_unix_ms));

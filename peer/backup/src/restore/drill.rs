@@ -1,8 +1,9 @@
 //! The command `backup drill`: restores a backup into a temporary peer, and reports what came back.
 //!
-//! The peer is set up as after the loss of everything: by the code of `recover` if the backup has a roster, and otherwise under a new
-//! certificate authority. A private register of which that peer is no member, or in which its removal as a writer is pending, is restored
-//! into a further temporary peer, with the name of another member.
+//! The peer is set up as after the loss of everything: by the code of `recover` if the backup has a roster,
+//! and otherwise under a new certificate authority. A private register of which that peer is no member, or in
+//! which its removal as a writer is pending, is restored into a further temporary peer, with the name of
+//! another member.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -30,20 +31,24 @@ use crate::progress::Progress;
 pub enum DrillTrust {
     /// A new certificate authority, beside which these roots are retired, as PEM.
     RetiredRoots(String),
-    /// `recover` with these series. `key` stands in for the recovery code, and has signed the issuers in their rosters.
+    /// `recover` with these series. `key` stands in for the recovery code, and has signed the issuers in
+    /// their rosters.
     Recovery { series: Vec<BackedUpNetwork>, key: Box<NetworkKey> },
 }
 
-/// Runs the temporary peers of a drill. The program implements it, because only the program can assemble a peer.
+/// Runs the temporary peers of a drill. The program implements it, because only the program can assemble a
+/// peer.
 pub trait DrillHost {
-    /// The peer that `recover` would set up, and the fingerprints of the roots for which it would need `--trust-root`.
+    /// The peer that `recover` would set up, and the fingerprints of the roots for which it would need
+    /// `--trust-root`.
     fn plan_recovery(
         &self,
         series: &[BackedUpNetwork],
         key: &NetworkKey,
     ) -> Result<(SpiffeId, Vec<String>), Failure>;
 
-    /// Starts an empty peer without links, runs `work` with its API, and then stops the peer and deletes its data.
+    /// Starts an empty peer without links, runs `work` with its API, and then stops the peer and deletes its
+    /// data.
     fn with_peer<T>(
         &self,
         uri: &SpiffeId,
@@ -63,7 +68,8 @@ pub(crate) async fn drill(
     Box::pin(rehearse(host, location, args, format, console)).await.map_err(add_conclusion)
 }
 
-/// Ends an error with the result of the drill, and keeps its exit code. A drill that was mistyped or interrupted has no result.
+/// Ends an error with the result of the drill, and keeps its exit code. A drill that was mistyped or
+/// interrupted has no result.
 fn add_conclusion(mut failure: Failure) -> Failure {
     if let Failure::Failed(reason)
     | Failure::Refused(reason)
@@ -128,7 +134,8 @@ async fn rehearse(
     Ok(())
 }
 
-/// Without the recovery code, the drill takes the network of the latest roster to be the right one, and gives it a new key.
+/// Without the recovery code, the drill takes the network of the latest roster to be the right one, and gives
+/// it a new key.
 fn choose_trust(backup: &Backup<'_>, args: &RestoreArgs) -> Result<DrillTrust, Failure> {
     let mut series = list_networks(backup, args);
     if series.iter().all(|network| network.roster.is_empty()) {
@@ -177,7 +184,8 @@ fn plan_restores(
     plan
 }
 
-/// The members that accept the most of a register. A writer has no say in its own pending removal, so it refuses its last transactions.
+/// The members that accept the most of a register. A writer has no say in its own pending removal, so it
+/// refuses its last transactions.
 fn list_restoring_members(register: &Declaration) -> Vec<String> {
     let members = register.with_role(Role::Member).map(str::to_owned);
     let (removed, others): (Vec<String>, Vec<String>) =

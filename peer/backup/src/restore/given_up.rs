@@ -1,4 +1,5 @@
-//! What an administrator has accepted as lost. A restore still offers it to the peer, but does not fail if the peer refuses it.
+//! What an administrator has accepted as lost. A restore still offers it to the peer, but does not fail if
+//! the peer refuses it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +52,8 @@ impl GivenUp {
     }
 }
 
-/// Finds the roles that only a lost definition of a private register has granted. An earlier definition may have survived.
+/// Finds the roles that only a lost definition of a private register has granted. An earlier definition may
+/// have survived.
 struct DefinitionLosses {
     /// The names of the registers of which a definition was given up.
     names: BTreeSet<String>,

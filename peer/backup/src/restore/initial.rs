@@ -1,4 +1,5 @@
-//! The restore with which `backup write --restore` begins. The operator runs it, and follows it through the peer's backup report.
+//! The restore with which `backup write --restore` begins. The operator runs it, and follows it through the
+//! peer's backup report.
 
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
@@ -26,15 +27,16 @@ use crate::verdict::Evidence;
 
 /// A report names so many shortfalls of the restore, and as many warnings.
 const LINES_REPORTED_MAX: usize = 5;
-/// The pauses in which the operator can give peers their roles back. Guess: one reconcile that is prompt, and one that is late.
+/// The pauses in which the operator can give peers their roles back. Guess: one reconcile that is prompt, and
+/// one that is late.
 const ROLE_PAUSES: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(50)];
 
 /// The options of `backup write` that restore.
 #[derive(Debug, Default, Args)]
 #[command(group = ArgGroup::new("restoring").multiple(true))]
 pub(crate) struct InitialRestoreArgs {
-    /// Restore the backup into the peer before backing up. You can leave this option on: later runs restore again only if the peer has a
-    /// new store or you change the restore options
+    /// Restore the backup into the peer before backing up. You can leave this option on: later runs restore
+    /// again only if the peer has a new store or you change the restore options
     #[arg(long, requires = "follow", group = "restoring")]
     restore: bool,
     /// Restore as with --restore, but back up nothing. LOCATION is only read
@@ -49,8 +51,8 @@ pub(crate) struct InitialRestoreArgs {
     /// File with the encryption keys for --restore-from [default: as --key-file]
     #[arg(long, value_name = "FILE", requires = "restore_from")]
     restore_key_file: Option<PathBuf>,
-    /// Delay the restore until the peer trusts the root certificate with this fingerprint. By default, the restore waits until the peer
-    /// trusts every root certificate in the backup
+    /// Delay the restore until the peer trusts the root certificate with this fingerprint. By default, the
+    /// restore waits until the peer trusts every root certificate in the backup
     #[arg(long, value_name = "FINGERPRINT", value_parser = parse_fingerprint, requires = "restoring")]
     trust_root: Vec<String>,
     #[command(flatten)]
@@ -124,7 +126,8 @@ impl<'a> InitialRestore<'a> {
         self.awaits_roots.take()
     }
 
-    /// Restores, unless that is done or not asked for. Fails while the restore waits, so that nothing is written or deleted before it.
+    /// Restores, unless that is done or not asked for. Fails while the restore waits, so that nothing is
+    /// written or deleted before it.
     pub(crate) async fn run(
         &self,
         client: &Client,
@@ -243,8 +246,8 @@ impl<'a> InitialRestore<'a> {
         Err(Failure::Refused(message))
     }
 
-    /// Gives each other peer the transactions of revoked signers. A peer that is down makes the restore incomplete, but must not keep
-    /// the network from being backed up.
+    /// Gives each other peer the transactions of revoked signers. A peer that is down makes the restore
+    /// incomplete, but must not keep the network from being backed up.
     async fn spread_revoked_history(&self, repository: &Repository, restored: &mut Restored) {
         let args =
             RestoreArgs { revoked_only: true, ignore_revocations: false, ..self.args.selection.clone() };
@@ -274,8 +277,8 @@ async fn find_finished(
 
 /// Restores, and does so again after each pause while the transactions of removed writers are refused.
 ///
-/// The backup's declarations remove the peers that the old network had scaled away. If the new network runs such a peer, its
-/// transactions are void until the operator has made it a writer again.
+/// The backup's declarations remove the peers that the old network had scaled away. If the new network runs
+/// such a peer, its transactions are void until the operator has made it a writer again.
 pub(super) async fn restore_awaiting_roles(
     backup: Backup<'_>,
     target: &impl RestoreTarget,

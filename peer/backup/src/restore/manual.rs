@@ -12,7 +12,8 @@ use crate::inspect::fingerprint_of;
 use crate::options::{LocationArgs, RestoreArgs};
 use crate::progress::Progress;
 
-/// How a peer's advice on an unknown root begins. It does not suit a network of `init`, whose peers write that file themselves.
+/// How a peer's advice on an unknown root begins. It does not suit a network of `init`, whose peers write
+/// that file themselves.
 const RETIRED_ADVICE: &str = ": add its root to retired.crt";
 
 /// Restores into the peer that the global options name. Fails unless the restore is complete.

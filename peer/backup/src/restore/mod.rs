@@ -1,4 +1,5 @@
-//! Restores a backup into a peer, which verifies each part like anything from another peer. Nothing here writes to the backup.
+//! Restores a backup into a peer, which verifies each part like anything from another peer. Nothing here
+//! writes to the backup.
 //!
 //! | module | job |
 //! |---|---|

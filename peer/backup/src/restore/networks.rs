@@ -17,15 +17,15 @@ pub struct BackedUpNetwork {
     pub written_unix_ms: u64,
     /// Every root that the peer has trusted, as DER.
     pub roots: Vec<Bytes>,
-    /// The encoded roster. It is empty unless `init` created the network, and in a backup of version 0.2.0. If journal entries
-    /// are lost, it may be empty or older than the checkpoint.
+    /// The encoded roster. It is empty unless `init` created the network, and in a backup of version 0.2.0.
+    /// If journal entries are lost, it may be empty or older than the checkpoint.
     pub roster: Bytes,
     /// In the form of the file `denied`.
     pub revocations: String,
 }
 
-/// Describes each series that a restore would use, the oldest first. Also returns the backup's problems and accepted losses, as
-/// lines that the caller must escape. Fails if the location has no backup.
+/// Describes each series that a restore would use, the oldest first. Also returns the backup's problems and
+/// accepted losses, as lines that the caller must escape. Fails if the location has no backup.
 pub async fn read_networks(location: &LocationArgs) -> Result<(Vec<BackedUpNetwork>, Vec<String>), Failure> {
     let repository = location.open_read_only()?;
     let backup = Box::pin(Backup::read(&repository)).await?;

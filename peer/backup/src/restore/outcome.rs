@@ -21,7 +21,8 @@ pub(crate) struct Restored {
     pub(crate) present: u64,
     /// Transactions that the options have left out.
     pub(crate) left_out: u64,
-    /// The part of those that earlier restores have undone, by the time of each restore. A warning gives their number.
+    /// The part of those that earlier restores have undone, by the time of each restore. A warning gives
+    /// their number.
     #[serde(skip)]
     pub(crate) undone: BTreeMap<u64, u64>,
     /// At most so many transactions had left their peer before they were copied.
@@ -33,7 +34,8 @@ pub(crate) struct Restored {
     /// Refused transactions that belong to an accepted loss. A warning gives their number.
     #[serde(skip)]
     pub(crate) given_up: u64,
-    /// Transactions that were sent although the peer has revoked their signer. The other peers do not fetch these.
+    /// Transactions that were sent although the peer has revoked their signer. The other peers do not fetch
+    /// these.
     pub(crate) of_revoked_signers: u64,
     pub(crate) registers: u64,
     pub(crate) erasures: u64,

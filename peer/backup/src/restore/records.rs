@@ -1,5 +1,6 @@
-//! Restores declarations, erasures and cursors. They go before the transactions: a private transaction needs its declaration, an erased
-//! body must not come back, and a cursor must not get again what it has acknowledged.
+//! Restores declarations, erasures and cursors. They go before the transactions: a private transaction needs
+//! its declaration, an erased body must not come back, and a cursor must not get again what it has
+//! acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,8 @@ use crate::loaded::LoadedSeries;
 /// Bytes of declarations, erasures or cursors in one request.
 const PAGE_BYTES: usize = 2 * 1024 * 1024;
 
-/// Sends the selected declarations and erasures, sets their counts in `restored`, and returns what the peer has refused.
+/// Sends the selected declarations and erasures, sets their counts in `restored`, and returns what the peer
+/// has refused.
 pub(super) async fn restore_records(
     target: &impl RestoreTarget,
     sources: &[&LoadedSeries],

@@ -1,7 +1,8 @@
-//! Finds the packs that a restore need not read, because another pack has replaced them. A locked bucket keeps hundreds of those.
+//! Finds the packs that a restore need not read, because another pack has replaced them. A locked bucket
+//! keeps hundreds of those.
 //!
-//! Names only suggest a replacement: a second writer may have copied the same positions after the peer had removed some. The content of
-//! the larger pack decides.
+//! Names only suggest a replacement: a second writer may have copied the same positions after the peer had
+//! removed some. The content of the larger pack decides.
 
 use std::cmp::Reverse;
 

@@ -1,6 +1,8 @@
-//! Decides which transactions of a revoked signer come back: those that the backup held before the revocation.
+//! Decides which transactions of a revoked signer come back: those that the backup held before the
+//! revocation.
 //!
-//! A transaction's own date proves nothing, because the thief of a key chooses it. What counts is the series that holds the transaction.
+//! A transaction's own date proves nothing, because the thief of a key chooses it. What counts is the series
+//! that holds the transaction.
 
 use sorcha_pki::{Denied, Revoked, SpiffeId, TrustBundle};
 use sorcha_proto::v1::BackupSource;
@@ -17,7 +19,8 @@ pub(super) enum SignerStanding {
     RevokedLater,
     /// They are refused, because they may have been signed after the revocation of this signer.
     Revoked(SpiffeId),
-    /// They are refused, because only the peer has the revocation, and nothing shows that the series ended before it.
+    /// They are refused, because only the peer has the revocation, and nothing shows that the series ended
+    /// before it.
     Unproven(SpiffeId),
 }
 
@@ -91,7 +94,8 @@ impl<'a> Revocations<'a> {
             let is_vouched = self.accepts_unproven || self.has_ended_before_revocation(source, &uri);
             return if is_vouched { SignerStanding::RevokedLater } else { SignerStanding::Unproven(uri) };
         }
-        // Either the series' own peer stopped accepting the signer, or the series had ended before any other knew of the revocation.
+        // Either the series' own peer stopped accepting the signer, or the series had ended before any other
+        // knew of the revocation.
         let is_history = revoking().any(|name| *name == source.series.name)
             || revoking().all(|name| (1..=name.started_unix_ms).contains(&source.checkpoint.written_unix_ms));
         if is_history && is_revoked_at_peer {

@@ -1,5 +1,6 @@
-//! What `--until` means for one peer. In a peer without later transactions it is a *rollback*, which the peer remembers and its backup
-//! writers record. A further restore into the same store takes the place of that rollback, so that a wrong time can be corrected.
+//! What `--until` means for one peer. In a peer without later transactions it is a *rollback*, which the peer
+//! remembers and its backup writers record. A further restore into the same store takes the place of that
+//! rollback, so that a wrong time can be corrected.
 
 use sorcha_cli::confirm::Effect;
 use sorcha_cli::{Failure, text};
@@ -16,7 +17,8 @@ use crate::calls::{Peer as _, describe};
 use crate::options::RestoreArgs;
 use crate::pack::Pack;
 
-/// The rollbacks that a peer remembers. The oldest are forgotten, long after a writer has recorded them. Guess.
+/// The rollbacks that a peer remembers. The oldest are forgotten, long after a writer has recorded them.
+/// Guess.
 const ROLLBACKS_MAX: usize = 64;
 const NOT_REMEMBERED: &str = "the peer is older than 0.4.0, and cannot remember what --until has undone: back up to a new location, or \
     the next restore brings those transactions back";
@@ -145,7 +147,8 @@ impl RollbackPlan {
         Ok(())
     }
 
-    /// Fails if `--until` has changed nothing in a peer that holds later transactions, unless the restore was merely repeated.
+    /// Fails if `--until` has changed nothing in a peer that holds later transactions, unless the restore was
+    /// merely repeated.
     pub(super) fn check_effect(&self, restored: &Restored) -> Result<(), Failure> {
         let is_futile = self.kept > 0 && self.undone_end_unix_ms.is_none() && restored.stored == 0;
         if is_futile && self.earlier.is_empty() && !self.args.include_expired {
@@ -158,7 +161,8 @@ impl RollbackPlan {
     }
 }
 
-/// How many transactions of these registers the peer holds that were published after a time, and the date of the earliest.
+/// How many transactions of these registers the peer holds that were published after a time, and the date of
+/// the earliest.
 async fn count_later(
     client: &Client,
     head: u64,

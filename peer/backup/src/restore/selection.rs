@@ -21,10 +21,11 @@ pub(super) struct Selection<'a> {
     args: &'a RestoreArgs,
     /// The peer's URI.
     pub(super) uri: &'a str,
-    /// The registers that `--register` selects, each with the name as it was typed. A short name also stands for the private register of
-    /// the peer's trust domain.
+    /// The registers that `--register` selects, each with the name as it was typed. A short name also stands
+    /// for the private register of the peer's trust domain.
     registers: Vec<(String, &'a String)>,
-    /// The registers that the peer had left, by name. Their transactions are restored only if `--register` names them.
+    /// The registers that the peer had left, by name. Their transactions are restored only if `--register`
+    /// names them.
     pub(super) left: BTreeMap<String, BackedUpRegister>,
     /// The private registers that are restored into other peers.
     elsewhere: BTreeSet<String>,
@@ -97,8 +98,8 @@ impl<'a> Selection<'a> {
         !self.args.no_cursors && !self.args.revoked_only
     }
 
-    /// Whether the packs that an interrupted restore has stored may stay unread. `--register` must see their names, and
-    /// `--include-expired` is for transactions that the peer has deleted since.
+    /// Whether the packs that an interrupted restore has stored may stay unread. `--register` must see their
+    /// names, and `--include-expired` is for transactions that the peer has deleted since.
     pub(super) fn can_resume(&self) -> bool {
         self.registers.is_empty() && !self.args.include_expired && !self.args.revoked_only
     }
@@ -110,7 +111,8 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// Takes out of a pack what is not to be restored. Returns whether the peer has revoked a signer of the remaining transactions.
+    /// Takes out of a pack what is not to be restored. Returns whether the peer has revoked a signer of the
+    /// remaining transactions.
     pub(super) fn apply(&self, source: &LoadedSeries, pack: &mut Pack, restored: &mut Restored) -> bool {
         let certificates = pack.batch.certificates.iter();
         let standings: Vec<_> = certificates.map(|it| self.revocations.find_standing(it, source)).collect();

@@ -145,7 +145,8 @@ impl TestBackup {
         }
     }
 
-    /// Writes a series between two times, with packs for these positions. Its cursor is marked with the first time.
+    /// Writes a series between two times, with packs for these positions. Its cursor is marked with the first
+    /// time.
     async fn write_series(
         &self,
         root: &'static str,

@@ -1,6 +1,7 @@
 //! Reads packs ahead, and sends their transactions to the peer in their order.
 //!
-//! Each request costs the peer a synced write, so the small packs that were read during one request are joined into the next.
+//! Each request costs the peer a synced write, so the small packs that were read during one request are
+//! joined into the next.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -85,7 +86,8 @@ impl PendingBatch {
             && pack.transactions().all(|(envelope, _)| !self.ids.contains(&envelope.id()))
     }
 
-    /// Returns how many transactions the pack repeats, as a merged pack does after a restore of expired transactions.
+    /// Returns how many transactions the pack repeats, as a merged pack does after a restore of expired
+    /// transactions.
     fn add(&mut self, name: PackName, pack: &Pack, selection: &Selection<'_>) -> u64 {
         self.bytes += name.checksum.bytes;
         let mut repeated = 0;
@@ -126,8 +128,8 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         Ok(Self { target, taken, handled: BTreeSet::new(), pending: PendingBatch::default(), restored })
     }
 
-    /// Sends the packs that no earlier call has sent, and returns those that cannot be used. Stops at a pack that is gone, because its
-    /// replacement must come before the later packs.
+    /// Sends the packs that no earlier call has sent, and returns those that cannot be used. Stops at a pack
+    /// that is gone, because its replacement must come before the later packs.
     pub(super) async fn send_series(
         &mut self,
         repository: &Repository,
@@ -287,8 +289,8 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         Ok(())
     }
 
-    /// Takes the expected refusals of a part of a batch out of `refusals`, and returns their number. A peer only answers with sums, so
-    /// that part is offered again by itself.
+    /// Takes the expected refusals of a part of a batch out of `refusals`, and returns their number. A peer
+    /// only answers with sums, so that part is offered again by itself.
     async fn deduct(
         &mut self,
         part: TransactionBatch,

@@ -1,6 +1,7 @@
 //! Recognises the transactions that an earlier restore with `--until` has undone.
 //!
-//! Only the series from before that *rollback* lose them. Whatever the network has held since is in a later series, and comes back.
+//! Only the series from before that *rollback* lose them. Whatever the network has held since is in a later
+//! series, and comes back.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,8 @@ impl<'a> Rollbacks<'a> {
         Self { all: by_time.into_values().rev().collect(), until_unix_ms: args.until.unwrap_or(u64::MAX) }
     }
 
-    /// The rollback that has undone a transaction of this series. A return to the time before a rollback also undoes that rollback.
+    /// The rollback that has undone a transaction of this series. A return to the time before a rollback also
+    /// undoes that rollback.
     pub(super) fn find(&self, source: &LoadedSeries, header: &Header) -> Option<&'a Rollback> {
         let changed_unix_ms = source.checkpoint.written_unix_ms.max(source.series.name.started_unix_ms);
         let mut horizon_unix_ms = self.until_unix_ms;

@@ -1,7 +1,8 @@
-//! Recognises the transactions that the final removal of their writer has made void after they were backed up.
+//! Recognises the transactions that the final removal of their writer has made void after they were backed
+//! up.
 //!
-//! The backed-up peer has set them aside, so a restore lacks nothing without them. They are still offered to the restored peer, which may
-//! have made their publisher a writer again.
+//! The backed-up peer has set them aside, so a restore lacks nothing without them. They are still offered to
+//! the restored peer, which may have made their publisher a writer again.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ use crate::loaded::LoadedSeries;
 pub(super) struct FinalRemovals(BTreeMap<(RegisterId, PeerId), Option<TransactionNumber>>);
 
 impl FinalRemovals {
-    /// For each register, the series that was written last decides. An earlier network may have removed a writer of the present one.
+    /// For each register, the series that was written last decides. An earlier network may have removed a
+    /// writer of the present one.
     pub(super) fn of(sources: &[&LoadedSeries]) -> Self {
         let mut sources = sources.to_vec();
         sources.sort_by_key(|it| it.checkpoint.written_unix_ms.max(it.series.name.started_unix_ms));

@@ -1,5 +1,5 @@
-//! Finds the objects that hold erased bodies. Besides packs, these are checkpoints with the reason for which an erased transaction was
-//! parked, because that reason may quote the body.
+//! Finds the objects that hold erased bodies. Besides packs, these are checkpoints with the reason for which
+//! an erased transaction was parked, because that reason may quote the body.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,8 +33,8 @@ impl BodySearch {
         Self { wanted, prefixes, results: BTreeMap::new() }
     }
 
-    /// Searches the objects of a series that are new since the last call. Of the checkpoints, it searches the newest `checkpoints_max`,
-    /// and notes those that are damaged.
+    /// Searches the objects of a series that are new since the last call. Of the checkpoints, it searches the
+    /// newest `checkpoints_max`, and notes those that are damaged.
     pub(super) async fn search(
         &mut self,
         repository: &Repository,
@@ -89,7 +89,8 @@ impl BodySearch {
         searched.filter(|(_, ids)| !ids.is_empty()).collect()
     }
 
-    /// The wanted ids in the list at the start of a pack. `None`: the list is unreliable, so only the whole pack can tell.
+    /// The wanted ids in the list at the start of a pack. `None`: the list is unreliable, so only the whole
+    /// pack can tell.
     pub(crate) async fn find_candidates(
         &self,
         repository: &Repository,
@@ -120,7 +121,8 @@ impl BodySearch {
         if candidates.as_ref().is_some_and(Vec::is_empty) {
             return Ok(candidates);
         }
-        // An erasure has no effect on a transaction of another register, and only the header names the register.
+        // An erasure has no effect on a transaction of another register, and only the header names the
+        // register.
         match Pack::read(repository, &series.name, name).await? {
             Ok(pack) => Ok(Some(self.find_bodies(&pack))),
             Err(ObjectFault::Damaged(_)) => Ok(candidates),

@@ -1,5 +1,6 @@
-//! Gathers what the judge needs to know about a location. The listing, the checkpoints and the journals are always read. The search for
-//! erased bodies and the check of all signatures cost more, so a command asks for them separately.
+//! Gathers what the judge needs to know about a location. The listing, the checkpoints and the journals are
+//! always read. The search for erased bodies and the check of all signatures cost more, so a command asks for
+//! them separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,8 +25,8 @@ use crate::pack::Pack;
 const LISTINGS_MAX: usize = 8;
 /// Packs that are read or checked at a time.
 const READS_MAX: usize = 4;
-/// A locked bucket keeps thousands of superseded checkpoints, which the writer deletes as soon as it can anyway. Only a thorough check
-/// searches more than the newest of them for erased bodies. Guess.
+/// A locked bucket keeps thousands of superseded checkpoints, which the writer deletes as soon as it can
+/// anyway. Only a thorough check searches more than the newest of them for erased bodies. Guess.
 const CHECKPOINTS_SEARCHED_MAX: usize = 16;
 /// The content of the file that takes the place of the folder for unencrypted objects.
 const ENCRYPTION_NOTICE: &str =
@@ -56,7 +57,8 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
-    /// Reads the listing, the checkpoints and the journals. Fails if every object needs a key that is missing.
+    /// Reads the listing, the checkpoints and the journals. Fails if every object needs a key that is
+    /// missing.
     pub(crate) async fn read(repository: &Repository) -> Result<Self, Failure> {
         let mut evidence = Self::default();
         evidence.refresh(repository).await?;
@@ -77,7 +79,8 @@ impl Evidence {
 
     /// Reads the location again, and keeps the results of earlier searches and checks.
     ///
-    /// A listing can miss objects that a writer adds meanwhile, so a loss counts only once two listings in a row show it.
+    /// A listing can miss objects that a writer adds meanwhile, so a loss counts only once two listings in a
+    /// row show it.
     pub(crate) async fn refresh(&mut self, repository: &Repository) -> Result<(), Failure> {
         let mut previous = None;
         for _ in 0..LISTINGS_MAX {
@@ -134,7 +137,8 @@ impl Evidence {
         self.journals().any(|journal| journal.accepted_items.contains(&item))
     }
 
-    /// The keys that the key file lacks, each with the paths of the objects that a restore may need. Leftovers of an old key do not count.
+    /// The keys that the key file lacks, each with the paths of the objects that a restore may need.
+    /// Leftovers of an old key do not count.
     pub(super) fn list_missing_keys(&self) -> BTreeMap<KeyId, Vec<String>> {
         let mut missing: BTreeMap<KeyId, Vec<String>> = BTreeMap::new();
         for (name, objects) in &self.remarks.unreadable {
@@ -154,7 +158,8 @@ impl Evidence {
         missing
     }
 
-    /// Fails if a key is missing. A writer must not go on then, because it might add unencrypted objects to an encrypted backup.
+    /// Fails if a key is missing. A writer must not go on then, because it might add unencrypted objects to
+    /// an encrypted backup.
     pub(crate) fn require_keys(&self) -> Result<(), Failure> {
         let needed: Vec<KeyId> = self.list_missing_keys().into_keys().collect();
         if needed.is_empty() {
@@ -224,7 +229,8 @@ impl Evidence {
         self.due_ids(u64::MAX)
     }
 
-    /// The erasures that a writer first saw up to this time, or has recorded as due. They are keyed by their marks.
+    /// The erasures that a writer first saw up to this time, or has recorded as due. They are keyed by their
+    /// marks.
     pub(super) fn due_erasures(&self, seen_before_unix_ms: u64) -> BTreeMap<u64, &JournalErasure> {
         let is_recorded = |mark: u64| self.journals().any(|journal| journal.due.contains(&mark));
         let all =
@@ -238,7 +244,8 @@ impl Evidence {
         ErasedIds::of(self.due_erasures(seen_before_unix_ms).into_values())
     }
 
-    /// Returns the objects that hold any of the [`Self::due_ids`]. Only new objects are read, until another erasure falls due.
+    /// Returns the objects that hold any of the [`Self::due_ids`]. Only new objects are read, until another
+    /// erasure falls due.
     pub(crate) async fn search_erased(
         &mut self,
         repository: &Repository,
@@ -259,7 +266,8 @@ impl Evidence {
         Ok(found)
     }
 
-    /// Sets the present time, and asks until when the objects are locked that [`Self::search_erased`] has found and that still exist.
+    /// Sets the present time, and asks until when the objects are locked that [`Self::search_erased`] has
+    /// found and that still exist.
     pub(crate) async fn read_locks(&mut self, repository: &Repository, now_unix_ms: u64) {
         self.now_unix_ms = Some(now_unix_ms);
         let mut paths = Vec::new();
@@ -278,8 +286,8 @@ impl Evidence {
         }
     }
 
-    /// Notes the objects as hidden that were overwritten with content of the same length. It reads the needed objects that have several
-    /// versions, unless they are unchanged since the last call.
+    /// Notes the objects as hidden that were overwritten with content of the same length. It reads the needed
+    /// objects that have several versions, unless they are unchanged since the last call.
     pub(crate) async fn search_overwritten(&mut self, repository: &Repository) -> Result<(), Failure> {
         let known = std::mem::take(&mut self.overwritten);
         for loaded in &mut self.series {
@@ -306,7 +314,8 @@ impl Evidence {
         Ok(())
     }
 
-    /// Reads every pack and expiry, and checks all hashes and signatures. `on_progress` gets a sentence after each pack.
+    /// Reads every pack and expiry, and checks all hashes and signatures. `on_progress` gets a sentence after
+    /// each pack.
     pub(crate) async fn check_contents(
         &mut self,
         repository: &Repository,
@@ -387,12 +396,14 @@ impl Evidence {
         }
     }
 
-    /// Whether the key file still has the keys with which the location was read. Otherwise the evidence must be refreshed.
+    /// Whether the key file still has the keys with which the location was read. Otherwise the evidence must
+    /// be refreshed.
     pub(crate) fn has_keys_of(&self, repository: &Repository) -> bool {
         self.keys == repository.keys.ids()
     }
 
-    /// Admits the objects of an unencrypted backup when the writer is first given a key. Call it before each run's first write.
+    /// Admits the objects of an unencrypted backup when the writer is first given a key. Call it before each
+    /// run's first write.
     pub(crate) async fn begin_writing(
         &mut self,
         repository: &Repository,
@@ -408,7 +419,8 @@ impl Evidence {
         self.admit(repository, &paths, now_unix_ms).await
     }
 
-    /// Makes unencrypted objects a part of an encrypted backup. The record goes into the newest series, which expires last.
+    /// Makes unencrypted objects a part of an encrypted backup. The record goes into the newest series, which
+    /// expires last.
     pub(crate) async fn admit(
         &mut self,
         repository: &Repository,
@@ -426,7 +438,8 @@ impl Evidence {
         Ok(())
     }
 
-    /// Makes a writer of version 0.2.0 fail in a directory whose objects are all encrypted. A bucket offers no means to do so.
+    /// Makes a writer of version 0.2.0 fail in a directory whose objects are all encrypted. A bucket offers
+    /// no means to do so.
     pub(crate) async fn finish_writing(&self, repository: &Repository) -> Result<(), Failure> {
         if self.is_encrypted() {
             repository.location.close_folder(PLAIN_FOLDER, ENCRYPTION_NOTICE).await?;

@@ -73,7 +73,8 @@ pub(crate) enum LostPart {
     Encryption(Vec<String>),
     /// Words for the journal, and the `accepted_items` of `backup.proto`.
     Items(String, Vec<u64>),
-    /// Words that identify the loss, such as "checkpoint 17". It counts as accepted once the journal has them.
+    /// Words that identify the loss, such as "checkpoint 17". It counts as accepted once the journal has
+    /// them.
     Described(String),
 }
 

@@ -1,7 +1,8 @@
 //! Lists a location, and sorts its objects into series.
 //!
-//! Anyone with access to the location can add unencrypted objects to an encrypted backup. Such an object therefore counts only if an
-//! encrypted *admission* lists it. The writer admits the objects that it finds when it is first given a key.
+//! Anyone with access to the location can add unencrypted objects to an encrypted backup. Such an object
+//! therefore counts only if an encrypted *admission* lists it. The writer admits the objects that it finds
+//! when it is first given a key.
 
 use std::collections::{BTreeMap, BTreeSet};
 

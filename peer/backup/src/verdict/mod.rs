@@ -1,4 +1,5 @@
-//! Decides whether a backup is whole. Every command gathers [`Evidence`] as thoroughly as it can afford, and reports what [`judge()`] says.
+//! Decides whether a backup is whole. Every command gathers [`Evidence`] as thoroughly as it can afford, and
+//! reports what [`judge()`] says.
 //!
 //! | module | job |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! The judge: a pure function from the evidence to the verdict. No advice here may lead to the deletion of data.
+//! The judge: a pure function from the evidence to the verdict. No advice here may lead to the deletion of
+//! data.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -182,7 +183,8 @@ impl<'a> SeriesRules<'a> {
                         describe(&format!("; it had {} transactions", pack.transactions), REPLACE_PACK);
                     self.report(found, LostPart::DamagedPack(*pack));
                 }
-                // If a restore needs this record, the rules for the checkpoint and the journal report the loss.
+                // If a restore needs this record, the rules for the checkpoint and the journal report the
+                // loss.
                 _ => self
                     .verdict
                     .warnings
@@ -220,7 +222,8 @@ impl<'a> SeriesRules<'a> {
         }
     }
 
-    /// Names the transactions of a gap by the publication times in the neighbouring packs, if those packs were read.
+    /// Names the transactions of a gap by the publication times in the neighbouring packs, if those packs
+    /// were read.
     fn describe_transactions(&self, (after, until): Stretch) -> String {
         if !self.evidence.is_thorough {
             return "transactions".to_owned();
@@ -371,8 +374,8 @@ impl<'a> SeriesRules<'a> {
     }
 }
 
-/// The date of a register's latest declaration, if a restore must wait for it: a clock that was ahead may have decided which
-/// transactions count as expired. A restore does not fail over the earlier declarations.
+/// The date of a register's latest declaration, if a restore must wait for it: a clock that was ahead may
+/// have decided which transactions count as expired. A restore does not fail over the earlier declarations.
 fn find_awaited_date(register: &BackedUpRegister) -> Option<u64> {
     let all = register.declarations.iter().filter_map(|signed| declaration::from_proto(signed).ok());
     let latest = all.min_by_key(|it| Reverse((it.declaration.recoveries, it.declaration.number)))?;

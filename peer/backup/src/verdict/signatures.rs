@@ -34,7 +34,8 @@ impl From<String> for SignatureFault {
     }
 }
 
-/// The roots of a backup. Each has its own bundle, because a backup may outlive more roots than one bundle takes.
+/// The roots of a backup. Each has its own bundle, because a backup may outlive more roots than one bundle
+/// takes.
 pub(crate) struct Roots(Vec<TrustBundle>);
 
 impl Roots {
@@ -61,7 +62,8 @@ impl Roots {
         Err(fault)
     }
 
-    /// The chain of a transaction's certificate at the transaction's date. `known` remembers the chains of one pack.
+    /// The chain of a transaction's certificate at the transaction's date. `known` remembers the chains of
+    /// one pack.
     fn find_signer<'a>(
         &self,
         envelope: &Envelope,
@@ -189,7 +191,8 @@ pub(crate) fn mark_register(register: &v1::BackedUpRegister) -> u64 {
     Checksum::of(&signatures).short_hash()
 }
 
-/// Returns the register definitions and erasures that are not confirmed, each with its mark and words that name it.
+/// Returns the register definitions and erasures that are not confirmed, each with its mark and words that
+/// name it.
 pub(super) fn check_journal(journal: &Journal, roots: &Roots) -> Vec<(u64, String, SignatureFault)> {
     let mut faults = Vec::new();
     for register in journal.registers.values() {

@@ -1,5 +1,6 @@
-//! Verifies a backup bit by bit, while its writer follows the peer. Each round reads the packs that are new since the last round, and a
-//! sample of the older ones. What it finds goes into the writer's evidence, so that the writer repairs it or the verdict reports it.
+//! Verifies a backup bit by bit, while its writer follows the peer. Each round reads the packs that are new
+//! since the last round, and a sample of the older ones. What it finds goes into the writer's evidence, so
+//! that the writer repairs it or the verdict reports it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,10 +18,12 @@ use crate::names::{ObjectName, PackName, SeriesName, parse_path};
 use crate::objects::{ObjectFault, Repository, compute};
 use crate::pack::Pack;
 
-/// A round begins after so many runs, but at least once an hour. By then most small packs are merged, so few are read twice.
+/// A round begins after so many runs, but at least once an hour. By then most small packs are merged, so few
+/// are read twice.
 const RUNS_PER_ROUND: u32 = 60;
 const ROUND_INTERVAL_MAX: Duration = Duration::from_secs(3600);
-/// The sample of a round ends at either limit. Guess: 400 MB a day cost little, also where downloads are charged.
+/// The sample of a round ends at either limit. Guess: 400 MB a day cost little, also where downloads are
+/// charged.
 const SAMPLE_BYTES: u64 = 16 * 1024 * 1024;
 const SAMPLE_PACKS_MAX: usize = 16;
 /// Faulty packs that are read again for a new listing: as many as a report has problems.
@@ -77,7 +80,8 @@ pub(crate) struct Verifier {
     /// The packs at the start of the last round, or else in the first listing; `None` before that listing.
     old_packs: Option<BTreeSet<u64>>,
     round_unix_ms: Option<u64>,
-    /// Where the next sample begins. The start is arbitrary, so that a writer that restarts often does not read the same packs.
+    /// Where the next sample begins. The start is arbitrary, so that a writer that restarts often does not
+    /// read the same packs.
     sample_mark: u64,
     /// Has each pack of the location once at most.
     queue: VecDeque<ListedPack>,
@@ -103,7 +107,8 @@ impl Verifier {
         }
     }
 
-    /// Takes over the faulty packs among the problems that an earlier writer has reported. It has no effect after the first listing.
+    /// Takes over the faulty packs among the problems that an earlier writer has reported. It has no effect
+    /// after the first listing.
     pub(crate) fn inherit(&mut self, problems: &[BackupFinding]) {
         if self.old_packs.is_none() {
             let of_packs =
@@ -112,7 +117,8 @@ impl Verifier {
         }
     }
 
-    /// Adds to a new listing what is known about its packs. A pack with a flipped bit looks sound in a listing.
+    /// Adds to a new listing what is known about its packs. A pack with a flipped bit looks sound in a
+    /// listing.
     pub(crate) async fn review_listing(&mut self, repo: &Repository, evidence: &mut Evidence) {
         self.old_packs.get_or_insert_with(|| list_packs(evidence).into_keys().collect());
         let mut unchecked = Vec::new();
@@ -134,7 +140,8 @@ impl Verifier {
         }
     }
 
-    /// Begins a round if one is due for a writer that runs at this interval. Returns whether any pack waits for [`Self::check_some`].
+    /// Begins a round if one is due for a writer that runs at this interval. Returns whether any pack waits
+    /// for [`Self::check_some`].
     pub(crate) fn plan(&mut self, evidence: &mut Evidence, every: Duration) -> bool {
         let interval = every.saturating_mul(RUNS_PER_ROUND).min(ROUND_INTERVAL_MAX);
         let roots = evidence.roots();
@@ -204,7 +211,8 @@ impl Verifier {
         verified
     }
 
-    /// Checks the hash and the signatures of one pack, unless the writer has replaced it. The error is one of the location.
+    /// Checks the hash and the signatures of one pack, unless the writer has replaced it. The error is one of
+    /// the location.
     async fn check(
         &mut self,
         repo: &Repository,

@@ -19,7 +19,8 @@ use crate::pack::Pack;
 use crate::progress::Progress;
 use crate::verdict::Roots;
 
-/// Packs that are encoded or uploaded at a time, each with about 8 MiB of memory. Guess: fills a line with a long round trip.
+/// Packs that are encoded or uploaded at a time, each with about 8 MiB of memory. Guess: fills a line with a
+/// long round trip.
 const UPLOADS_MAX: usize = 4;
 
 /// What one run has copied.
@@ -56,7 +57,8 @@ pub(super) struct Positions {
 /// Copies the positions up to the head that no pack covers, and those with awaited signatures.
 /// Leaves out the `erased` bodies, even if the peer still has them.
 ///
-/// Returns `None` if the peer has removed positions, and only a new listing can tell whether the backup ever had them.
+/// Returns `None` if the peer has removed positions, and only a new listing can tell whether the backup ever
+/// had them.
 pub(super) async fn copy_missing(
     repo: &Repository,
     series: &mut Series,
@@ -73,7 +75,8 @@ pub(super) async fn copy_missing(
     let signed_again = find_signed_again(series, peer, &roots).await?;
     let gaps = series.gaps((0, last)).into_iter().chain(signed_again).map(|gap| (gap, false));
     for ((after, until), is_new) in gaps.chain((last < head).then_some(((last, head), true))) {
-        // What the peer had removed before the series began was never missed. In a pack that is written again it may have been there.
+        // What the peer had removed before the series began was never missed. In a pack that is written again
+        // it may have been there.
         let ignored = if after < acknowledged { 0 } else { name.start_position };
         let batches = stream::try_unfold(after, |after| read_batch(peer, (after, until), is_new, ignored))
             .try_take_while(|batch| {
@@ -104,8 +107,8 @@ pub(super) async fn copy_missing(
     Ok(Some(copied))
 }
 
-/// The next batch of a stretch, and the position after which the following one begins. `is_new`: the stretch ends at the peer's head.
-/// Removed positions up to `ignored` are left out.
+/// The next batch of a stretch, and the position after which the following one begins. `is_new`: the stretch
+/// ends at the peer's head. Removed positions up to `ignored` are left out.
 async fn read_batch(
     peer: &impl Peer,
     (after, until): Stretch,

@@ -78,8 +78,9 @@ impl Deleter {
         Ok(())
     }
 
-    /// Deletes objects whose content is in `new`. A second writer with the same keys in another order replaces in the opposite direction,
-    /// and may delete `new` at the same moment. If the key changes, `new` is therefore kept in memory and written again if it is gone.
+    /// Deletes objects whose content is in `new`. A second writer with the same keys in another order
+    /// replaces in the opposite direction, and may delete `new` at the same moment. If the key changes, `new`
+    /// is therefore kept in memory and written again if it is gone.
     pub(super) async fn delete_replaced(
         &mut self,
         repo: &Repository,

@@ -1,9 +1,11 @@
-//! The retention of a backup. It counts from when the peer removed a transaction, so a wrong retention at the peers can still be undone.
+//! The retention of a backup. It counts from when the peer removed a transaction, so a wrong retention at the
+//! peers can still be undone.
 //!
-//! An *expiry* records which positions the peer held. Once it is as old as the retention, the other transactions leave the packs.
+//! An *expiry* records which positions the peer held. Once it is as old as the retention, the other
+//! transactions leave the packs.
 //!
-//! A wrong clock must not shorten the retention. Where the clocks of the writer and the peers differ, the latest dates an expiry, and the
-//! earliest decides its age.
+//! A wrong clock must not shorten the retention. Where the clocks of the writer and the peers differ, the
+//! latest dates an expiry, and the earliest decides its age.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -60,7 +62,8 @@ impl HeldPositions {
         pack.transactions > 0 && self.count_removed(pack) == u64::from(pack.transactions)
     }
 
-    /// Whether a pack was merged with later transactions, so that only its content tells whether it has removed ones.
+    /// Whether a pack was merged with later transactions, so that only its content tells whether it has
+    /// removed ones.
     pub(super) fn ends_within(&self, pack: &PackName) -> bool {
         pack.after < self.head && self.head < pack.until
     }
@@ -131,8 +134,8 @@ impl Retention {
         unix_ms.saturating_sub(self.latest_unix_ms()) > PUBLISHED_AHEAD_MS_MAX
     }
 
-    /// The expiry that the next one follows. Those from the future are passed over only if the time is confirmed: to a clock that is
-    /// behind, correct dates look the same.
+    /// The expiry that the next one follows. Those from the future are passed over only if the time is
+    /// confirmed: to a clock that is behind, correct dates look the same.
     fn find_last(&self, series: &Series) -> Option<RecordName> {
         let is_misdated = |expiry: &RecordName| self.comparison.is_confirmed && self.is_future(expiry.number);
         series.records(RecordKind::Expiry).into_iter().rfind(|expiry| !is_misdated(expiry))
@@ -144,7 +147,8 @@ impl Retention {
         (self.period != Duration::MAX && self.is_future(date)).then_some(date)
     }
 
-    /// Writes an expiry if the peer has removed more since the last one. It does so eight times in a period, and at least daily.
+    /// Writes an expiry if the peer has removed more since the last one. It does so eight times in a period,
+    /// and at least daily.
     pub(super) async fn record_removals(
         &mut self,
         repo: &Repository,
@@ -201,8 +205,8 @@ impl Retention {
         Ok(())
     }
 
-    /// The expiries that are no longer needed. The latest due one stays while locked packs have its transactions, so that no merge brings
-    /// them back.
+    /// The expiries that are no longer needed. The latest due one stays while locked packs have its
+    /// transactions, so that no merge brings them back.
     pub(super) fn list_spent(&self, series: &Series) -> Vec<ObjectName> {
         let is_spent = self.is_applied
             && series.packs.iter().all(|pack| self.held.count_removed(pack) == 0)
@@ -212,7 +216,8 @@ impl Retention {
         spent.into_iter().map(ObjectName::Record).collect()
     }
 
-    /// The series of the writer's network that have not changed for the period, and that a series of its peer has replaced as long ago.
+    /// The series of the writer's network that have not changed for the period, and that a series of its peer
+    /// has replaced as long ago.
     pub(super) fn find_superseded<'a>(
         &self,
         evidence: &'a Evidence,
@@ -261,8 +266,9 @@ pub(super) fn find_lacking_register<'a>(other: &'a LoadedSeries, own: &LoadedSer
     followed.find(|name| own.journal.registers.get(*name).is_none_or(|it| !it.member))
 }
 
-/// Adds to `news` the rollbacks and erasures of the series that it expires, with the roots that verify them. The remaining series may
-/// still have those transactions. Erasures of a register that leaves the backup are not kept, because a peer would refuse them.
+/// Adds to `news` the rollbacks and erasures of the series that it expires, with the roots that verify them.
+/// The remaining series may still have those transactions. Erasures of a register that leaves the backup are
+/// not kept, because a peer would refuse them.
 pub(super) fn carry_records(evidence: &Evidence, own: &LoadedSeries, news: &mut BackupJournalEntry) {
     if news.expired_series.is_empty() {
         return;

@@ -1,4 +1,5 @@
-//! Tells from their names which packs of a series are in use, which are left over from a replacement, and which are outdated.
+//! Tells from their names which packs of a series are in use, which are left over from a replacement, and
+//! which are outdated.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -27,8 +28,9 @@ pub(super) struct PackRules<'a> {
     pub(super) key: Option<KeyId>,
 }
 
-/// Whether `old` may be deleted once `new` has its content. A replacement has more positions, or else no more transactions and bodies.
-/// Two writers with different settings therefore never delete each other's replacements.
+/// Whether `old` may be deleted once `new` has its content. A replacement has more positions, or else no more
+/// transactions and bodies. Two writers with different settings therefore never delete each other's
+/// replacements.
 pub(super) fn may_replace(new: &PackName, old: &PackName) -> bool {
     if new == old || new.is_partial != old.is_partial {
         false
@@ -73,8 +75,8 @@ impl PackRules<'_> {
         live
     }
 
-    /// The groups of small packs that are due to be merged. Partial packs and those that overlap a damaged one stay as they are, because
-    /// their names show what is lost.
+    /// The groups of small packs that are due to be merged. Partial packs and those that overlap a damaged
+    /// one stay as they are, because their names show what is lost.
     pub(super) fn find_merges(&self, series: &Series) -> Vec<Vec<PackName>> {
         let live = self.find_live_packs(series).into_iter().map(|pack| pack.name);
         let overlaps_damage =

@@ -1,7 +1,9 @@
-//! Chooses the series that a writer continues, and keeps the writer out of a location that another network uses.
+//! Chooses the series that a writer continues, and keeps the writer out of a location that another network
+//! uses.
 //!
-//! Each checkpoint of a following writer is a lease: it promises another checkpoint within a certain time. A writer waits until the leases
-//! of all networks that were there before it have ended. If it sees one renewed, it stays out, even if the other writer pauses later.
+//! Each checkpoint of a following writer is a lease: it promises another checkpoint within a certain time. A
+//! writer waits until the leases of all networks that were there before it have ended. If it sees one
+//! renewed, it stays out, even if the other writer pauses later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +18,8 @@ use crate::loaded::LoadedSeries;
 use crate::names::{RecordKind, SeriesName};
 use crate::verdict::Evidence;
 
-/// A lease lasts for so many runs, within the two limits below. Guess: it outlasts a restart of the writer or its peer.
+/// A lease lasts for so many runs, within the two limits below. Guess: it outlasts a restart of the writer or
+/// its peer.
 const LEASE_RUNS: u32 = 10;
 const LEASE_MIN: Duration = Duration::from_secs(5);
 /// After the loss of a network, its successor waits so long at most.
@@ -36,7 +39,8 @@ pub(super) fn needs_renewal(checkpoint: &BackupCheckpoint, clock: &Clock) -> boo
     clock.now_unix_ms().abs_diff(checkpoint.written_unix_ms) >= checkpoint.lease_ms / RENEWALS_PER_LEASE
 }
 
-/// The recorded lease. A cron job and a writer of 0.2.0 record none, so theirs is estimated from their last two checkpoints.
+/// The recorded lease. A cron job and a writer of 0.2.0 record none, so theirs is estimated from their last
+/// two checkpoints.
 fn estimate_lease_ms(loaded: &LoadedSeries) -> u64 {
     match loaded.series.records(RecordKind::Checkpoint)[..] {
         [.., before, last] if loaded.checkpoint.lease_ms == 0 => {
@@ -95,7 +99,8 @@ impl LeaseWatch {
             .last()
             .map_or_else(|| name_series(evidence, &source, clock), |own| own.series.name.clone());
         let mut access = LocationAccess::Granted(name.clone());
-        // The oldest series comes first. Only those before the first of the writer's own network have precedence.
+        // The oldest series comes first. Only those before the first of the writer's own network have
+        // precedence.
         for other in evidence.series.iter().filter(|other| !other.checkpoint.uri.is_empty()) {
             let checkpoint = &other.checkpoint;
             let other_name = &other.series.name;
@@ -109,7 +114,8 @@ impl LeaseWatch {
                 NetworkRelation::Foreign => estimate_lease_ms(other),
                 NetworkRelation::SameInstance => break,
                 NetworkRelation::SameRoots if is_of_store => break,
-                // This is either an earlier disk of the peer, or the peer of the same name in a copy of the network.
+                // This is either an earlier disk of the peer, or the peer of the same name in a copy of the
+                // network.
                 NetworkRelation::SameRoots if other_name.is_of(&source.uri) => {
                     let may_be_copy = own.has_instance() || checkpoint.written_unix_ms > name.started_unix_ms;
                     if may_be_copy { estimate_lease_ms(other) } else { checkpoint.lease_ms }
@@ -135,7 +141,8 @@ impl LeaseWatch {
     }
 }
 
-/// The series of the peer's present store, the oldest first. There are several if two writers have begun at the same moment.
+/// The series of the peer's present store, the oldest first. There are several if two writers have begun at
+/// the same moment.
 async fn find_series_of_store<'a>(
     evidence: &'a Evidence,
     peer: &impl Peer,

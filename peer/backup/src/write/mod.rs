@@ -1,8 +1,8 @@
-//! The backup writer. A run copies what the series of its peer lacks, acknowledges that with a checkpoint, deletes what is due, and reports
-//! the verdict on the location.
+//! The backup writer. A run copies what the series of its peer lacks, acknowledges that with a checkpoint,
+//! deletes what is due, and reports the verdict on the location.
 //!
-//! The writer keeps no progress on disk. A listing says which positions the packs cover, so it continues after a kill, and writes a pack again
-//! that is missing or cut short.
+//! The writer keeps no progress on disk. A listing says which positions the packs cover, so it continues
+//! after a kill, and writes a pack again that is missing or cut short.
 //!
 //! | module | job |
 //! |---|---|
@@ -55,7 +55,8 @@ use crate::verdict::{Evidence, Verified, Verifier, describe_finding, judge};
 
 /// How often a run begins if it finds packs replaced by another writer, or damaged.
 const ATTEMPTS_MAX: usize = 3;
-/// A following writer merges packs for as long as its interval, within these limits, so that a backlog does not delay new transactions.
+/// A following writer merges packs for as long as its interval, within these limits, so that a backlog does
+/// not delay new transactions.
 const TIDYING_MIN: Duration = Duration::from_secs(1);
 const TIDYING_MAX: Duration = Duration::from_secs(30);
 /// Warnings in a report (`backup.proto`).
@@ -122,7 +123,8 @@ impl Writer {
         }
     }
 
-    /// Creates the directory if the peer accepts the writer. It does so only once: a directory that is missing later was unmounted.
+    /// Creates the directory if the peer accepts the writer. It does so only once: a directory that is
+    /// missing later was unmounted.
     pub(crate) async fn prepare(&mut self, repo: &Repository, peer: &impl Peer) -> Result<(), Failure> {
         if !self.is_prepared {
             describe(peer, 0).await?;
@@ -181,7 +183,8 @@ impl Writer {
         open.renew_lease(repo, peer, choose_lease_ms(self.options.every)).await
     }
 
-    /// Takes over the problems that the previous writer of this location has reported, so that a restart hides no damage.
+    /// Takes over the problems that the previous writer of this location has reported, so that a restart
+    /// hides no damage.
     pub(crate) fn inherit_problems(&mut self, problems: &[BackupFinding]) {
         self.verifier.inherit(problems);
     }
@@ -204,7 +207,8 @@ impl Writer {
         verified
     }
 
-    /// Lists the location, and opens the series of the peer's store. The inner error says why the writer must wait.
+    /// Lists the location, and opens the series of the peer's store. The inner error says why the writer must
+    /// wait.
     async fn list_and_open(
         &mut self,
         repo: &Repository,
@@ -242,7 +246,8 @@ impl Writer {
         evidence.begin_writing(repo, self.clock.now_unix_ms()).await?;
         self.is_new_backup |= evidence.series.is_empty();
         let mut open = OpenSeries::new(evidence, name, self.clock.clone());
-        // An emptied bucket does not come back as a volume does. The writer begins again, and the verdict reports the lost series.
+        // An emptied bucket does not come back as a volume does. The writer begins again, and the verdict
+        // reports the lost series.
         let known_series = vanished.map(ToString::to_string).into_iter().collect();
         let entry = BackupJournalEntry { known_series, ..BackupJournalEntry::default() };
         open.own_mut().append(repo, entry, self.clock.now_unix_ms()).await?;
@@ -313,7 +318,8 @@ impl Writer {
             let identity = NetworkIdentity::new(&source, self.options.network_instance.as_deref())
                 .with_history(&own.checkpoint);
             let mut superseded = self.retention.find_superseded(&open.evidence, own, &identity);
-            // A series that went on after the writer's last checkpoint has transactions that are not copied yet.
+            // A series that went on after the writer's last checkpoint has transactions that are not copied
+            // yet.
             superseded.retain(|other| {
                 other.checkpoint.written_unix_ms < own.checkpoint.written_unix_ms
                     && find_lacking_register(other, own).is_none()
@@ -331,7 +337,8 @@ impl Writer {
         self.clock.now_unix_ms().saturating_sub(self.options.deletion.erasure_delay.as_millis() as u64)
     }
 
-    /// Copies all that the peer holds now, records what has expired, and acknowledges both. Returns `None` if that takes a new listing.
+    /// Copies all that the peer holds now, records what has expired, and acknowledges both. Returns `None` if
+    /// that takes a new listing.
     async fn back_up(
         &mut self,
         repo: &Repository,
@@ -346,7 +353,8 @@ impl Writer {
             return Ok(None);
         };
         let now_unix_ms = self.clock.now_unix_ms();
-        // A clock that is before the start of the series is probably the wrong one, and would cut the delay short.
+        // A clock that is before the start of the series is probably the wrong one, and would cut the delay
+        // short.
         if now_unix_ms >= open.own().series.name.started_unix_ms {
             let redated = open.own().journal.redate_erasures(now_unix_ms);
             open.own_mut().append(repo, redated, now_unix_ms).await?;

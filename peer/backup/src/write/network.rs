@@ -1,4 +1,5 @@
-//! Tells the series of the writer's own network from those of partners and of copies, which can have the same names and roots.
+//! Tells the series of the writer's own network from those of partners and of copies, which can have the same
+//! names and roots.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use sorcha_proto::v1::{BackupCheckpoint, BackupSource};
 pub(super) enum NetworkRelation {
     /// Both have the same `--network-instance`.
     SameInstance,
-    /// Both have the same names and roots, and no instances tell them apart. The series may still be of a copy.
+    /// Both have the same names and roots, and no instances tell them apart. The series may still be of a
+    /// copy.
     SameRoots,
     /// Another trust domain that shares the network id and trusts the writer's network.
     Partner,

@@ -32,8 +32,8 @@ pub(super) fn find_new_rollbacks(
     BackupJournalEntry { rollbacks, ..BackupJournalEntry::default() }
 }
 
-/// Each kind gets entries of its own, so that a lost entry is written again with the same content. `erasures_page` is the page of the
-/// peer's erasures that comes next.
+/// Each kind gets entries of its own, so that a lost entry is written again with the same content.
+/// `erasures_page` is the page of the peer's erasures that comes next.
 pub(super) async fn journal_news(
     repo: &Repository,
     own: &mut LoadedSeries,

@@ -71,7 +71,8 @@ impl OpenSeries {
         self.clock.is_near(self.listed_unix_ms, LISTING_INTERVAL)
     }
 
-    /// Whether the peer has the same store, the keys are the same, and the location still has the latest checkpoint.
+    /// Whether the peer has the same store, the keys are the same, and the location still has the latest
+    /// checkpoint.
     pub(super) async fn is_current(&self, repo: &Repository, peer: &impl Peer) -> Result<bool, Failure> {
         let series = &self.own().series;
         let source = describe(peer, last_position(self.own())).await?;
@@ -112,7 +113,8 @@ impl OpenSeries {
         }
         if is_due {
             let own = &mut self.evidence.series[self.index];
-            // A restore prefers the latest checkpoint of all series, so its cursors and revocations must be as new as its time.
+            // A restore prefers the latest checkpoint of all series, so its cursors and revocations must be
+            // as new as its time.
             let checkpoint = BackupCheckpoint {
                 revocations: describe(peer, 0).await?.revocations,
                 cursors: peer.read_records(Kind::Cursors, String::new()).await?.cursors,
@@ -124,8 +126,8 @@ impl OpenSeries {
         Ok(true)
     }
 
-    /// Copies all that the peer held when it gave `source`, but no body whose erasure was seen up to `seen_before`. Returns
-    /// `None` if that takes a new listing.
+    /// Copies all that the peer held when it gave `source`, but no body whose erasure was seen up to
+    /// `seen_before`. Returns `None` if that takes a new listing.
     pub(super) async fn copy(
         &mut self,
         repo: &Repository,
@@ -156,7 +158,8 @@ impl OpenSeries {
         Ok(Some(Copied { changed: copied.new_bytes > 0, ..copied }))
     }
 
-    /// Writes a checkpoint if anything has changed, or as a sign of life. Returns whether anything had changed.
+    /// Writes a checkpoint if anything has changed, or as a sign of life. Returns whether anything had
+    /// changed.
     pub(super) async fn acknowledge(
         &mut self,
         repo: &Repository,

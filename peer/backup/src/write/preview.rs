@@ -14,8 +14,8 @@ use crate::location::Address;
 use crate::options::LocationArgs;
 use crate::verdict::Evidence;
 
-/// Shows what a writer with this retention deletes, and asks if the retention is doubtful. It reads the backup only for a user who sees
-/// the result.
+/// Shows what a writer with this retention deletes, and asks if the retention is doubtful. It reads the
+/// backup only for a user who sees the result.
 pub(crate) async fn confirm_writing(
     confirm: ConfirmArgs,
     location: &LocationArgs,

@@ -13,7 +13,8 @@ use crate::loaded::LoadedSeries;
 use crate::names::{ObjectName, RecordKind, RecordName};
 use crate::objects::Repository;
 
-/// Deletes the objects that a restore no longer needs. A refusal holds up only the younger objects of the same kind.
+/// Deletes the objects that a restore no longer needs. A refusal holds up only the younger objects of the
+/// same kind.
 pub(super) async fn delete_needless(
     repo: &Repository,
     loaded: &mut LoadedSeries,
@@ -30,7 +31,8 @@ pub(super) async fn delete_needless(
     Ok(())
 }
 
-/// Deletes all checkpoints and receipts but the latest. On a full volume, that makes room for the records with which data expires.
+/// Deletes all checkpoints and receipts but the latest. On a full volume, that makes room for the records
+/// with which data expires.
 pub(super) async fn delete_spare_checkpoints(repo: &Repository, series: &mut Series) -> Result<(), Failure> {
     for kind in [RecordKind::Receipt, RecordKind::Checkpoint] {
         for record in series.records(kind).into_iter().rev().skip(1) {
@@ -54,8 +56,8 @@ fn list_replaceable(
         .collect()
 }
 
-/// Replaces the checkpoints among `objects` by ones without the reasons for which erased transactions were parked. A reason may quote the
-/// body.
+/// Replaces the checkpoints among `objects` by ones without the reasons for which erased transactions were
+/// parked. A reason may quote the body.
 pub(super) async fn drop_erased_reasons(
     repo: &Repository,
     loaded: &mut LoadedSeries,

@@ -1,6 +1,8 @@
-//! Replaces packs, which is how the writer merges them, drops erased bodies and expired transactions, and changes the key.
+//! Replaces packs, which is how the writer merges them, drops erased bodies and expired transactions, and
+//! changes the key.
 //!
-//! A pack is deleted only after its content was read and is stored in its replacement. A kill in between leaves both.
+//! A pack is deleted only after its content was read and is stored in its replacement. A kill in between
+//! leaves both.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use sorcha_cli::Failure;
@@ -20,7 +22,8 @@ use crate::pack::Pack;
 const READS_MAX: usize = 4;
 /// A run tries no further leftovers after so many refusals, because most of them are probably still locked.
 const REFUSALS_MAX: usize = 4;
-/// How many leftovers of one pack are tried at first, next, and from then on. The first shows cheaply whether they are locked.
+/// How many leftovers of one pack are tried at first, next, and from then on. The first shows cheaply whether
+/// they are locked.
 const LEFTOVER_STEPS: [usize; 3] = [1, 16, 128];
 
 /// Replaces the packs of one series during one run.
@@ -34,7 +37,8 @@ pub(super) struct PackReplacer<'a> {
 }
 
 impl PackReplacer<'_> {
-    /// Writes each pack in use again for which `is_wanted` is true. Those of which the least remains come first, and make room for the others.
+    /// Writes each pack in use again for which `is_wanted` is true. Those of which the least remains come
+    /// first, and make room for the others.
     pub(super) async fn rewrite(&mut self, is_wanted: impl Fn(&PackName) -> bool) -> Result<(), Failure> {
         let mut live = self.rules.find_live_packs(self.series);
         live.retain(|pack| is_wanted(&pack.name));
@@ -74,7 +78,8 @@ impl PackReplacer<'_> {
         Ok(())
     }
 
-    /// Tries to delete the leftovers. `offset` chooses the pack to begin with, so that some locked packs do not hold up all others.
+    /// Tries to delete the leftovers. `offset` chooses the pack to begin with, so that some locked packs do
+    /// not hold up all others.
     pub(super) async fn delete_leftovers(&mut self, offset: usize) -> Result<(), Failure> {
         let mut live = self.rules.find_live_packs(self.series);
         live.retain(|pack| !pack.leftovers.is_empty());
@@ -102,7 +107,8 @@ impl PackReplacer<'_> {
         self.deleter.is_refused(self.series, ObjectName::Pack(pack))
     }
 
-    /// Replaces a pack in use together with some of its leftovers. Returns the pack that is in use then, which is usually the same.
+    /// Replaces a pack in use together with some of its leftovers. Returns the pack that is in use then,
+    /// which is usually the same.
     async fn absorb(&mut self, live: PackName, leftovers: &[PackName]) -> Result<PackName, Failure> {
         if let Some(new) = self.replace(&[leftovers, &[live]].concat()).await? {
             return Ok(new);
@@ -116,7 +122,8 @@ impl PackReplacer<'_> {
         Ok(live)
     }
 
-    /// Replaces packs without a gap between them by one pack. `None`: one of them cannot be read, or they do not fit into one.
+    /// Replaces packs without a gap between them by one pack. `None`: one of them cannot be read, or they do
+    /// not fit into one.
     async fn replace(&mut self, old: &[PackName]) -> Result<Option<PackName>, Failure> {
         let Some(union) = self.read_union(old).await? else { return Ok(None) };
         let after = old.iter().map(|pack| pack.after).min().unwrap_or_default();
@@ -138,7 +145,8 @@ impl PackReplacer<'_> {
             if new.transactions > 0 || !repo.location.is_full() {
                 return Err(failure);
             }
-            // Nothing of the old packs stays, so a kill at this point loses nothing, although the verdict then reports a gap.
+            // Nothing of the old packs stays, so a kill at this point loses nothing, although the verdict
+            // then reports a gap.
             self.deleter.delete(repo, self.series, replaced.clone()).await?;
             self.series.write_pack(repo, (new, content)).await?;
         }

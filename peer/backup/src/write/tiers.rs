@@ -1,4 +1,5 @@
-//! Decides which neighbouring packs are merged. A transaction is written again only a few times on its way into a full pack.
+//! Decides which neighbouring packs are merged. A transaction is written again only a few times on its way
+//! into a full pack.
 
 use std::ops::Range;
 
@@ -22,7 +23,8 @@ pub(super) struct PackSize {
     pub(super) bytes: u64,
 }
 
-/// The indices of the packs that each merge joins. The packs must be sorted. No merge spans a gap, which would hide it.
+/// The indices of the packs that each merge joins. The packs must be sorted. No merge spans a gap, which
+/// would hide it.
 pub(super) fn plan_merges(packs: &[PackSize]) -> Vec<Range<usize>> {
     let mut merges = Vec::new();
     let mut start = 0;

@@ -27,13 +27,15 @@ pub(super) struct UpkeepRun<'a> {
     pub(super) own: &'a SeriesName,
     /// Erasures that were first seen up to this time are due.
     pub(super) seen_before: u64,
-    /// Whether the run has listed the location. Only such runs look at leftovers, which saves reads in a locked bucket.
+    /// Whether the run has listed the location. Only such runs look at leftovers, which saves reads in a
+    /// locked bucket.
     pub(super) is_listed: bool,
     /// How long the run may merge packs and change their key. Later runs continue that work.
     pub(super) tidying_max: Duration,
 }
 
-/// The upkeep of all series in a location. Only the writer's own series has its packs merged and its transactions expired.
+/// The upkeep of all series in a location. Only the writer's own series has its packs merged and its
+/// transactions expired.
 #[derive(Debug)]
 pub(super) struct Upkeep {
     clock: Clock,

@@ -1,5 +1,6 @@
-//! Sets apart the transactions that a peer has signed without a valid certificate. It signs them again later, at the same positions, so
-//! they wait in partial packs of their own until the writer can copy the new signatures.
+//! Sets apart the transactions that a peer has signed without a valid certificate. It signs them again later,
+//! at the same positions, so they wait in partial packs of their own until the writer can copy the new
+//! signatures.
 
 use sorcha_cli::Failure;
 use sorcha_proto::v1::ReadTransactionsRequest;

@@ -72,12 +72,13 @@ enum Command {
 /// The commands that call a running bridge.
 #[derive(Debug, Subcommand)]
 enum RemoteCommand {
-    /// Show shared and copied registers, and submitted transactions that are not yet sealed in a docket (a block of Sorcha's ledger)
+    /// Show shared and copied registers, and submitted transactions that are not yet sealed in a docket (a
+    /// block of Sorcha's ledger)
     Status(BridgeAddress),
     /// List the registers that other installations offer to this one
     Available(BridgeAddress),
-    /// Share a register with other installations, or add members to a shared register. Members are the peers that you share the register
-    /// with
+    /// Share a register with other installations, or add members to a shared register. Members are the peers
+    /// that you share the register with
     Share {
         #[command(flatten)]
         target: Target,
@@ -100,10 +101,12 @@ enum RemoteCommand {
     Subscribe {
         #[command(flatten)]
         target: Target,
-        /// Peer of the installation to copy from. Needed if several peers offer the register, and to turn one of two homes into a copy
+        /// Peer of the installation to copy from. Needed if several peers offer the register, and to turn one
+        /// of two homes into a copy
         #[arg(long, value_name = "PEER")]
         from: Option<String>,
-        /// Organisation that owns the local copy [default: the configured organisation, or else the one that owns the original]
+        /// Organisation that owns the local copy [default: the configured organisation, or else the one that
+        /// owns the original]
         #[arg(long, value_name = "TENANT-ID", alias = "organization")]
         organisation: Option<String>,
     },
@@ -111,17 +114,20 @@ enum RemoteCommand {
     Unsubscribe {
         #[command(flatten)]
         target: Target,
-        /// Also delete the local copy. If the copy has dockets that the register's home lacks, export those dockets with `save` first
+        /// Also delete the local copy. If the copy has dockets that the register's home lacks, export those
+        /// dockets with `save` first
         #[arg(long)]
         purge: bool,
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Recover a register's missing dockets after you restore Sorcha from a backup. Run this command at the register's home
+    /// Recover a register's missing dockets after you restore Sorcha from a backup. Run this command at the
+    /// register's home
     Recover {
         #[command(flatten)]
         target: Target,
-        /// Peer of an installation that has a copy of the register. Use this option if your own peer no longer has the dockets
+        /// Peer of an installation that has a copy of the register. Use this option if your own peer no
+        /// longer has the dockets
         #[arg(long, value_name = "PEER")]
         from: Option<String>,
         /// Keep the register as it is now, and abandon the lost dockets
@@ -130,10 +136,11 @@ enum RemoteCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Print the dockets that only this installation has, as JSON Lines. If the bridge cannot identify those dockets, it prints all dockets
+    /// Print the dockets that only this installation has, as JSON Lines. If the bridge cannot identify those
+    /// dockets, it prints all dockets
     Save(Target),
-    /// Delete the local copy of a register and copy it again. If the copy has dockets that the register's home lacks, export those dockets
-    /// with `save` first
+    /// Delete the local copy of a register and copy it again. If the copy has dockets that the register's
+    /// home lacks, export those dockets with `save` first
     Recopy {
         #[command(flatten)]
         target: Target,

@@ -29,7 +29,8 @@ pub(super) struct BridgeAddress {
     /// HTTP address of the bridge
     #[arg(long, value_name = "HOST:PORT", default_value = ADDRESS_DEFAULT, env = ADDRESS_VARIABLE)]
     address: String,
-    /// Configuration file from which to read the bridge's port and its client secret (`services.clientSecret`)
+    /// Configuration file from which to read the bridge's port and its client secret
+    /// (`services.clientSecret`)
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -42,7 +43,8 @@ pub(super) struct Target {
     id: String,
     #[command(flatten)]
     bridge: BridgeAddress,
-    /// File with the token of a Sorcha administrator [default: the bridge's client secret, from --config or the environment]
+    /// File with the token of a Sorcha administrator [default: the bridge's client secret, from --config or
+    /// the environment]
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
@@ -64,8 +66,8 @@ impl BridgeAddress {
         command.with_options(&options)
     }
 
-    /// Adapts the commands in a message of the bridge. A message names a command for another installation by its subcommand alone, so
-    /// that the command does not get this bridge's address.
+    /// Adapts the commands in a message of the bridge. A message names a command for another installation by
+    /// its subcommand alone, so that the command does not get this bridge's address.
     pub(super) fn adapt_text(&self, text: &str) -> String {
         adapt_quoted_commands(text, |command| self.adapt_command(command))
     }

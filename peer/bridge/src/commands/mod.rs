@@ -1,5 +1,5 @@
-//! Carries out the commands that users send to a running bridge, from its command line or from Sorcha's tools. The caller must
-//! check the user's permissions first.
+//! Carries out the commands that users send to a running bridge, from its command line or from Sorcha's
+//! tools. The caller must check the user's permissions first.
 
 pub(crate) mod preview;
 pub(crate) mod refusal;

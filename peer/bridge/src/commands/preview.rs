@@ -1,4 +1,5 @@
-//! Works out the effect of the commands that delete a register's dockets or change which peers can read it. Changes nothing.
+//! Works out the effect of the commands that delete a register's dockets or change which peers can read it.
+//! Changes nothing.
 
 use serde::{Deserialize, Serialize};
 use sorcha_cli::text::count;

@@ -1,8 +1,9 @@
-//! The commands `recover`, `save` and `recopy`, which repair a register after a restore or a fork, and the deletion of a replica.
-//! None of them deletes the last copy of a docket unless the user has exported it with `save`.
+//! The commands `recover`, `save` and `recopy`, which repair a register after a restore or a fork, and the
+//! deletion of a replica. None of them deletes the last copy of a docket unless the user has exported it with
+//! `save`.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use serde::{Deserialize, Serialize};
 
@@ -169,7 +170,8 @@ pub(super) async fn read_record(bridge: &Bridge, id: &str) -> Result<Register, R
     bridge.services.register(id).await?.ok_or_else(missing)
 }
 
-/// Fails unless deleting a copy loses nothing: its home has all of it, or the rest was saved. Returns its record.
+/// Fails unless deleting a copy loses nothing: its home has all of it, or the rest was saved. Returns its
+/// record.
 pub(crate) async fn check_deletable(bridge: &Bridge, id: &str) -> Result<Register, Refusal> {
     let register = find(bridge, id, Role::Replica)?;
     let record = read_record(bridge, id).await?;

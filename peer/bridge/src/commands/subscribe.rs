@@ -1,5 +1,5 @@
-//! The commands `subscribe` and `unsubscribe`, which start and stop copying a Sorcha register (ledger) from its *home*, the
-//! installation that writes it.
+//! The commands `subscribe` and `unsubscribe`, which start and stop copying a Sorcha register (ledger) from
+//! its *home*, the installation that writes it.
 
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,8 @@ pub(crate) async fn subscribe(
     {
         return Err(Refusal::conflict(format!("register {id} is copied from {name} already")));
     }
-    // Otherwise any peer could offer the id of a register of this installation, and have its submissions diverted.
+    // Otherwise any peer could offer the id of a register of this installation, and have its submissions
+    // diverted.
     if present.is_none()
         && request.from.is_none()
         && let Some(record) = bridge.services.register(id).await?
@@ -81,7 +82,8 @@ fn check_step_down(bridge: &Bridge, view: &PeerView, id: &str, from: Option<&str
     if bridge.config.sharing.lists(id) { Err(stated(id, "`share` or `registers`")) } else { Ok(()) }
 }
 
-/// The home's URI, and the channel in which the choice is stored. A home that was chosen before stays, unless `from` names another.
+/// The home's URI, and the channel in which the choice is stored. A home that was chosen before stays, unless
+/// `from` names another.
 fn choose_home(
     bridge: &Bridge,
     view: &PeerView,

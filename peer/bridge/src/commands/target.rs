@@ -1,7 +1,7 @@
 //! Resolves a command's arguments: a register id or its prefix, and peer names.
 //!
-//! The bridge stores the user's earlier `share` and `subscribe` choices in its peer. A command can run only after the bridge has
-//! loaded them.
+//! The bridge stores the user's earlier `share` and `subscribe` choices in its peer. A command can run only
+//! after the bridge has loaded them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,7 +41,8 @@ pub(super) async fn begin(supervisor: &Supervisor) -> Result<(MutexGuard<'_, ()>
     Ok((changing, bridge.view()))
 }
 
-/// The id of a register that is written in any case, as a UUID, or as the beginning of one that the bridge knows.
+/// The id of a register that is written in any case, as a UUID, or as the beginning of one that the bridge
+/// knows.
 pub(crate) fn resolve_register(bridge: &Bridge, text: &str) -> Result<String, Refusal> {
     let digits = text.trim().trim_end_matches(['.', '…']).replace('-', "").to_ascii_lowercase();
     if is_register_id(&digits) {
@@ -68,7 +69,8 @@ pub(crate) fn resolve_register(bridge: &Bridge, text: &str) -> Result<String, Re
     }
 }
 
-/// The SPIFFE URI of a peer that is to become a member. A bare name never stands for a partner's peer, which would get the history at once.
+/// The SPIFFE URI of a peer that is to become a member. A bare name never stands for a partner's peer, which
+/// would get the history at once.
 pub(super) fn resolve_member(view: &PeerView, text: &str) -> Result<String, Refusal> {
     let shown = excerpt(text);
     let text = text.trim();

@@ -76,7 +76,8 @@ impl BlueprintCache {
             .await
     }
 
-    /// The number of a register's dockets whose blueprints were added. It is kept in Redis, so that it is lost with them.
+    /// The number of a register's dockets whose blueprints were added. It is kept in Redis, so that it is
+    /// lost with them.
     pub(crate) async fn searched_height(&self, register: &str) -> Result<u64, RedisError> {
         let height: Option<u64> = self.redis.query(redis::cmd("GET").arg(height_key(register))).await?;
         Ok(height.unwrap_or_default())

@@ -1,4 +1,5 @@
-//! Identifies the callers of the bridge's routes by their Sorcha tokens. The Tenant Service limits its rate, so its answers are cached.
+//! Identifies the callers of the bridge's routes by their Sorcha tokens. The Tenant Service limits its rate,
+//! so its answers are cached.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -82,7 +83,8 @@ pub(crate) enum TokenError {
 pub(crate) struct Callers {
     /// By the hash of the token.
     cache: Mutex<HashMap<[u8; 32], (Instant, Caller)>>,
-    /// When the checks of the last minute began. It is held during a check, so that requests with one token share it.
+    /// When the checks of the last minute began. It is held during a check, so that requests with one token
+    /// share it.
     checks: tokio::sync::Mutex<VecDeque<Instant>>,
 }
 
@@ -98,7 +100,8 @@ impl Callers {
             caller
         } else {
             let checked = tokio::time::timeout(CHECK_TIMEOUT, self.check(services, token, key)).await;
-            // The validator checks tokens by itself, so an outage of the Tenant Service must not stop known callers.
+            // The validator checks tokens by itself, so an outage of the Tenant Service must not stop known
+            // callers.
             checked
                 .unwrap_or(Err(TokenError::Busy))
                 .or_else(|error| self.cached(&key, Duration::MAX).ok_or(error))?
@@ -121,7 +124,8 @@ impl Callers {
             return Ok(caller);
         }
         checks.retain(|at| at.elapsed() < Duration::from_secs(60));
-        // The Register Service limits no rate. It keeps a flood of invalid tokens from using up the checks that valid ones need.
+        // The Register Service limits no rate. It keeps a flood of invalid tokens from using up the checks
+        // that valid ones need.
         if checks.len() >= CHECKS_PER_MINUTE_MAX / 4 && services.refuses_token(token).await {
             return Ok(Caller::default());
         }

@@ -1,8 +1,9 @@
-//! Dockets, the numbered blocks of a Sorcha register (ledger): their JSON, and the check of the hashes that tie a docket to its
-//! predecessor, its transactions and their payloads. The hashed texts must match those of Sorcha's .NET code byte for byte.
+//! Dockets, the numbered blocks of a Sorcha register (ledger): their JSON, and the check of the hashes that
+//! tie a docket to its predecessor, its transactions and their payloads. The hashed texts must match those of
+//! Sorcha's .NET code byte for byte.
 //!
-//! The hashes have no key, so they detect damage, not forgery. An installation that copies a register therefore takes dockets only from the
-//! peer of the register's home, the installation that creates them.
+//! The hashes have no key, so they detect damage, not forgery. An installation that copies a register
+//! therefore takes dockets only from the peer of the register's home, the installation that creates them.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
@@ -14,7 +15,8 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
-/// The fields of a request to write a docket that the bridge sets itself. The register is in the request's path.
+/// The fields of a request to write a docket that the bridge sets itself. The register is in the request's
+/// path.
 const RESERVED_FIELDS: [&str; 10] = [
     "docketId",
     "docketNumber",
@@ -44,12 +46,15 @@ pub(crate) struct Docket {
     pub(crate) proposer_validator_id: Option<String>,
     /// Empty where it is not known. Only later versions of Sorcha store it.
     pub(crate) merkle_root: String,
-    /// Raw JSON, as the home's Register Service returned it, so that fields of later Sorcha versions are not lost.
+    /// Raw JSON, as the home's Register Service returned it, so that fields of later Sorcha versions are not
+    /// lost.
     pub(crate) transactions: Vec<Box<RawValue>>,
-    /// All other fields that the home's Register Service returned, such as the signed `votes` of later versions.
+    /// All other fields that the home's Register Service returned, such as the signed `votes` of later
+    /// versions.
     #[serde(flatten, deserialize_with = "unreserved_fields")]
     pub(crate) other: Map<String, Value>,
-    /// Whether this bridge has read the docket from its Register Service, and could not check the docket's own hash.
+    /// Whether this bridge has read the docket from its Register Service, and could not check the docket's
+    /// own hash.
     #[serde(skip)]
     pub(crate) is_partly_verified: bool,
 }
@@ -70,7 +75,8 @@ pub(super) struct StoredDocket {
 }
 
 impl StoredDocket {
-    /// Later versions of Sorcha have a list in `votes`. The tested version has the name of the proposing validator there.
+    /// Later versions of Sorcha have a list in `votes`. The tested version has the name of the proposing
+    /// validator there.
     pub(super) fn has_vote_list(&self) -> bool {
         self.other.get("votes").is_some_and(Value::is_array)
     }
@@ -97,7 +103,8 @@ impl StoredDocket {
     }
 }
 
-/// .NET reads names in any case and takes the last value, so a field `Transactions` would replace the `transactions` that were verified.
+/// .NET reads names in any case and takes the last value, so a field `Transactions` would replace the
+/// `transactions` that were verified.
 fn unreserved_fields<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Map<String, Value>, D::Error> {
     let mut fields = Map::<String, Value>::deserialize(deserializer)?;
     fields.retain(|name, _| {
@@ -146,10 +153,11 @@ pub(crate) enum DocketError {
 }
 
 impl Docket {
-    /// Checks every hash, and returns the Merkle root. `previous_hash`: of the docket before it, if that is known.
+    /// Checks every hash, and returns the Merkle root. `previous_hash`: of the docket before it, if that is
+    /// known.
     ///
-    /// Returns `None`, and does not check the docket's own hash, if the hash of one of its transactions is not available: that transaction
-    /// has no payload, or its id is also in an earlier docket.
+    /// Returns `None`, and does not check the docket's own hash, if the hash of one of its transactions is
+    /// not available: that transaction has no payload, or its id is also in an earlier docket.
     pub(crate) fn verify(
         &self,
         register: &str,
@@ -185,7 +193,8 @@ impl Docket {
                 return Err(DocketError::Unlisted(number, id));
             }
             for (at, payload) in transaction.payloads.iter().flatten().enumerate() {
-                // The hash of the first payload goes into the Merkle root, so it must match; further payloads may have no hash.
+                // The hash of the first payload goes into the Merkle root, so it must match; further payloads
+                // may have no hash.
                 if !payload.matches() && (at == 0 || !payload.hash.is_empty()) {
                     return Err(DocketError::Payload(number, id, at + 1));
                 }
@@ -195,7 +204,8 @@ impl Docket {
         Ok(transactions)
     }
 
-    /// The Merkle root. `None` if a listed transaction has no payload, or is missing (which happens if an earlier docket has it too).
+    /// The Merkle root. `None` if a listed transaction has no payload, or is missing (which happens if an
+    /// earlier docket has it too).
     fn merkle_root_of(
         &self,
         transactions: &HashMap<String, Transaction>,
@@ -239,14 +249,15 @@ impl Docket {
 }
 
 impl Payload {
-    /// Whether `hash` is that of the base64-decoded data, or of the data as text: a Register Service stores text that is not base64
-    /// unchanged.
+    /// Whether `hash` is that of the base64-decoded data, or of the data as text: a Register Service stores
+    /// text that is not base64 unchanged.
     fn matches(&self) -> bool {
         let decoded = decode_base64(&self.data).is_some_and(|bytes| sha256(bytes) == self.hash_as_hex());
         decoded || sha256(&self.data) == self.hash_as_hex()
     }
 
-    /// `hash` in lower-case hexadecimal. It may also be base64 or base64url: a MongoDB store returns a base64 hash as base64url.
+    /// `hash` in lower-case hexadecimal. It may also be base64 or base64url: a MongoDB store returns a base64
+    /// hash as base64url.
     fn hash_as_hex(&self) -> String {
         let is_hex = self.hash.len() == 64 && self.hash.bytes().all(|byte| byte.is_ascii_hexdigit());
         if is_hex {
@@ -272,7 +283,8 @@ pub(crate) fn sha256(bytes: impl AsRef<[u8]>) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-/// A JSON string as .NET's default encoder writes it: it escapes whatever HTML gives a meaning, and everything that is not ASCII.
+/// A JSON string as .NET's default encoder writes it: it escapes whatever HTML gives a meaning, and
+/// everything that is not ASCII.
 fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');

@@ -29,8 +29,8 @@ pub(crate) struct TransactionEvent {
 }
 
 impl TransactionEvent {
-    /// Whether Sorcha itself has made the transaction, as for a crypto policy. The transaction's type does not say so: Sorcha stores
-    /// the actions of `POST /api/actions` with the type `Control` too.
+    /// Whether Sorcha itself has made the transaction, as for a crypto policy. The transaction's type does
+    /// not say so: Sorcha stores the actions of `POST /api/actions` with the type `Control` too.
     pub(crate) fn is_from_system(&self) -> bool {
         self.sender_wallet.split(':').next() == Some("system")
     }

@@ -169,7 +169,8 @@ impl HttpClient {
     }
 }
 
-/// A chunked body, as .NET's clients send JSON: Sorcha refuses more than 10 MiB in a request that has `Content-Length`.
+/// A chunked body, as .NET's clients send JSON: Sorcha refuses more than 10 MiB in a request that has
+/// `Content-Length`.
 fn chunked(bytes: Bytes) -> UnsyncBoxBody<Bytes, Infallible> {
     StreamBody::new(stream::once(async { Ok(Frame::data(bytes)) })).boxed_unsync()
 }

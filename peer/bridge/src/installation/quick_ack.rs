@@ -1,8 +1,8 @@
 //! A TCP connection that acknowledges the beginning of an answer at once.
 //!
-//! A server that writes HTTP headers and body separately, without `TCP_NODELAY`, holds the body back until the headers are acknowledged
-//! (RFC 9293, § 3.7.4). Linux delays that acknowledgement by 40 ms, which would limit the bridge to copying about ten dockets (ledger
-//! blocks) a second.
+//! A server that writes HTTP headers and body separately, without `TCP_NODELAY`, holds the body back until
+//! the headers are acknowledged (RFC 9293, § 3.7.4). Linux delays that acknowledgement by 40 ms, which would
+//! limit the bridge to copying about ten dockets (ledger blocks) a second.
 
 use std::io;
 use std::pin::Pin;

@@ -15,7 +15,8 @@ pub(crate) struct Register {
     /// Number of the next docket.
     #[serde(default)]
     pub(crate) height: u64,
-    /// Empty in later versions of Sorcha. It is written even then, because released bridges require the field.
+    /// Empty in later versions of Sorcha. It is written even then, because released bridges require the
+    /// field.
     #[serde(default, deserialize_with = "text_or_empty")]
     pub(crate) tenant_id: String,
     #[serde(default, deserialize_with = "text_or_empty")]
@@ -31,7 +32,8 @@ pub(crate) struct Register {
 }
 
 impl Register {
-    /// Whether Sorcha has marked the register as another installation's. Only later versions of Sorcha do that.
+    /// Whether Sorcha has marked the register as another installation's. Only later versions of Sorcha do
+    /// that.
     pub(crate) fn is_remote(&self) -> bool {
         self.other.get("syncState").is_some_and(|state| !state.is_null())
     }

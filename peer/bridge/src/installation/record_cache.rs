@@ -1,12 +1,13 @@
-//! Caches the records of registers for later versions of Sorcha, whose list of all registers has only summaries. Without the cache, each
-//! poll would cost one request for each register.
+//! Caches the records of registers for later versions of Sorcha, whose list of all registers has only
+//! summaries. Without the cache, each poll would cost one request for each register.
 
 use std::collections::{HashMap, HashSet};
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// A summary lacks fields such as `advertise`, so each poll also reads this many unchanged records again, in turn.
+/// A summary lacks fields such as `advertise`, so each poll also reads this many unchanged records again, in
+/// turn.
 const REFRESHED_PER_POLL_MAX: usize = 4;
 
 /// An entry of the list of all registers.

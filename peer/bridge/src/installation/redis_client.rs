@@ -12,7 +12,8 @@ use crate::redis_address::RedisAddress;
 
 /// Redis runs beside the bridge.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// A key that is never set. Deleting it shows whether a server takes writes, without the rights that `ROLE` needs.
+/// A key that is never set. Deleting it shows whether a server takes writes, without the rights that `ROLE`
+/// needs.
 const PROBE_KEY: &str = "sorcha:bridge:probe";
 
 /// Why a command failed.

@@ -1,5 +1,5 @@
-//! The client for Sorcha's Register Service, which stores registers (ledgers) and their dockets (numbered blocks), and for its validator,
-//! which takes new transactions.
+//! The client for Sorcha's Register Service, which stores registers (ledgers) and their dockets (numbered
+//! blocks), and for its validator, which takes new transactions.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -121,7 +121,8 @@ impl SorchaServices {
         Ok(records)
     }
 
-    /// Later versions of Sorcha show a service only the system registers at the usual route, and list all at an internal one.
+    /// Later versions of Sorcha show a service only the system registers at the usual route, and list all at
+    /// an internal one.
     async fn list_records(&self) -> Result<Vec<Value>, ServiceError> {
         let path = "/api/registers";
         let records: Vec<Value> = self.ask(Method::GET, path, None).await?.parse(SERVICE, path)?;
@@ -141,8 +142,9 @@ impl SorchaServices {
         Ok(self.cache.lock().records())
     }
 
-    /// Whether a register was copied here: an original's record is older than its first docket, and a copy's is younger. The two times
-    /// come from different clocks, so this is only a safeguard for when the user's choice is not known.
+    /// Whether a register was copied here: an original's record is older than its first docket, and a copy's
+    /// is younger. The two times come from different clocks, so this is only a safeguard for when the user's
+    /// choice is not known.
     pub(crate) async fn is_copy(&self, record: &Register) -> Result<bool, ServiceError> {
         let first: Option<StoredDocket> =
             self.get(&format!("/api/registers/{}/dockets/0", record.id)).await?;
@@ -237,9 +239,11 @@ impl SorchaServices {
         self.ask(Method::POST, &path, Some(body.into())).await.map(drop)
     }
 
-    /// Creates the empty record of a copy, as a later Sorcha does when a user subscribes. Returns `false` if this Sorcha cannot.
+    /// Creates the empty record of a copy, as a later Sorcha does when a user subscribes. Returns `false` if
+    /// this Sorcha cannot.
     ///
-    /// Writing docket 0 would create the record too, but as an advertised one, which a later Sorcha shows to callers without a token.
+    /// Writing docket 0 would create the record too, but as an advertised one, which a later Sorcha shows to
+    /// callers without a token.
     pub(crate) async fn create_placeholder(&self, register: &Register) -> Result<bool, ServiceError> {
         let body = json!({
             "action": "subscribe",
@@ -268,7 +272,8 @@ impl SorchaServices {
         self.post_if_supported(&path, &body).await.map(drop)
     }
 
-    /// Creates the record of a register with this id. The Register Service sends a genesis transaction to its validator meanwhile.
+    /// Creates the record of a register with this id. The Register Service sends a genesis transaction to its
+    /// validator meanwhile.
     pub(crate) async fn create_register(&self, register: &Register) -> Result<(), ServiceError> {
         if register.tenant_id.is_empty() && !self.client.version.is_later() {
             return Err(ServiceError::NoOrganisation(register.id.clone()));
@@ -313,8 +318,8 @@ impl SorchaServices {
         }
     }
 
-    /// Deletes a copy as a later Sorcha does when a user unsubscribes. Sorcha keeps a register that it has not marked as remote, and
-    /// answers 200 all the same.
+    /// Deletes a copy as a later Sorcha does when a user unsubscribes. Sorcha keeps a register that it has
+    /// not marked as remote, and answers 200 all the same.
     async fn delete_remote_register(&self, id: &str) -> Result<(), ServiceError> {
         self.deleting.lock().insert(id.to_owned());
         let _guard = DeletionGuard { deleting: &self.deleting, id };
@@ -337,7 +342,8 @@ impl SorchaServices {
         self.client.send(Method::POST, &url, Some(body)).await.inspect(|answer| self.count_accepted(answer))
     }
 
-    /// Like `submit`, on behalf of another Sorcha service: sends that service's `Authorization` header instead of the bridge's token.
+    /// Like `submit`, on behalf of another Sorcha service: sends that service's `Authorization` header
+    /// instead of the bridge's token.
     pub(crate) async fn forward(
         &self,
         body: Bytes,
@@ -348,7 +354,8 @@ impl SorchaServices {
         answer.inspect(|answer| self.count_accepted(answer))
     }
 
-    /// Reads a path below the validator's `/api/validators/`, with the `Authorization` header of another Sorcha service.
+    /// Reads a path below the validator's `/api/validators/`, with the `Authorization` header of another
+    /// Sorcha service.
     pub(crate) async fn query_validator(
         &self,
         path: &str,

@@ -1,4 +1,5 @@
-//! Parses the JSON of a transaction that Sorcha's services submit to a validator, as far as the bridge needs it for routing and tracking.
+//! Parses the JSON of a transaction that Sorcha's services submit to a validator, as far as the bridge needs
+//! it for routing and tracking.
 
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;

@@ -1,4 +1,5 @@
-//! The client for Sorcha's Tenant Service, which issues the bridge's token and checks those of callers. It takes 100 requests a minute.
+//! The client for Sorcha's Tenant Service, which issues the bridge's token and checks those of callers. It
+//! takes 100 requests a minute.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Remembers whether Sorcha is newer than the commit that the bridge was tested with. The bridge infers this from Sorcha's answers.
+//! Remembers whether Sorcha is newer than the commit that the bridge was tested with. The bridge infers this
+//! from Sorcha's answers.
 
 use std::sync::OnceLock;
 

@@ -1,7 +1,8 @@
 //! The messages between bridges, which travel as JSON in transactions of the peer-to-peer network.
 //!
-//! Each concerns one Sorcha register (ledger). Its home is the installation that seals its dockets (numbered blocks); replicas are the
-//! installations that copy them. Bridges of release aae4963 read the dockets, requests and outcomes, and ignore the rest.
+//! Each concerns one Sorcha register (ledger). Its home is the installation that seals its dockets (numbered
+//! blocks); replicas are the installations that copy them. Bridges of release aae4963 read the dockets,
+//! requests and outcomes, and ignore the rest.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +64,8 @@ pub(crate) enum NoteContent {
     Claim(Claim),
 }
 
-/// What a user has chosen. Only the bridge that has published it acts on it: this is how a bridge stores choices in its peer.
+/// What a user has chosen. Only the bridge that has published it acts on it: this is how a bridge stores
+/// choices in its peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Choice {
@@ -97,12 +99,14 @@ pub(crate) struct Head {
     pub(crate) heartbeat_ms: u64,
     /// Whether the home makes the blueprints of replicas known to its validator.
     pub(crate) adds_blueprints: bool,
-    /// Whether the home knows of a second home. It does not name it, because that one may share with other members.
+    /// Whether the home knows of a second home. It does not name it, because that one may share with other
+    /// members.
     pub(crate) has_rival: bool,
 }
 
 impl Head {
-    /// Whether a home that was last heard at this time still counts as running: for two and a half heartbeats.
+    /// Whether a home that was last heard at this time still counts as running: for two and a half
+    /// heartbeats.
     pub(crate) fn is_heard(&self, heard_unix_ms: u64, now_unix_ms: u64) -> bool {
         now_unix_ms < heard_unix_ms.saturating_add(self.heartbeat_ms.saturating_mul(5) / 2)
     }
@@ -114,7 +118,8 @@ impl Head {
 pub(crate) struct Claim {
     /// SPIFFE URIs of those homes.
     pub(crate) rivals: Vec<String>,
-    /// When this installation last reported as a replica; 0: never. Of two homes, the one with the later time has replaced the other.
+    /// When this installation last reported as a replica; 0: never. Of two homes, the one with the later time
+    /// has replaced the other.
     pub(crate) copied_until_unix_ms: u64,
     /// For some heights, the hash of the last docket. The highest is the height of the register.
     pub(crate) hashes: BTreeMap<u64, String>,
@@ -188,7 +193,8 @@ pub(crate) struct Outcome {
     pub(crate) reason: String,
 }
 
-/// How far a submission has come at the home. There is no stage for sealed: the replica sees that in a docket.
+/// How far a submission has come at the home. There is no stage for sealed: the replica sees that in a
+/// docket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Stage {

@@ -1,5 +1,5 @@
-//! The bridge's side of the peer network: the client for its local peer, and the messages that bridges exchange through their
-//! peers.
+//! The bridge's side of the peer network: the client for its local peer, and the messages that bridges
+//! exchange through their peers.
 
 pub(crate) mod channel;
 pub(crate) mod error;

@@ -1,13 +1,14 @@
-//! Keeps the latest *note* of each kind, for each bridge and register. A note is a state update that a bridge publishes as a
-//! transaction. There are four kinds:
+//! Keeps the latest *note* of each kind, for each bridge and register. A note is a state update that a bridge
+//! publishes as a transaction. There are four kinds:
 //!
-//! - A *choice* records what the bridge's user has shared or subscribed to. The bridge reads its choices back after a restart.
+//! - A *choice* records what the bridge's user has shared or subscribed to. The bridge reads its choices back
+//!   after a restart.
 //! - A *head* is the home's offer of a register, with the height and hash that it has published.
 //! - A *progress* note reports the height of a replica, and whether it has forked.
 //! - A *claim* tells a home that another installation seals its register too.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -126,7 +127,8 @@ impl Notes {
             .take_while(move |entry| entry.channel.register == register)
     }
 
-    /// The time for a new note of this bridge: later than its earlier ones, also after its clock was set back.
+    /// The time for a new note of this bridge: later than its earlier ones, also after its clock was set
+    /// back.
     pub(crate) fn next_time(
         &self,
         register: &str,

@@ -1,7 +1,8 @@
-//! The bridge's client for the local API of its peer: publishes messages as transactions, and subscribes to those of other bridges.
+//! The bridge's client for the local API of its peer: publishes messages as transactions, and subscribes to
+//! those of other bridges.
 //!
-//! A label names the series of transactions that a message belongs to. A cursor is a name under which the peer stores how far a subscriber
-//! has acknowledged.
+//! A label names the series of transactions that a message belongs to. A cursor is a name under which the
+//! peer stores how far a subscriber has acknowledged.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -28,15 +29,16 @@ use crate::installation::docket::sha256;
 /// The largest part of a body in `SubmitStream` (node.proto).
 const PART_BYTES: usize = 1 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A task may wait for an answer while it does not read its subscription. So the windows of all streams must fit into that of the
-/// connection (RFC 9113 § 6.9), or unread subscriptions would block every answer.
+/// A task may wait for an answer while it does not read its subscription. So the windows of all streams must
+/// fit into that of the connection (RFC 9113 § 6.9), or unread subscriptions would block every answer.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 /// How long a busy peer is waited for, and the pause between attempts.
 const BUSY_WAIT_MAX: Duration = Duration::from_secs(10);
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
 
-/// An idempotency key: the hash of these words. They must be specific, since all programs that use the peer share one space of keys.
+/// An idempotency key: the hash of these words. They must be specific, since all programs that use the peer
+/// share one space of keys.
 pub(crate) fn key_of(words: &[&str]) -> String {
     sha256(words.join(" "))
 }
@@ -94,9 +96,11 @@ impl PeerApi {
         Ok(answer.published_unix_ms)
     }
 
-    /// Publishes a body, retrying while the peer is busy. With `is_private` the peer refuses a label that is no private register.
+    /// Publishes a body, retrying while the peer is busy. With `is_private` the peer refuses a label that is
+    /// no private register.
     ///
-    /// The answer says whether the idempotency key was used before, in which case the peer drops the body. An empty key turns that off.
+    /// The answer says whether the idempotency key was used before, in which case the peer drops the body. An
+    /// empty key turns that off.
     pub(crate) async fn publish(
         &self,
         label: &str,
@@ -137,7 +141,8 @@ impl PeerApi {
         }
     }
 
-    /// Delivers the messages of these labels, continuing after those that were acknowledged under this cursor.
+    /// Delivers the messages of these labels, continuing after those that were acknowledged under this
+    /// cursor.
     pub(crate) async fn follow(
         &self,
         cursor: String,
@@ -154,7 +159,8 @@ impl PeerApi {
 
     /// Delivers what this peer received since then from these origins; without any, from all.
     ///
-    /// The peer compares the time with its own clock. Pass a time that the peer has given, or leave a margin of an hour or more.
+    /// The peer compares the time with its own clock. Pass a time that the peer has given, or leave a margin
+    /// of an hour or more.
     pub(crate) async fn read_since(
         &self,
         from_unix_ms: u64,

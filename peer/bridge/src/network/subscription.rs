@@ -48,8 +48,8 @@ impl Subscription {
         Ok(Self { events, requests, partial: None, has_gap: false })
     }
 
-    /// The next message. Returns `None` when the subscription has caught up with the stored messages; new ones follow in later calls.
-    /// Cancel safe.
+    /// The next message. Returns `None` when the subscription has caught up with the stored messages; new
+    /// ones follow in later calls. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Message>, PeerError> {
         loop {
             let event = self.events.message().await?.ok_or(PeerError::Ended)?;

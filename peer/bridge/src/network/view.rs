@@ -1,5 +1,5 @@
-//! A cached snapshot of the local peer's state: its identity, the peers that it knows, its bans and its private registers. The
-//! bridge answers Sorcha's requests from this snapshot, without waiting for the peer.
+//! A cached snapshot of the local peer's state: its identity, the peers that it knows, its bans and its
+//! private registers. The bridge answers Sorcha's requests from this snapshot, without waiting for the peer.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -125,7 +125,8 @@ impl PeerView {
     }
 }
 
-/// Whether only the home, or the operator of its network, decides about a private register. Any peer could create one of the same name.
+/// Whether only the home, or the operator of its network, decides about a private register. Any peer could
+/// create one of the same name.
 pub(super) fn is_controlled_by(register: &RegisterInfo, home: &str) -> bool {
     let operator = peer_uri("operator", home);
     register.owners.iter().chain([&register.founder]).all(|owner| owner == home || *owner == operator)

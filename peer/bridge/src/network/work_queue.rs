@@ -1,5 +1,6 @@
-//! Consumes messages from the local peer as a work queue. The peer leases each message to the bridge, and redelivers it with
-//! backoff until the bridge acknowledges it. The peer stores the progress under a name, the *cursor*.
+//! Consumes messages from the local peer as a work queue. The peer leases each message to the bridge, and
+//! redelivers it with backoff until the bridge acknowledges it. The peer stores the progress under a name,
+//! the *cursor*.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Decides whether an installation has the same dockets (ledger blocks) as a home, the installation that seals the register. A copy, its
-//! home and a second home all use [`compare`], so the same facts give the same answer on each side.
+//! Decides whether an installation has the same dockets (ledger blocks) as a home, the installation that
+//! seals the register. A copy, its home and a second home all use [`compare`], so the same facts give the
+//! same answer on each side.
 
 use std::cmp::Ordering;
 
@@ -37,7 +38,8 @@ impl Agreement {
     }
 }
 
-/// Compares a chain with that of the home. `home_fork`: where the home's dockets differ from those that it has published.
+/// Compares a chain with that of the home. `home_fork`: where the home's dockets differ from those that it
+/// has published.
 pub(crate) fn compare(chain: Chain, home_height: u64, home_fork: Option<Fork>) -> Agreement {
     if let Some(fork) = chain.fork {
         return Agreement::Forked(fork, chain.cause);

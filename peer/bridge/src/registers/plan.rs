@@ -1,10 +1,11 @@
-//! Decides whether the bridge shares, copies or ignores each Sorcha register (ledger). The inputs are the configuration, the
-//! user's earlier commands (*choices*), and the registers that other bridges offer.
+//! Decides whether the bridge shares, copies or ignores each Sorcha register (ledger). The inputs are the
+//! configuration, the user's earlier commands (*choices*), and the registers that other bridges offer.
 //!
-//! When in doubt, the plan keeps a register private. A private register becomes public only through an explicit command.
+//! When in doubt, the plan keeps a register private. A private register becomes public only through an
+//! explicit command.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +98,8 @@ pub(crate) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// In the order of the settings, then by id. Advertised registers come last, so that the limit falls on new ones.
+    /// In the order of the settings, then by id. Advertised registers come last, so that the limit falls on
+    /// new ones.
     pub(crate) fn plan(&self) -> Vec<Assignment> {
         let stated = provisional(self.settings).into_iter().map(|assignment| assignment.id);
         let own_notes = self.notes.all().filter(|entry| entry.origin == self.view.uri);
@@ -184,14 +186,15 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether an open note says that the register was made private since it was last made public. A peer with a new disk gets that
-    /// note back from any peer, and its private registers only from their members.
+    /// Whether an open note says that the register was made private since it was last made public. A peer
+    /// with a new disk gets that note back from any peer, and its private registers only from their members.
     fn is_marked_private(&self, id: &str) -> bool {
         let made_public = self.notes.about(id).find(|entry| !entry.channel.is_private() && entry.is_choice());
         self.choice_time(&pseudonym(id)) > made_public.map(|entry| entry.note.unix_ms)
     }
 
-    /// Whether a private register lacks that note, although something would make it public without its private registers.
+    /// Whether a private register lacks that note, although something would make it public without its
+    /// private registers.
     pub(crate) fn lacks_private_mark(&self, id: &str) -> bool {
         let was_public = self.notes.about(id).any(|entry| !entry.channel.is_private() && entry.is_choice());
         (was_public || self.settings.is_advertised_shared || self.is_stated_public(id))
@@ -221,7 +224,8 @@ impl Planner<'_> {
         }
     }
 
-    /// `is_public`: the open labels are used also without an offer, which a home of release aae4963 never makes.
+    /// `is_public`: the open labels are used also without an offer, which a home of release aae4963 never
+    /// makes.
     fn assign_replica(&self, id: &str, home: &str, is_public: bool) -> Assignment {
         let open = Channel::open(id);
         let private = Channel::private(id, home);
@@ -268,8 +272,8 @@ enum Offering {
     Ended,
 }
 
-/// The id under which a bridge stores a choice about a private register in the open: a home that it is private, and a removed member that
-/// it has unsubscribed.
+/// The id under which a bridge stores a choice about a private register in the open: a home that it is
+/// private, and a removed member that it has unsubscribed.
 pub(crate) fn pseudonym(id: &str) -> String {
     sha256(format!("pseudonym {id}"))[..32].to_owned()
 }

@@ -1,7 +1,9 @@
-//! The problems of a shared register (ledger), each with its next step. They have the form of a peer's problems, with codes of their own.
-//! Users write alerts by these codes, so a code is never renamed; docs/operating/bridge-problems.md lists them.
+//! The problems of a shared register (ledger), each with its next step. They have the form of a peer's
+//! problems, with codes of their own. Users write alerts by these codes, so a code is never renamed;
+//! docs/operating/bridge-problems.md lists them.
 //!
-//! A repair can take several commands. A problem names only the next one, and advises deleting dockets only once they are saved.
+//! A repair can take several commands. A problem names only the next one, and advises deleting dockets only
+//! once they are saved.
 
 use sorcha_problems::wording::{count, sentence};
 use sorcha_problems::{Command, Problem, Program, Severity};

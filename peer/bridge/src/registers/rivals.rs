@@ -1,5 +1,5 @@
-//! Finds the *rivals* of a home: other installations that also claim to seal its register (ledger). This happens when a copy replaces a
-//! home that seemed lost, and the old home returns.
+//! Finds the *rivals* of a home: other installations that also claim to seal its register (ledger). This
+//! happens when a copy replaces a home that seemed lost, and the old home returns.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -11,7 +11,8 @@ use crate::network::view::PeerView;
 
 /// Further rivals are ignored, so that the hashes for all of them fit into one note.
 const RIVALS_MAX: usize = 4;
-/// Each exchange of claims divides the dockets in doubt into so many parts. Five exchanges find a fork among a million dockets.
+/// Each exchange of claims divides the dockets in doubt into so many parts. Five exchanges find a fork among
+/// a million dockets.
 const PARTS: u64 = 16;
 
 /// Another home of a register, as its notes describe it.
@@ -55,14 +56,16 @@ impl Rival {
 }
 
 impl Overlap {
-    /// The heights whose hashes let the rival narrow the fork down. They include both bounds, so that no exchange loses ground.
+    /// The heights whose hashes let the rival narrow the fork down. They include both bounds, so that no
+    /// exchange loses ground.
     pub(crate) fn heights_in_doubt(self) -> impl Iterator<Item = u64> {
         let distance = self.differing.map_or(0, |height| height - self.common);
         (0..=PARTS).map(move |part| self.common + distance * part / PARTS)
     }
 }
 
-/// The other installations that claim to be the home of a register, the running ones first. `heartbeats`: when each was last heard.
+/// The other installations that claim to be the home of a register, the running ones first. `heartbeats`:
+/// when each was last heard.
 pub(crate) fn find_rivals(
     id: &str,
     notes: &Notes,
@@ -102,8 +105,8 @@ pub(crate) fn find_rivals(
     rivals
 }
 
-/// Whether a rival knows from a channel that this installation has the register. Any peer can offer any id, and must not be answered with
-/// the height and hashes of a private register.
+/// Whether a rival knows from a channel that this installation has the register. Any peer can offer any id,
+/// and must not be answered with the height and hashes of a private register.
 pub(crate) fn is_acquainted(notes: &Notes, channel: &Channel, own_uri: &str, rival: &str) -> bool {
     let mut own =
         notes.about(&channel.register).filter(|entry| entry.channel == *channel && entry.origin == own_uri);

@@ -1,5 +1,6 @@
-//! Remembers in a file which registers (ledgers) are copies, and which are this installation's own. The bridge needs that while its peer,
-//! which stores the user's choices, is down: the local validator must never seal a docket in a copy.
+//! Remembers in a file which registers (ledgers) are copies, and which are this installation's own. The
+//! bridge needs that while its peer, which stores the user's choices, is down: the local validator must never
+//! seal a docket in a copy.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +20,8 @@ use crate::network::channel::peer_uri;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct KnownRoles {
-    /// SPIFFE URI of the bridge's peer, without which the setting `registers` does not say which side this is.
+    /// SPIFFE URI of the bridge's peer, without which the setting `registers` does not say which side this
+    /// is.
     peer: String,
     /// Whether the bridge has seen all the user's choices, so that a register without an entry is not a copy.
     pub(crate) is_complete: bool,
@@ -60,7 +62,8 @@ impl KnownRoles {
         fs::File::open(directory)?.sync_all()
     }
 
-    /// Takes the roles of a plan. A register that has left the plan keeps its role for as long as the Register Service has it.
+    /// Takes the roles of a plan. A register that has left the plan keeps its role for as long as the
+    /// Register Service has it.
     pub(crate) fn update(
         &mut self,
         peer: &str,
@@ -74,7 +77,8 @@ impl KnownRoles {
         self.by_id.extend(chosen.map(|assignment| (assignment.id.clone(), assignment.role)));
     }
 
-    /// The role of a register. The settings come first, because they may have changed since the file was written.
+    /// The role of a register. The settings come first, because they may have changed since the file was
+    /// written.
     pub(crate) fn role(&self, id: &str, settings: &Sharing) -> Option<Role> {
         if settings.members().any(|member| member.id == id) {
             return Some(Role::Home);

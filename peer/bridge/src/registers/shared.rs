@@ -1,4 +1,5 @@
-//! The in-memory state of one Sorcha register (ledger), which its tasks update and from which requests are answered.
+//! The in-memory state of one Sorcha register (ledger), which its tasks update and from which requests are
+//! answered.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -22,8 +23,8 @@ pub(crate) struct PublishedHead {
     pub(crate) hash: String,
 }
 
-/// Whether a home's validator may be given transactions. It must not while the register lacks published dockets: it would seal others in
-/// their place.
+/// Whether a home's validator may be given transactions. It must not while the register lacks published
+/// dockets: it would seal others in their place.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Gate {
     /// The register has not been compared with what was published.
@@ -39,7 +40,8 @@ pub(crate) enum Gate {
 pub(crate) enum Repair {
     /// Look for dockets that the peer has got back.
     Search,
-    /// Write back what the peer has, also if the register must be created for that, and then what this replica (SPIFFE URI) has.
+    /// Write back what the peer has, also if the register must be created for that, and then what this
+    /// replica (SPIFFE URI) has.
     Recover { from: Option<String> },
     /// Give up the published dockets that the register lacks.
     Keep,
@@ -53,7 +55,8 @@ pub(crate) struct DirectWrite {
 }
 
 impl DirectWrite {
-    /// How long it is a problem: a day. The transaction stays in the register, so the problem could not end otherwise.
+    /// How long it is a problem: a day. The transaction stays in the register, so the problem could not end
+    /// otherwise.
     pub(crate) const REPORTED_MS: u64 = 24 * 3_600_000;
 }
 
@@ -89,7 +92,8 @@ pub(crate) struct Observations {
     pub(crate) warnings: BTreeMap<&'static str, String>,
     /// A home has a problem that its note does not state.
     pub(crate) is_note_outdated: bool,
-    /// The first docket of the last `save`, the record when its last page was sent, and that record once the page was written.
+    /// The first docket of the last `save`, the record when its last page was sent, and that record once the
+    /// page was written.
     pub(crate) saved_from: u64,
     pub(crate) sent_record: Option<Register>,
     pub(crate) saved_record: Option<Register>,
@@ -111,7 +115,8 @@ pub(crate) struct SharedRegister {
     /// Wakes a home's publisher: the validator is about to write a docket.
     pub(crate) announced: Notify,
     pub(crate) gate: watch::Sender<Gate>,
-    /// The last start of its peer in which a home has looked for its published dockets after the peer had caught up.
+    /// The last start of its peer in which a home has looked for its published dockets after the peer had
+    /// caught up.
     pub(crate) searched_incarnation: watch::Sender<u64>,
     repair: Mutex<Option<Repair>>,
     /// Held while the bridge creates, writes or deletes the register.
@@ -171,7 +176,8 @@ impl SharedRegister {
         observed.updated_unix_ms = now_unix_ms();
     }
 
-    /// Shows the error of a part of the bridge until [`Self::clear_error`], and logs it unless it is repeated.
+    /// Shows the error of a part of the bridge until [`Self::clear_error`], and logs it unless it is
+    /// repeated.
     pub(crate) fn set_error(&self, part: &'static str, error: &impl std::fmt::Display) {
         let mut observed = self.observed.lock();
         let error = error.to_string();

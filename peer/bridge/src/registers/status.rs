@@ -1,8 +1,8 @@
-//! Computes the state and the problems of a register for `status`, the page and the metrics. A register is reported as
-//! `current` only if the bridge knows that it is up to date.
+//! Computes the state and the problems of a register for `status`, the page and the metrics. A register is
+//! reported as `current` only if the bridge knows that it is up to date.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -77,7 +77,8 @@ pub(crate) struct RegisterStatus {
     pub(crate) state: State,
     /// Dockets that this installation holds; at the home, those that are published.
     pub(crate) dockets: u64,
-    /// Dockets that are missing here, as far as this bridge knows; at the home, those that are not published yet.
+    /// Dockets that are missing here, as far as this bridge knows; at the home, those that are not published
+    /// yet.
     pub(crate) behind: u64,
     /// Transactions in the dockets that passed since the bridge started.
     pub(crate) transactions: u64,
@@ -279,7 +280,8 @@ impl StatusInputs<'_> {
         }
     }
 
-    /// The replicas of a home that has `height` dockets. `home_fork`: where those differ from what it has published.
+    /// The replicas of a home that has `height` dockets. `home_fork`: where those differ from what it has
+    /// published.
     fn copies(
         &self,
         channel: &Channel,
@@ -433,7 +435,8 @@ impl StatusInputs<'_> {
     fn hearing(&self, channel: &Channel, home: &str, observed: &Observations) -> (u64, Hearing) {
         let Some((entry, head)) = self.notes.head(channel, home).filter(|(_, head)| head.heartbeat_ms > 0)
         else {
-            // Without heartbeats, only the home's peer can be watched. In a large network it may have no link to this one.
+            // Without heartbeats, only the home's peer can be watched. In a large network it may have no link
+            // to this one.
             let Some(peer) = self.view.peer(home) else { return (observed.heard_unix_ms, Hearing::Silent) };
             let is_heard = peer.linked || self.view.has_links() && peer.last_error.is_empty();
             let hearing = if is_heard { Hearing::Heard } else { Hearing::Silent };
@@ -460,6 +463,7 @@ impl StatusInputs<'_> {
 enum Hearing {
     Heard,
     Silent,
-    /// The last heartbeat is recent. However, heartbeats pass through any peer, and private dockets only through members.
+    /// The last heartbeat is recent. However, heartbeats pass through any peer, and private dockets only
+    /// through members.
     Unlinked,
 }

@@ -1,7 +1,8 @@
-//! Tracks transactions that were submitted at this installation for a register (ledger) that another installation, its home, writes.
+//! Tracks transactions that were submitted at this installation for a register (ledger) that another
+//! installation, its home, writes.
 //!
-//! An entry follows the home's reports, and is removed when the transaction arrives sealed in a docket (block). Refused ones stay, so that
-//! the status shows the reason. The list is in memory only.
+//! An entry follows the home's reports, and is removed when the transaction arrives sealed in a docket
+//! (block). Refused ones stay, so that the status shows the reason. The list is in memory only.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,9 +11,11 @@ use serde::{Deserialize, Serialize};
 use crate::installation::submitted::AGE_MAX_MS;
 use crate::network::messages::{Outcome, Stage};
 
-/// Submissions of one register that are remembered; the oldest are forgotten first. Guess: a day of a busy installation's refusals.
+/// Submissions of one register that are remembered; the oldest are forgotten first. Guess: a day of a busy
+/// installation's refusals.
 const REMEMBERED_MAX: usize = 10_000;
-/// An accepted transaction that is not sealed within this time counts as refused. A home of release aae4963 does not report that.
+/// An accepted transaction that is not sealed within this time counts as refused. A home of release aae4963
+/// does not report that.
 const SEALED_WITHIN_MS: u64 = 5 * 60_000;
 
 /// Why a submission is listed as refused while its register has no home that this installation follows.
@@ -123,7 +126,8 @@ impl Submissions {
         Some(known.status.submitted_unix_ms)
     }
 
-    /// Applies what the home says, unless it has said something later. Only submissions of this installation are known here.
+    /// Applies what the home says, unless it has said something later. Only submissions of this installation
+    /// are known here.
     pub(crate) fn apply(&mut self, outcome: Outcome, order: OutcomeOrder, now: u64) {
         if let Some(known) = self.by_id.get_mut(&outcome.transaction_id).filter(|it| it.outcome_order < order)
         {
@@ -184,8 +188,8 @@ impl Submissions {
 }
 
 impl Submission {
-    /// The status to show: an accepted transaction becomes refused after `SEALED_WITHIN_MS`, because a validator reports a later refusal
-    /// only in its log.
+    /// The status to show: an accepted transaction becomes refused after `SEALED_WITHIN_MS`, because a
+    /// validator reports a later refusal only in its log.
     fn shown(&self, now: u64) -> SubmissionStatus {
         if self.status.state != SubmissionState::Accepted || now < self.since_unix_ms + SEALED_WITHIN_MS {
             return self.status.clone();

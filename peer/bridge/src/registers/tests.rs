@@ -1,4 +1,5 @@
-//! The plan, the offers and the status that follow from a bridge's settings, its notes and its peer's private registers.
+//! The plan, the offers and the status that follow from a bridge's settings, its notes and its peer's private
+//! registers.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;

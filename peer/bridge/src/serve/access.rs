@@ -1,4 +1,5 @@
-//! Authorises HTTP requests to the bridge. Also parses requests and formats responses the way Sorcha's own services do.
+//! Authorises HTTP requests to the bridge. Also parses requests and formats responses the way Sorcha's own
+//! services do.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -47,7 +48,8 @@ pub(super) async fn demand(bridge: &Bridge, headers: &HeaderMap, right: Right) -
     Err(Refusal::new(StatusCode::FORBIDDEN, format!("the token must belong to {needed}")))
 }
 
-/// An administrator has such a token, or knows the bridge's client secret, as the password of basic authentication (RFC 7617).
+/// An administrator has such a token, or knows the bridge's client secret, as the password of basic
+/// authentication (RFC 7617).
 pub(super) async fn demand_administrator(bridge: &Bridge, headers: &HeaderMap) -> Result<(), Refusal> {
     let Some(encoded) = credentials(headers, "Basic") else {
         return demand(bridge, headers, Right::Administer).await.map(drop);
@@ -61,7 +63,8 @@ pub(super) async fn demand_administrator(bridge: &Bridge, headers: &HeaderMap) -
     Err(Refusal::new(StatusCode::UNAUTHORIZED, "the secret is not the services.clientSecret of this bridge"))
 }
 
-/// The fields of a JSON object, with names in lower case because .NET reads them in any case. Empty if the body is not an object.
+/// The fields of a JSON object, with names in lower case because .NET reads them in any case. Empty if the
+/// body is not an object.
 pub(super) fn fields_of(body: &[u8]) -> Map<String, Value> {
     let fields: Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
     fields.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect()

@@ -1,5 +1,6 @@
-//! The gRPC services of Sorcha's Peer Service, which the bridge replaces. Sorcha's validator calls them to list peers and to announce
-//! dockets (ledger blocks). The service for docket synchronisation only reports that it is unavailable.
+//! The gRPC services of Sorcha's Peer Service, which the bridge replaces. Sorcha's validator calls them to
+//! list peers and to announce dockets (ledger blocks). The service for docket synchronisation only reports
+//! that it is unavailable.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -62,7 +63,8 @@ impl PeerDiscovery for SorchaCalls {
 
 #[async_trait]
 impl PeerCommunication for SorchaCalls {
-    /// The validator is about to write a docket, or has. The message is not signed, so it only wakes the task that reads the register.
+    /// The validator is about to write a docket, or has. The message is not signed, so it only wakes the task
+    /// that reads the register.
     async fn send_message(&self, request: Request<PeerMessage>) -> Result<Response<MessageAck>, Status> {
         #[derive(serde::Deserialize)]
         #[serde(rename_all = "camelCase")]
@@ -81,7 +83,8 @@ impl PeerCommunication for SorchaCalls {
     }
 }
 
-/// Sorcha stores nothing of what this service returns, so replicas are written through the Register Service instead.
+/// Sorcha stores nothing of what this service returns, so replicas are written through the Register Service
+/// instead.
 #[async_trait]
 impl DocketSyncService for SorchaCalls {
     async fn get_latest_docket_number(

@@ -1,4 +1,5 @@
-//! The routes that only later versions of Sorcha call, at the Peer Service or at the validator. The bridge stands in for both.
+//! The routes that only later versions of Sorcha call, at the Peer Service or at the validator. The bridge
+//! stands in for both.
 
 use std::sync::Arc;
 
@@ -26,8 +27,9 @@ pub(super) fn routes() -> Router<Arc<Bridge>> {
         .route("/api/validators/{id}/sequence/{wallet}", get(read_sequence_number))
 }
 
-/// Sorcha sends each submission both here and to the validator's route, and succeeds if either accepts it. The bridge carries it from
-/// the validator's route. This route accepts nothing, so that a refusal there reaches the user.
+/// Sorcha sends each submission both here and to the validator's route, and succeeds if either accepts it.
+/// The bridge carries it from the validator's route. This route accepts nothing, so that a refusal there
+/// reaches the user.
 async fn distribute(
     State(bridge): State<Arc<Bridge>>,
     Path(id): Path<String>,

@@ -1,7 +1,9 @@
-//! What the bridge serves: Sorcha's calls to a Peer Service over gRPC and HTTP, and its own commands, status, page and metrics.
+//! What the bridge serves: Sorcha's calls to a Peer Service over gRPC and HTTP, and its own commands, status,
+//! page and metrics.
 //!
-//! The bridge replaces that service in a Sorcha installation. Sorcha's validator waits for its answers without a deadline, so they come at
-//! once, from memory, also while the peer is down. Lists of registers wait briefly for a bridge that starts.
+//! The bridge replaces that service in a Sorcha installation. Sorcha's validator waits for its answers
+//! without a deadline, so they come at once, from memory, also while the peer is down. Lists of registers
+//! wait briefly for a bridge that starts.
 
 mod access;
 mod grpc;

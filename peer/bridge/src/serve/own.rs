@@ -1,4 +1,5 @@
-//! The HTTP routes that the bridge adds to those that Sorcha expects: register status, commands, metrics, and a status page.
+//! The HTTP routes that the bridge adds to those that Sorcha expects: register status, commands, metrics, and
+//! a status page.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ use crate::registers::offers::Offer;
 use crate::registers::status::RegisterStatus;
 use crate::tasks::supervisor::Supervisor;
 
-/// Where the state of all registers is. A command is posted to `/ID/COMMAND` below it, and to `/ID/COMMAND/preview` for only its effect.
+/// Where the state of all registers is. A command is posted to `/ID/COMMAND` below it, and to
+/// `/ID/COMMAND/preview` for only its effect.
 pub(crate) const REGISTERS_PATH: &str = "/bridge/registers";
 pub(crate) const AVAILABLE_PATH: &str = "/bridge/available";
 pub(crate) const INSTALLATION_PATH: &str = "/bridge/installation";

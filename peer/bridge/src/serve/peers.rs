@@ -1,8 +1,8 @@
-//! Implements the peer and health routes of Sorcha's Peer Service, which the bridge replaces. Sorcha's gateway, command line and
-//! web pages call them.
+//! Implements the peer and health routes of Sorcha's Peer Service, which the bridge replaces. Sorcha's
+//! gateway, command line and web pages call them.
 //!
-//! The routes return the local peer's state in the JSON format that Sorcha expects. Statistics that the bridge does not collect
-//! are zero.
+//! The routes return the local peer's state in the JSON format that Sorcha expects. Statistics that the
+//! bridge does not collect are zero.
 
 use std::sync::Arc;
 
@@ -53,7 +53,8 @@ fn milliseconds(peer: &PeerInfo) -> f64 {
     peer.rtt_us as f64 / 1e3
 }
 
-/// A score from 0 to 100, and Sorcha's rating for it: 100 less the peer's penalty points, or 0 without a link.
+/// A score from 0 to 100, and Sorcha's rating for it: 100 less the peer's penalty points, or 0 without a
+/// link.
 fn quality(peer: &PeerInfo) -> (u32, &'static str) {
     let score = if peer.linked { 100_u32.saturating_sub(peer.points) } else { 0 };
     let rating = match score {

@@ -1,8 +1,8 @@
-//! Implements the register routes of Sorcha's Peer Service, which the bridge replaces. Sorcha's Register Service, command line
-//! and web pages call them.
+//! Implements the register routes of Sorcha's Peer Service, which the bridge replaces. Sorcha's Register
+//! Service, command line and web pages call them.
 //!
-//! The Peer Service has a cache of registers, but the bridge has none. The routes for that cache act on the copy in the Register
-//! Service.
+//! The Peer Service has a cache of registers, but the bridge has none. The routes for that cache act on the
+//! copy in the Register Service.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,8 +44,8 @@ pub(super) fn routes() -> Router<Arc<Supervisor>> {
         .route("/api/registers/{id}/cache", delete(purge))
 }
 
-/// The Register Service announces its public registers. They are only remembered: what `share.advertised` shares is read from their records, since
-/// any caller can send this.
+/// The Register Service announces its public registers. They are only remembered: what `share.advertised`
+/// shares is read from their records, since any caller can send this.
 async fn advertise_all(State(supervisor): Shared, body: Bytes) -> Json<Value> {
     let fields = fields_of(&body);
     let items = fields.get("advertisements").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
@@ -186,7 +186,8 @@ async fn unsubscribe(
     let bridge = &supervisor.bridge;
     let id = id.to_ascii_lowercase();
     let caller = demand(bridge, &headers, Right::SignedIn).await?;
-    // A later Sorcha calls this before it deletes a copy, and ignores a refusal. `recopy` must keep the subscription.
+    // A later Sorcha calls this before it deletes a copy, and ignores a refusal. `recopy` must keep the
+    // subscription.
     if bridge.services.is_deleting(&id) {
         return Err(Refusal::conflict("the bridge is deleting this copy: try again in a moment"));
     }

@@ -1,7 +1,9 @@
-//! The route by which Sorcha's services submit transactions to their validator. The bridge serves it in the validator's place.
+//! The route by which Sorcha's services submit transactions to their validator. The bridge serves it in the
+//! validator's place.
 //!
-//! If the transaction's register (ledger) is a replica here, the transaction travels through the peer network to the register's home, the
-//! installation that writes it. Every other request is forwarded to the local validator, which checks its token itself.
+//! If the transaction's register (ledger) is a replica here, the transaction travels through the peer network
+//! to the register's home, the installation that writes it. Every other request is forwarded to the local
+//! validator, which checks its token itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,7 +34,8 @@ use crate::registers::plan::{Activity, Role};
 use crate::registers::shared::{Gate, SharedRegister};
 use crate::tasks::await_open;
 
-/// How long a request waits for a register's record, and for a home that gets its dockets back. Sorcha's services give up after 10 s.
+/// How long a request waits for a register's record, and for a home that gets its dockets back. Sorcha's
+/// services give up after 10 s.
 const RECORD_WAIT: Duration = Duration::from_secs(2);
 const GATE_WAIT: Duration = Duration::from_secs(3);
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -65,7 +68,8 @@ async fn submit(State(bridge): State<Arc<Bridge>>, headers: HeaderMap, body: Byt
 /// Where a transaction goes instead of the local validator.
 enum Route {
     Home(Arc<SharedRegister>, Channel),
-    /// The register's first docket comes from the home, or from the peer, so this transaction is acknowledged and dropped.
+    /// The register's first docket comes from the home, or from the peer, so this transaction is acknowledged
+    /// and dropped.
     Genesis(Arc<SharedRegister>),
 }
 
@@ -107,7 +111,8 @@ async fn find_route(bridge: &Bridge, submitted: &Submitted) -> Result<Option<Rou
     }
 }
 
-/// Keeps the local validator from forking a replica whose subscription is not known, because the peer is down or has lost it.
+/// Keeps the local validator from forking a replica whose subscription is not known, because the peer is down
+/// or has lost it.
 async fn check_unlisted(bridge: &Bridge, id: &str, submitted: &Submitted) -> Result<(), Refusal> {
     let is_known = *bridge.is_plan_complete.borrow() && bridge.view().is_caught_up;
     match (is_register_id(id) && is_foreign(bridge, id, submitted, is_known).await, is_known) {
@@ -124,7 +129,8 @@ async fn check_unlisted(bridge: &Bridge, id: &str, submitted: &Submitted) -> Res
     }
 }
 
-/// Whether a register outside the plan is a copy, or may become one. `is_known`: the plan has all choices that any peer holds.
+/// Whether a register outside the plan is a copy, or may become one. `is_known`: the plan has all choices
+/// that any peer holds.
 async fn is_foreign(bridge: &Bridge, id: &str, submitted: &Submitted, is_known: bool) -> bool {
     let (role, are_roles_complete) = {
         let roles = bridge.roles.lock();
@@ -151,7 +157,8 @@ async fn is_foreign(bridge: &Bridge, id: &str, submitted: &Submitted, is_known: 
     timeout(RECORD_WAIT, by_record).await.ok().flatten().unwrap_or(is_listed)
 }
 
-/// Fails only if the register is known to lack published dockets: otherwise the home must be as available as without a bridge.
+/// Fails only if the register is known to lack published dockets: otherwise the home must be as available as
+/// without a bridge.
 async fn check_gate(bridge: &Bridge, register: &SharedRegister) -> Result<(), Refusal> {
     if *register.gate.borrow() != Gate::Unchecked || bridge.status(register).error.is_empty() {
         drop(timeout(GATE_WAIT, await_open(bridge, register)).await);
@@ -165,7 +172,8 @@ async fn check_gate(bridge: &Bridge, register: &SharedRegister) -> Result<(), Re
     )))
 }
 
-/// A home takes a submission only from a copy whose last note names it. Right after a change of the home, that note may not be out yet.
+/// A home takes a submission only from a copy whose last note names it. Right after a change of the home,
+/// that note may not be out yet.
 async fn report_new_home(
     bridge: &Bridge,
     register: &SharedRegister,
@@ -186,7 +194,8 @@ async fn report_new_home(
     bridge.publish_note(channel, NoteContent::Progress(progress)).await
 }
 
-/// Returns once this peer has the transaction on disk. The home's validator gets it as soon as the network brings it there.
+/// Returns once this peer has the transaction on disk. The home's validator gets it as soon as the network
+/// brings it there.
 async fn send_home(
     bridge: &Bridge,
     register: &SharedRegister,
@@ -201,8 +210,8 @@ async fn send_home(
         // Record the submission before it is sent, since the home may answer at once.
         (submissions.refused_attempt(id, now), submissions.add(id, now))
     };
-    // Sorcha uses the hash of the payload as the id of an action, so a refused transaction has the same id when it is submitted again.
-    // The time of the refused attempt makes the idempotency key differ.
+    // Sorcha uses the hash of the payload as the id of an action, so a refused transaction has the same id
+    // when it is submitted again. The time of the refused attempt makes the idempotency key differ.
     let attempt = refused_attempt.map(|unix_ms| unix_ms.to_string()).unwrap_or_default();
     let label = channel.label(Topic::Submissions);
     let key = key_of(&["submission", register.id(), id, &attempt]);
@@ -210,7 +219,8 @@ async fn send_home(
         report_new_home(bridge, register, channel).await?;
         let is_duplicate =
             bridge.peer.publish(&label, channel.is_private(), &key, body.clone()).await?.duplicate;
-        // The first one has left the list: it is sealed, or its docket was given up after a fork. The home sends neither twice.
+        // The first one has left the list: it is sealed, or its docket was given up after a fork. The home
+        // sends neither twice.
         if is_duplicate && is_new {
             if bridge.services.sealed_in(register.id(), id).await.is_ok_and(|number| number.is_some()) {
                 register.submissions.lock().remove(id);

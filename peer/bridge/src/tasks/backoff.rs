@@ -1,5 +1,5 @@
-//! Backoff for a background task that has failed. The delay grows with each failure, and ends early when the peer or Sorcha's
-//! Register Service becomes reachable again.
+//! Backoff for a background task that has failed. The delay grows with each failure, and ends early when the
+//! peer or Sorcha's Register Service becomes reachable again.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! The context that is passed to every background task of one Sorcha register (ledger), and the errors of those tasks.
+//! The context that is passed to every background task of one Sorcha register (ledger), and the errors of
+//! those tasks.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -81,8 +82,8 @@ impl RegisterContext {
         Ok(record)
     }
 
-    /// The number of the docket that has a transaction. An id that the Register Service cannot be asked for is looked for in the dockets
-    /// of the last `within_ms`.
+    /// The number of the docket that has a transaction. An id that the Register Service cannot be asked for
+    /// is looked for in the dockets of the last `within_ms`.
     pub(super) async fn sealed_in(&self, id: &str, within_ms: u64) -> Result<Option<u64>, TaskError> {
         if is_plain_id(id) {
             return Ok(self.bridge.services.sealed_in(self.id(), id).await?);
@@ -109,8 +110,8 @@ impl RegisterContext {
         }
     }
 
-    /// Reads these dockets of this installation, and checks each against its hashes and the one before it. `previous_hash`: of the docket
-    /// before the first, if it is known.
+    /// Reads these dockets of this installation, and checks each against its hashes and the one before it.
+    /// `previous_hash`: of the docket before the first, if it is known.
     pub(super) fn read_dockets(
         &self,
         numbers: Range<u64>,

@@ -1,7 +1,8 @@
-//! Finds transactions that Sorcha has written directly to a shared register, as its `POST /api/actions` does. No validator seals such a
-//! transaction into a docket (block), so it reaches no other installation.
+//! Finds transactions that Sorcha has written directly to a shared register, as its `POST /api/actions` does.
+//! No validator seals such a transaction into a docket (block), so it reaches no other installation.
 //!
-//! The task follows Sorcha's events, because the Register Service loads a whole register into memory to list any of its transactions.
+//! The task follows Sorcha's events, because the Register Service loads a whole register into memory to list
+//! any of its transactions.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The bridge's background tasks. The supervisor starts a set of tasks for each register that is shared (`home`) or copied
-//! (`replica`). The tasks in `notes` and `polling` serve all registers together.
+//! The bridge's background tasks. The supervisor starts a set of tasks for each register that is shared
+//! (`home`) or copied (`replica`). The tasks in `notes` and `polling` serve all registers together.
 
 mod backoff;
 mod context;

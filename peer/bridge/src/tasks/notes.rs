@@ -1,8 +1,8 @@
 //! Exchanges notes and heartbeats with other bridges.
 //!
-//! A *note* is a state update about one Sorcha register (ledger), such as its height. Notes are republished periodically, so that
-//! the peer's retention does not remove them. A *heartbeat* says that a bridge is alive and has published every change to its
-//! registers.
+//! A *note* is a state update about one Sorcha register (ledger), such as its height. Notes are republished
+//! periodically, so that the peer's retention does not remove them. A *heartbeat* says that a bridge is alive
+//! and has published every change to its registers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -30,11 +30,13 @@ const DAY_MS: u64 = 24 * 3_600_000;
 const REFRESH_AFTER_MS: u64 = DAY_MS;
 const REFRESH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const READ_BACK_MS: u64 = 4 * DAY_MS;
-/// Subscriptions are opened again from so long before the last note, because one of them may have been behind.
+/// Subscriptions are opened again from so long before the last note, because one of them may have been
+/// behind.
 const OVERLAP_MS: u64 = 60_000;
 /// Heartbeats are read from so long ago, to say since when a home is silent.
 const HEARTBEATS_READ_BACK_MS: u64 = 3_600_000;
-/// Labels in the filter of one subscription (node.proto), and in all of them: several times what 128 registers need.
+/// Labels in the filter of one subscription (node.proto), and in all of them: several times what 128
+/// registers need.
 const FILTER_LABELS_MAX: usize = 64;
 const LABELS_MAX: usize = 1_024;
 /// A larger body is no note.
@@ -76,7 +78,8 @@ struct NoteReader<'a> {
     bridge: &'a Bridge,
     /// The labels whose earlier notes have been read.
     loaded: BTreeSet<String>,
-    /// When the latest note arrived, by the peer's clock, which may differ from the bridge's; 0: there is no note.
+    /// When the latest note arrived, by the peer's clock, which may differ from the bridge's; 0: there is no
+    /// note.
     read_until_unix_ms: u64,
 }
 
@@ -101,7 +104,8 @@ impl NoteReader<'_> {
         let (known, new): (Vec<String>, Vec<String>) =
             labels.iter().cloned().partition(|label| self.loaded.contains(label));
         let mut subscriptions = read_stored(bridge, now - READ_BACK_MS, &new, None, &insert).await?;
-        // Older choices count if they could not be published again: the bridge has not run for days, or was removed from the register.
+        // Older choices count if they could not be published again: the bridge has not run for days, or was
+        // removed from the register.
         let is_fresh =
             |entry: &NoteEntry| entry.origin == view.uri && entry.published_unix_ms + 2 * DAY_MS > now;
         let has_run = {
@@ -145,7 +149,8 @@ fn insert_note(bridge: &Bridge, channels: &BTreeMap<String, Channel>, message: &
     bridge.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
 }
 
-/// Reads the open notes that arrived shortly before a message of the same origin, which the table may not have yet.
+/// Reads the open notes that arrived shortly before a message of the same origin, which the table may not
+/// have yet.
 pub(super) async fn read_notes_before(bridge: &Bridge, message: &Message) -> Result<(), PeerError> {
     let since = message.header.received_unix_ms - OVERLAP_MS;
     let labels = [OPEN_NOTES.to_owned()];
@@ -221,7 +226,8 @@ pub(super) async fn read_heartbeats(bridge: Arc<Bridge>) {
     }
 }
 
-/// Sends one heartbeat for all registers of this home. It sends none that could not leave, or while it cannot see new dockets.
+/// Sends one heartbeat for all registers of this home. It sends none that could not leave, or while it cannot
+/// see new dockets.
 pub(super) async fn send_heartbeats(bridge: Arc<Bridge>) {
     let interval = bridge.config.heartbeat;
     let mut views = bridge.view.subscribe();

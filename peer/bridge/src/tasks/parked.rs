@@ -1,10 +1,12 @@
-//! Dockets, the numbered blocks of a Sorcha register, that have arrived early and wait for those with lower numbers.
+//! Dockets, the numbered blocks of a Sorcha register, that have arrived early and wait for those with lower
+//! numbers.
 
 use std::collections::BTreeMap;
 
 use crate::installation::docket::Docket;
 
-/// Maximum total size; beyond it the highest-numbered dockets are dropped, and requested from their sender again later.
+/// Maximum total size; beyond it the highest-numbered dockets are dropped, and requested from their sender
+/// again later.
 const BYTES_MAX: usize = 64 << 20;
 
 /// Dockets by number, each with its size in bytes.

@@ -21,7 +21,8 @@ pub(super) async fn watch_peer(bridge: Arc<Bridge>) {
     }
 }
 
-/// Wakes the task of each register whose record has changed: not every docket is announced, and no restore or new name is.
+/// Wakes the task of each register whose record has changed: not every docket is announced, and no restore or
+/// new name is.
 pub(super) async fn watch_records(bridge: Arc<Bridge>) {
     loop {
         let listed = match timeout(LIST_TIMEOUT, bridge.services.registers()).await {

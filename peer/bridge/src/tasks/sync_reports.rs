@@ -1,5 +1,5 @@
-//! Reports the state of each copied register to later versions of Sorcha. Without these reports, Sorcha would show a copy as
-//! "Checking" for ever.
+//! Reports the state of each copied register to later versions of Sorcha. Without these reports, Sorcha would
+//! show a copy as "Checking" for ever.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ pub(super) async fn report_copies(bridge: Arc<Bridge>) {
         tokio::time::sleep(bridge.config.heartbeat.min(INTERVAL_MAX)).await;
         let registers = bridge.registers.read().clone();
         for register in registers {
-            // A report would mark any register as remote, and Sorcha deletes a remote register when a user unsubscribes.
+            // A report would mark any register as remote, and Sorcha deletes a remote register when a user
+            // unsubscribes.
             let is_remote = register.observed.lock().record.as_ref().is_some_and(Register::is_remote);
             if is_remote && register.assignment.role == Role::Replica {
                 register.warn_of("sync reports", report_copy(&bridge, &register).await);
@@ -34,13 +35,14 @@ async fn report_copy(bridge: &Bridge, register: &SharedRegister) -> Result<(), S
     if status.state.is_heard() {
         bridge.services.report_home_height(register.id(), status.dockets + status.behind).await?;
     }
-    // Sorcha reads and rewrites the record, which could undo the height of a docket that is written meanwhile.
+    // Sorcha reads and rewrites the record, which could undo the height of a docket that is written
+    // meanwhile.
     let _writing = register.writing.lock().await;
     bridge.services.report_sync_state(register.id(), state).await
 }
 
-/// The state in Sorcha's words. Each report changes the record's `updatedAt`, after which the dockets of a forked copy would no
-/// longer count as saved. The reports therefore pause from `save` until the repair.
+/// The state in Sorcha's words. Each report changes the record's `updatedAt`, after which the dockets of a
+/// forked copy would no longer count as saved. The reports therefore pause from `save` until the repair.
 fn state_to_report(state: State, observed: &Observations) -> Option<&'static str> {
     let is_saved = observed.saved_record.is_some() && observed.saved_record == observed.record;
     match state {

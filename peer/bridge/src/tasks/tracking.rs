@@ -1,9 +1,9 @@
-//! Tracks the transactions that were submitted at a replica and forwarded to the home. Applies the outcomes that the home
-//! reports, and rebuilds the list of pending transactions after a restart. A transaction that went to an earlier home is listed
-//! as refused, also if this installation has become the home itself.
+//! Tracks the transactions that were submitted at a replica and forwarded to the home. Applies the outcomes
+//! that the home reports, and rebuilds the list of pending transactions after a restart. A transaction that
+//! went to an earlier home is listed as refused, also if this installation has become the home itself.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -52,7 +52,8 @@ fn abandonment_reason(assignment: &Assignment) -> &'static str {
     }
 }
 
-/// Keeps the submissions of a register whose assignment has changed. A replica of the same home reads their states back instead.
+/// Keeps the submissions of a register whose assignment has changed. A replica of the same home reads their
+/// states back instead.
 pub(super) fn carry_over(before: &SharedRegister, register: &SharedRegister) {
     let assignment = &register.assignment;
     if !is_following(assignment) || assignment.home != before.assignment.home {
@@ -136,7 +137,8 @@ async fn read_with_outcomes(
 pub(super) async fn read_back_once_caught_up(context: RegisterContext) {
     let mut views = context.bridge.view.subscribe();
     let mut backoff = Backoff::new(&context.bridge);
-    // A new home may have no peer left to catch up with. A replica's own task makes this first attempt before it follows its home.
+    // A new home may have no peer left to catch up with. A replica's own task makes this first attempt before
+    // it follows its home.
     while !is_following(&context.register.assignment) && read_back(&context).await.is_err() {
         backoff.wait().await;
     }

@@ -1,14 +1,17 @@
 //! Appends dockets from the peer network to a register in the local Sorcha installation.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*. A replica uses `DocketWriter` to store the home's
-//! dockets. A home uses it after a restore from a backup, to put back the dockets that it lost.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*. A replica uses
+//! `DocketWriter` to store the home's dockets. A home uses it after a restore from a backup, to put back the
+//! dockets that it lost.
 //!
-//! Dockets can arrive twice or out of order. The writer buffers (*parks*) early ones, and writes each docket once, in order, to
-//! Sorcha's Register Service. It then reads the docket back to check that it was stored unchanged.
+//! Dockets can arrive twice or out of order. The writer buffers (*parks*) early ones, and writes each docket
+//! once, in order, to Sorcha's Register Service. It then reads the docket back to check that it was stored
+//! unchanged.
 //!
-//! The writer saves no state of its own. On start it asks the Register Service for the register's *record* (its metadata,
-//! including its *height*, the number of dockets), and continues with the first docket that is missing.
+//! The writer saves no state of its own. On start it asks the Register Service for the register's *record*
+//! (its metadata, including its *height*, the number of dockets), and continues with the first docket that is
+//! missing.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -53,11 +56,13 @@ impl DocketWriter {
         let _writing = context.register.writing.lock().await;
         let height = context.record().await?.map(|record| record.height);
         let mut next = height.unwrap_or_default();
-        // The height is too low if the Register Service ended between storing a docket and raising the height.
+        // The height is too low if the Register Service ended between storing a docket and raising the
+        // height.
         while height.is_some() && services.docket_hash(id, next).await?.is_some() {
             next += 1;
         }
-        // Writing the latest docket again sets the height. A validator that is just writing it does that itself.
+        // Writing the latest docket again sets the height. A validator that is just writing it does that
+        // itself.
         if height.is_some_and(|height| next > height) && context.record().await?.map(|it| it.height) == height
         {
             let latest = services.docket(id, next - 1).await?.ok_or(TaskError::NotStored(next - 1))?;
@@ -124,7 +129,8 @@ impl DocketWriter {
         let register = &self.context.register;
         let services = &self.context.bridge.services;
         let tenant_id = register.assignment.organisation.clone().unwrap_or(at_home.tenant_id);
-        // The register may have been renamed since this docket was published, so prefer the name that the home announced last.
+        // The register may have been renamed since this docket was published, so prefer the name that the
+        // home announced last.
         let noted = self
             .context
             .bridge
@@ -152,8 +158,8 @@ impl DocketWriter {
         let has_missed_genesis = register.awaits_genesis.swap(false, Ordering::Relaxed);
         created?;
         if has_missed_genesis {
-            // The genesis transaction went to a real validator, not to this bridge. That validator would seal a first docket of its own
-            // within seconds, and the home's dockets would no longer fit.
+            // The genesis transaction went to a real validator, not to this bridge. That validator would seal
+            // a first docket of its own within seconds, and the home's dockets would no longer fit.
             services.delete_register(record).await?;
             return Err(TaskError::OtherValidator);
         }
@@ -176,7 +182,8 @@ impl DocketWriter {
             if !self.context.record().await?.is_some_and(|record| self.expects_height(record.height)) {
                 return Err(TaskError::Moved);
             }
-            // The status is not reliable: it may be 201 for a docket that was dropped, and 500 for one that was stored.
+            // The status is not reliable: it may be 201 for a docket that was dropped, and 500 for one that
+            // was stored.
             let written = services.write_docket(register.id(), docket).await;
             let (stored, before) =
                 tokio::try_join!(services.docket(register.id(), number), self.context.hash_at(number))?;

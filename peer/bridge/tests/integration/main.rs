@@ -1,4 +1,5 @@
-//! Starts the program. A plain `cargo test` builds the program for the end-to-end tests only because this crate has an integration test.
+//! Starts the program. A plain `cargo test` builds the program for the end-to-end tests only because this
+//! crate has an integration test.
 
 use std::process::Command;
 

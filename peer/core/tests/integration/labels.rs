@@ -1,4 +1,5 @@
-//! Tests which names a peer accepts for open registers, and which it refuses because they look like private registers.
+//! Tests which names a peer accepts for open registers, and which it refuses because they look like private
+//! registers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,7 +97,8 @@ fn only_a_domain_and_one_name_have_the_form_of_a_private_name() {
     }
 }
 
-/// Submits at a peer that reaches no other, and waits for a minute. Returns the refusal, unless the transaction is signed.
+/// Submits at a peer that reaches no other, and waits for a minute. Returns the refusal, unless the
+/// transaction is signed.
 fn refusal(config: &ProtocolConfig, label: &str, input: fn(Submit) -> Input) -> Option<SubmitRefused> {
     let identity = Identity { uri: "spiffe://own.example/net/me".to_owned() };
     let mut now = Now::default();

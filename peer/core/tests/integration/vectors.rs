@@ -1,4 +1,5 @@
-//! The test vectors of `proto/vectors` that need no frame: rows, salts, the order and the sums of reconciliation, trees.
+//! The test vectors of `proto/vectors` that need no frame: rows, salts, the order and the sums of
+//! reconciliation, trees.
 
 #[path = "../../../../proto/vectors/support.rs"]
 mod support;
@@ -184,7 +185,8 @@ fn the_ranges_of_the_reconciliation_vectors_cover_all_keys() {
     let sync = sync();
     let ranges = sync["ranges"].as_array().expect("a list");
     let counts: Vec<u64> = ranges.iter().map(|range| range["count"].as_u64().expect("a count")).collect();
-    // The range from the least to the greatest bound holds all keys: it excludes only the greatest bound itself.
+    // The range from the least to the greatest bound holds all keys: it excludes only the greatest bound
+    // itself.
     assert_eq!(counts[3], keys().len() as u64);
     assert_eq!(counts[0] + counts[4] + counts[7] + counts[9], counts[3], "the parts make the whole");
     assert!([0, 4, 7, 9].iter().all(|at| counts[*at] > 0), "{counts:?}");

@@ -1,7 +1,8 @@
-//! Decides whether this peer loads its own certificate although remote peers refuse it: an expired or revoked one, or a self-signed one
-//! until the first is issued.
+//! Decides whether this peer loads its own certificate although remote peers refuse it: an expired or revoked
+//! one, or a self-signed one until the first is issued.
 //!
-//! The peer accepts transactions meanwhile, and publishes them again with its next certificate (docs/operating/certificates.md).
+//! The peer accepts transactions meanwhile, and publishes them again with its next certificate
+//! (docs/operating/certificates.md).
 
 use jiff::Timestamp;
 use sorcha_pki::{CertificateInfo, CheckError, TrustBundle};
@@ -27,8 +28,8 @@ pub(super) enum Tolerance {
     Untrusted,
 }
 
-/// Decides whether a certificate is loaded that failed its check with this error. Returns its root (SHA-256 of the DER) and its status.
-/// `roots`: those of the peer, without revocations.
+/// Decides whether a certificate is loaded that failed its check with this error. Returns its root (SHA-256
+/// of the DER) and its status. `roots`: those of the peer, without revocations.
 pub(super) fn accept_untrusted(
     error: CheckError,
     tolerance: Tolerance,

@@ -1,8 +1,10 @@
-//! Checks the certificates of remote peers against the trusted roots, and caches the results: a peer shows the same certificate on each
-//! link, in its record and with its signatures. Each load of the credentials creates a new cache.
+//! Checks the certificates of remote peers against the trusted roots, and caches the results: a peer shows
+//! the same certificate on each link, in its record and with its signatures. Each load of the credentials
+//! creates a new cache.
 //!
-//! Handshakes accept only the current roots. Signatures of transactions may also have retired roots, those of a replaced certificate
-//! authority. The roster is the signed list of members of a network without an operator.
+//! Handshakes accept only the current roots. Signatures of transactions may also have retired roots, those of
+//! a replaced certificate authority. The roster is the signed list of members of a network without an
+//! operator.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -24,8 +26,8 @@ pub struct ChainCache {
     current: Arc<TrustBundle>,
     history: TrustBundle,
     members: Option<MemberKeys>,
-    /// By SHA-256 of the certificate (DER). Only certificates without intermediates are cached: the others are valid only together with
-    /// their intermediates.
+    /// By SHA-256 of the certificate (DER). Only certificates without intermediates are cached: the others
+    /// are valid only together with their intermediates.
     chains: Mutex<HashMap<[u8; 32], Arc<VerifiedChain>>>,
 }
 
@@ -74,13 +76,14 @@ impl ChainCache {
         self.members.iter().flat_map(MemberKeys::removed).collect()
     }
 
-    /// When the roster last removed each name, by URI, in Unix milliseconds; also names that have returned. What a name was granted before
-    /// is void. A reinstall without a removal is not listed.
+    /// When the roster last removed each name, by URI, in Unix milliseconds; also names that have returned.
+    /// What a name was granted before is void. A reinstall without a removal is not listed.
     pub fn last_removals(&self) -> BTreeMap<String, u64> {
         self.members.as_ref().map(MemberKeys::last_removals).unwrap_or_default()
     }
 
-    /// Checks a certificate that signed something at that time, by all roots and by the roster's removals. `digest`: its SHA-256.
+    /// Checks a certificate that signed something at that time, by all roots and by the roster's removals.
+    /// `digest`: its SHA-256.
     pub fn check_signer(
         &self,
         leaf: &[u8],
@@ -92,8 +95,8 @@ impl ChainCache {
         Ok(chain)
     }
 
-    /// As [`Self::check_signer`], for a transaction of a private register. If its writer was removed, the register decides by what its
-    /// members had stored, and the date that the writer claims decides nothing.
+    /// As [`Self::check_signer`], for a transaction of a private register. If its writer was removed, the
+    /// register decides by what its members had stored, and the date that the writer claims decides nothing.
     pub fn check_private_writer(
         &self,
         leaf: &[u8],

@@ -1,8 +1,8 @@
 //! The certificate, key and roots of a peer, checked, with the TLS configurations made of them.
 //!
-//! `TlsState` holds the current `Credentials`, and replaces them at each reload. The file `denied` lists bans and revocations. The roster
-//! is the signed list of members of a network without an operator. Retired roots, those of a replaced certificate authority, still verify
-//! old transactions.
+//! `TlsState` holds the current `Credentials`, and replaces them at each reload. The file `denied` lists bans
+//! and revocations. The roster is the signed list of members of a network without an operator. Retired roots,
+//! those of a replaced certificate authority, still verify old transactions.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -43,11 +43,13 @@ pub struct Credentials {
     pub has_roster: bool,
     /// The roots to check remote peers by.
     pub bundle: Arc<TrustBundle>,
-    /// The current and the retired roots, without revocations. They tell who signed a declaration that other members have stored.
+    /// The current and the retired roots, without revocations. They tell who signed a declaration that other
+    /// members have stored.
     pub all_roots: TrustBundle,
     /// Remembers certificates that were checked by these roots and earlier ones.
     pub chains: Arc<ChainCache>,
-    /// As `chains`, but without the revocations. Only for restored transactions for which the administrator vouches.
+    /// As `chains`, but without the revocations. Only for restored transactions for which the administrator
+    /// vouches.
     pub(crate) vouched_chains: ChainCache,
     /// SHA-256 of the file with the roots.
     pub bundle_sha256: [u8; 32],
@@ -66,8 +68,8 @@ pub struct Credentials {
     pub server: Arc<ServerConfig>,
     /// For dialling peers.
     pub client: Arc<ClientConfig>,
-    /// For the HTTP/1.1 calls that tunnel a link through a proxy. Accepts any certificate, since TLS within the tunnel checks the remote
-    /// peer.
+    /// For the HTTP/1.1 calls that tunnel a link through a proxy. Accepts any certificate, since TLS within
+    /// the tunnel checks the remote peer.
     pub tunnel_client: Arc<ClientConfig>,
 }
 
@@ -97,8 +99,9 @@ impl Credentials {
         self.chains.trust_domains().map(str::to_owned).collect()
     }
 
-    /// The peers that the network has shut out: revoked for good, banned in the file `denied`, or removed from the roster. A peer whose
-    /// earlier certificates are revoked goes on with a new one, and is not excluded.
+    /// The peers that the network has shut out: revoked for good, banned in the file `denied`, or removed
+    /// from the roster. A peer whose earlier certificates are revoked goes on with a new one, and is not
+    /// excluded.
     pub fn excluded_peers(&self) -> BTreeSet<PeerId> {
         let Denied { bans, revoked } = &self.deny_list.denied;
         let revoked = revoked.iter().filter(|(_, issued_before)| issued_before.is_none());
@@ -161,7 +164,8 @@ pub struct DenyList {
 }
 
 impl DenyList {
-    /// An invalid line may have been meant for any peer that was denied `before`, so all of those stay denied.
+    /// An invalid line may have been meant for any peer that was denied `before`, so all of those stay
+    /// denied.
     pub(super) fn parse(text: &[u8], own: &SpiffeId, before: &Denied) -> Self {
         let (mut denied, error) = Denied::parse_valid_lines(text, own);
         if error.is_some() {
@@ -238,7 +242,8 @@ pub(super) fn credentials_from(
     }
     let roster = (!content.roster.is_empty()).then(|| Roster::from_bytes(&content.roster)).transpose();
     let roster = roster.map_err(TlsError::invalid(&files.trust.with_file_name(ROSTER_FILE)))?;
-    // With a roster the peer gets a new certificate by itself, so new roots are loaded even if they do not trust the present one.
+    // With a roster the peer gets a new certificate by itself, so new roots are loaded even if they do not
+    // trust the present one.
     let tolerance = if roster.is_some() { Tolerance::Untrusted } else { tolerance };
     let description = describe(leaf).map_err(TlsError::invalid(&files.certificate))?;
     let (issuer_sha256, certificate_status) = match bundle.check_chain(leaf, intermediates, now) {

@@ -1,9 +1,10 @@
 //! The peer's certificate, key and roots, and the TLS configurations made of them.
 //!
-//! A reload creates everything anew and swaps it at once, so that no handshake combines the key of one load with the roots of
-//! another.
+//! A reload creates everything anew and swaps it at once, so that no handshake combines the key of one load
+//! with the roots of another.
 //!
-//! The credentials include the bans and revocations of the file `denied`. The Kubernetes operator can also push that text directly.
+//! The credentials include the bans and revocations of the file `denied`. The Kubernetes operator can also
+//! push that text directly.
 
 mod certificate_status;
 mod chain_cache;
@@ -57,12 +58,14 @@ pub struct TlsState {
     kept_roots: Mutex<Vec<KeptRoot>>,
 }
 
-/// A root that the peer no longer trusts, and of which it has a copy on its disk. Nothing is verified with it.
+/// A root that the peer no longer trusts, and of which it has a copy on its disk. Nothing is verified with
+/// it.
 #[derive(Debug, Clone)]
 pub struct KeptRoot {
     pub der: Vec<u8>,
     pub file: PathBuf,
-    /// The store's last position when the root vanished with its CA; `None` if the root was withdrawn on purpose.
+    /// The store's last position when the root vanished with its CA; `None` if the root was withdrawn on
+    /// purpose.
     pub lost_at_position: Option<u64>,
 }
 
@@ -74,18 +77,20 @@ struct PushedDenied {
 }
 
 impl TlsState {
-    /// Loads `tls.crt` and `tls.key`, or if they do not exist `<peer>.crt` and `<peer>.key`, with `ca.crt`. They have to be valid for
-    /// this peer at this time.
+    /// Loads `tls.crt` and `tls.key`, or if they do not exist `<peer>.crt` and `<peer>.key`, with `ca.crt`.
+    /// They have to be valid for this peer at this time.
     pub fn load(directory: &Path, identity: SpiffeId, now: Timestamp) -> Result<Self, TlsError> {
         Self::load_with(directory, None, None, identity, |identity, denied| {
             load_credentials(directory, identity, denied, now, Tolerance::None)
         })
     }
 
-    /// Loads the credentials of a peer that starts, and the bans and revocations of `denied_file`. The certificate may be expired or
-    /// revoked, or the clock may be wrong: see [`Credentials::certificate_fault`]. A peer whose source `obtains_certificates`
-    /// may have none yet, and then uses a self-signed one. If a line of `denied_file` is invalid, what was `denied_before` stays denied;
-    /// without `denied_before` this fails, unless the line is only doubtful or may be of a later version.
+    /// Loads the credentials of a peer that starts, and the bans and revocations of `denied_file`. The
+    /// certificate may be expired or revoked, or the clock may be wrong: see
+    /// [`Credentials::certificate_fault`]. A peer whose source `obtains_certificates` may have none yet, and
+    /// then uses a self-signed one. If a line of `denied_file` is invalid, what was `denied_before` stays
+    /// denied; without `denied_before` this fails, unless the line is only doubtful or may be of a later
+    /// version.
     pub fn load_to_start(
         directory: &Path,
         denied_file: Option<PathBuf>,
@@ -181,7 +186,8 @@ impl TlsState {
         self.loads.subscribe()
     }
 
-    /// Whether the network has revoked this peer's certificate. Then nothing is loaded until there is a new one.
+    /// Whether the network has revoked this peer's certificate. Then nothing is loaded until there is a new
+    /// one.
     pub fn is_revoked(&self) -> bool {
         let current = self.current();
         let denied = match self.denied_text() {
@@ -191,7 +197,8 @@ impl TlsState {
         TrustBundle::default().with_revocations(denied.revoked).is_revoked(&self.identity, current.not_before)
     }
 
-    /// Whether the file `denied`, when it was last read, revoked all certificates of this peer, also future ones.
+    /// Whether the file `denied`, when it was last read, revoked all certificates of this peer, also future
+    /// ones.
     pub fn is_revoked_for_good(&self) -> bool {
         self.is_revoked_for_good.load(Ordering::Relaxed)
     }

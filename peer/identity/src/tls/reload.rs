@@ -1,7 +1,7 @@
 //! Loads the peer's certificate, key and roots again when their files change.
 //!
-//! It compares the content, not names or times, so that it works with files that are written in place, renamed, or swapped behind
-//! symbolic links, as Kubernetes does.
+//! It compares the content, not names or times, so that it works with files that are written in place,
+//! renamed, or swapped behind symbolic links, as Kubernetes does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +10,10 @@ use jiff::Timestamp;
 
 use super::{CertificateStatus, FilesDigest, TlsError, TlsState};
 
-/// Checks the files at this interval, and never ends. [`TlsState::loads`] notifies of new credentials. If the files are invalid, the
-/// current credentials stay in use. This is logged at the second check, since the files of one renewal may be written one after the
-/// other. Each check tries again: a certificate may only be too early for this clock.
+/// Checks the files at this interval, and never ends. [`TlsState::loads`] notifies of new credentials. If the
+/// files are invalid, the current credentials stay in use. This is logged at the second check, since the
+/// files of one renewal may be written one after the other. Each check tries again: a certificate may only be
+/// too early for this clock.
 pub async fn reload_on_change(tls: Arc<TlsState>, interval: Duration) {
     // The last failure, and whether it was logged.
     let mut failed: Option<(Option<FilesDigest>, bool)> = None;
@@ -43,7 +44,8 @@ pub async fn reload_on_change(tls: Arc<TlsState>, interval: Duration) {
     }
 }
 
-/// Returns whether new files were loaded. An error comes with the digest of the invalid files, if they can be read.
+/// Returns whether new files were loaded. An error comes with the digest of the invalid files, if they can be
+/// read.
 fn check_files(tls: &TlsState) -> Result<bool, (Option<FilesDigest>, TlsError)> {
     match tls.files_digest() {
         Ok(digest) if digest == tls.current().files_digest => {

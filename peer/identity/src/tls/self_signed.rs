@@ -1,4 +1,5 @@
-//! A self-signed certificate, with which a peer signs until its first certificate is issued. No other peer trusts it.
+//! A self-signed certificate, with which a peer signs until its first certificate is issued. No other peer
+//! trusts it.
 
 use jiff::{SignedDuration, Timestamp};
 use sorcha_pki::files::{IdentityContent, IdentityFiles};

@@ -187,8 +187,8 @@ fn invalid_files_are_refused_with_their_name_and_the_reason() {
     );
 }
 
-/// Writes a directory as Kubernetes mounts a Secret: links lead through `..data` to a directory that is replaced as a
-/// whole.
+/// Writes a directory as Kubernetes mounts a Secret: links lead through `..data` to a directory that is
+/// replaced as a whole.
 fn swap(directory: &Path, version: &str, write: impl FnOnce(&Path)) {
     let content = directory.join(version);
     write(&content);

@@ -1,12 +1,14 @@
-//! Signs the headers of the transactions that this peer publishes, with one signature for all headers that wait: a batch costs every other
-//! peer only one verification. Each private register (a series of transactions for its members only) gets a signature of its own, because a
-//! signature reveals how many headers it covers.
+//! Signs the headers of the transactions that this peer publishes, with one signature for all headers that
+//! wait: a batch costs every other peer only one verification. Each private register (a series of
+//! transactions for its members only) gets a signature of its own, because a signature reveals how many
+//! headers it covers.
 //!
-//! While the processor has time, a batch is whatever has arrived during the last turn of the driver. Only while it is short do headers wait
-//! for more: a batch then stays together on the wire and in every peer's store, and saves more time than it has waited.
+//! While the processor has time, a batch is whatever has arrived during the last turn of the driver. Only
+//! while it is short do headers wait for more: a batch then stays together on the wire and in every peer's
+//! store, and saves more time than it has waited.
 //!
-//! The driver (the loop that runs the protocol's state machine) calls this directly, not through the `SignaturePool`, because a signature
-//! takes less time than waking another thread twice.
+//! The driver (the loop that runs the protocol's state machine) calls this directly, not through the
+//! `SignaturePool`, because a signature takes less time than waking another thread twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +26,8 @@ use crate::tls::{Credentials, TlsState};
 
 /// Longest time between two batches, however busy the processor is. Chosen from measurements with five peers.
 const INTERVAL_MAX: Duration = Duration::from_millis(40);
-/// The time between two batches as a multiple of one wait for the processor. A transaction has some ten such waits on its way to a
-/// subscriber of another peer, and they are longer than the one that is measured.
+/// The time between two batches as a multiple of one wait for the processor. A transaction has some ten such
+/// waits on its way to a subscriber of another peer, and they are longer than the one that is measured.
 const INTERVAL_PER_WAIT: u32 = 20;
 /// With this many headers there is no more waiting (guess: a larger batch costs hardly less for each).
 const FULL_BATCH_HEADERS: usize = 64;
@@ -90,7 +92,8 @@ impl HeaderSigner {
         self.due_at(now).is_some_and(|due| due <= now)
     }
 
-    /// Signs all headers that wait: those of open registers together, and those of each private one by themselves.
+    /// Signs all headers that wait: those of open registers together, and those of each private one by
+    /// themselves.
     pub fn sign_waiting(&mut self, now: Instant) -> Vec<(OpId, SignResult<Envelope>)> {
         self.pacer.start_group(self.waiting.len(), now);
         let mut registers: BTreeMap<Option<RegisterId>, Vec<(OpId, Unsigned)>> = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! The bounded queue of a thread pool. An idle thread sleeps at once: the channels of the standard library first spin and yield, which
-//! on a busy machine costs several context switches for each job.
+//! The bounded queue of a thread pool. An idle thread sleeps at once: the channels of the standard library
+//! first spin and yield, which on a busy machine costs several context switches for each job.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

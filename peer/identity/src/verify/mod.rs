@@ -1,8 +1,10 @@
-//! Signs and verifies for the core: transactions, peer records (what a peer says about itself) and declarations (the members of a private
-//! register). Verification and the signing of records run in a thread pool.
+//! Signs and verifies for the core: transactions, peer records (what a peer says about itself) and
+//! declarations (the members of a private register). Verification and the signing of records run in a thread
+//! pool.
 //!
-//! The pool's queue is bounded, so that a flood of signatures delays only other signatures. This peer's transaction headers are signed
-//! outside the pool ([`HeaderSigner`]), so that verification does not delay submissions.
+//! The pool's queue is bounded, so that a flood of signatures delays only other signatures. This peer's
+//! transaction headers are signed outside the pool ([`HeaderSigner`]), so that verification does not delay
+//! submissions.
 
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -35,14 +37,14 @@ use sorcha_peer_system::clock::wall_now;
 
 use crate::tls::{ChainCache, Credentials, TlsState};
 
-/// Jobs in the queue; above the core's limit of operations in progress. A further job is answered as not verified, which does not count
-/// against the sender, and reconciliation brings its transaction again.
+/// Jobs in the queue; above the core's limit of operations in progress. A further job is answered as not
+/// verified, which does not count against the sender, and reconciliation brings its transaction again.
 const QUEUE_MAX: usize = 16_384;
-/// Items in one job. Those that share a signature arrive together, and one thread should get them all (guess: 5 ms if each needs its own
-/// verification).
+/// Items in one job. Those that share a signature arrive together, and one thread should get them all (guess:
+/// 5 ms if each needs its own verification).
 const ITEMS_PER_JOB: usize = 64;
-/// Signatures that the caller verifies itself. That takes about as long as waking a thread and being woken by it (measured), and a flood
-/// still goes to the pool.
+/// Signatures that the caller verifies itself. That takes about as long as waking a thread and being woken by
+/// it (measured), and a flood still goes to the pool.
 const SIGNATURES_AT_ONCE_MAX: usize = 4;
 /// The last bytes of a signature field, which tell one signature from another: the number `s` of ECDSA.
 const SIGNATURE_END_BYTES: usize = 32;
@@ -82,8 +84,8 @@ impl SignaturePool {
         }));
     }
 
-    /// Verifies signature, certificate chain, identity and validity of each item, many on several threads. Calls `done` with some of the
-    /// verdicts at a time, each with the number of its item.
+    /// Verifies signature, certificate chain, identity and validity of each item, many on several threads.
+    /// Calls `done` with some of the verdicts at a time, each with the number of its item.
     pub fn verify<N: Send + 'static>(
         &self,
         items: Vec<(N, Verifiable)>,
@@ -106,8 +108,8 @@ impl SignaturePool {
         }
     }
 
-    /// As [`Self::verify`], but transactions under a few signatures are verified on the calling thread, up to the first invalid one.
-    /// `done` gets their verdicts before this returns.
+    /// As [`Self::verify`], but transactions under a few signatures are verified on the calling thread, up to
+    /// the first invalid one. `done` gets their verdicts before this returns.
     pub fn verify_soon<N: Send + 'static>(
         &self,
         items: Vec<(N, Verifiable)>,
@@ -152,7 +154,8 @@ fn share_signature(one: &Verifiable, other: &Verifiable) -> bool {
     one.signature().last_chunk::<SIGNATURE_END_BYTES>().is_some_and(|end| other.signature().ends_with(end))
 }
 
-/// Turns a panic on unforeseen input into a verdict, so that the thread survives and the core gets its answer.
+/// Turns a panic on unforeseen input into a verdict, so that the thread survives and the core gets its
+/// answer.
 fn catch_panic(verify: impl FnOnce() -> Result<(), Verdict>) -> Result<(), Verdict> {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(verify))
         .unwrap_or_else(|_| Err(Verdict::Forged("the verification of its certificate failed".to_owned())))
@@ -193,7 +196,8 @@ pub fn sign_erasure(credentials: &Credentials, erasure: Erasure) -> SignResult<S
     Ok(Arc::new(SignedErasure { erasure, signed, signature, certificate }))
 }
 
-/// Verifies the signature of a stored transaction with its own certificate, which was verified when the transaction arrived.
+/// Verifies the signature of a stored transaction with its own certificate, which was verified when the
+/// transaction arrived.
 pub fn check_signature(signatures: &SignatureCache, envelope: &Envelope) -> Result<(), String> {
     let verify = |message: &[u8], der: &[u8]| {
         PublicKey::of_certificate(envelope.certificate())
@@ -297,7 +301,8 @@ impl Verifier {
     }
 }
 
-/// Whether this declaration ends the membership of a peer: it removes the peer, or an owner that may have added the peer meanwhile.
+/// Whether this declaration ends the membership of a peer: it removes the peer, or an owner that may have
+/// added the peer meanwhile.
 fn is_notice_for(declaration: &Declaration, peer: &str) -> bool {
     let mut removals = declaration
         .history
@@ -306,7 +311,8 @@ fn is_notice_for(declaration: &Declaration, peer: &str) -> bool {
     !declaration.has(peer, Role::Member) && removals.any(|it| &*it.peer == peer || it.role == Role::Owner)
 }
 
-/// The verified certificate chain of a declaration's signer, a peer or the operator, if that may still declare. The signature is not checked.
+/// The verified certificate chain of a declaration's signer, a peer or the operator, if that may still
+/// declare. The signature is not checked.
 pub fn find_declaration_signer(
     credentials: &Credentials,
     signed: &SignedDeclaration,
@@ -356,8 +362,8 @@ impl SignerClaim<'_> {
     }
 }
 
-/// Replaces the advice for an unknown root in the verdict on a transaction. Its signer may be a firm that has left, which a root in
-/// `ca.crt` would let link again.
+/// Replaces the advice for an unknown root in the verdict on a transaction. Its signer may be a firm that has
+/// left, which a root in `ca.crt` would let link again.
 fn advise_retired_root(error: CheckError, certificate: &[u8], chains: &ChainCache) -> CheckError {
     let CheckError::UnknownCa(reason) = error else { return error };
     let fault = match leaf_identity_of(certificate) {
@@ -380,8 +386,8 @@ fn check_root_is_current(credentials: &Credentials, chain: &VerifiedChain) -> Re
     }
 }
 
-/// The verified certificate chain of a signer, which must be `peer` in `network`. `digest` is the SHA-256 of its certificate, and `at` the
-/// time of the signature.
+/// The verified certificate chain of a signer, which must be `peer` in `network`. `digest` is the SHA-256 of
+/// its certificate, and `at` the time of the signature.
 fn find_signer(
     credentials: &Credentials,
     certificate: &[u8],

@@ -1,5 +1,5 @@
-//! Caches valid batch signatures. A peer signs the headers of many transactions with one signature, which is thus verified once and not for
-//! every header. Signatures of single headers are not cached.
+//! Caches valid batch signatures. A peer signs the headers of many transactions with one signature, which is
+//! thus verified once and not for every header. Signatures of single headers are not cached.
 
 use std::collections::HashSet;
 
@@ -10,12 +10,15 @@ use sorcha_peer_core::types::Hash;
 
 use super::signature_field::{FieldDecoder, SignatureField};
 
-/// Shards of the cache, with a lock each (guess: two threads seldom need the same shard for different signatures).
+/// Shards of the cache, with a lock each (guess: two threads seldom need the same shard for different
+/// signatures).
 const SHARDS: usize = 16;
-/// Signatures in a shard, 32 bytes each; a full shard is cleared (guess: the headers of a batch arrive together, except for late ones).
+/// Signatures in a shard, 32 bytes each; a full shard is cleared (guess: the headers of a batch arrive
+/// together, except for late ones).
 const SHARD_ENTRIES_MAX: usize = 1_024;
 
-/// What one thread has computed for the previous envelope. The next one is usually of the same batch, and comparing is faster than hashing.
+/// What one thread has computed for the previous envelope. The next one is usually of the same batch, and
+/// comparing is faster than hashing.
 #[derive(Default)]
 pub(super) struct PreviousEnvelope {
     fields: FieldDecoder,
@@ -36,13 +39,14 @@ impl PreviousEnvelope {
     }
 }
 
-/// Holds the SHA-256 of certificate digest, message and signature, in the shard that the first byte of that hash selects.
+/// Holds the SHA-256 of certificate digest, message and signature, in the shard that the first byte of that
+/// hash selects.
 #[derive(Default)]
 pub struct SignatureCache([Mutex<HashSet<[u8; 32]>>; SHARDS]);
 
 impl SignatureCache {
-    /// Verifies the signature of an envelope. `verify` checks a message and its signature (DER) with the key of the envelope's certificate.
-    /// Returns `None` where the signature field is malformed.
+    /// Verifies the signature of an envelope. `verify` checks a message and its signature (DER) with the key
+    /// of the envelope's certificate. Returns `None` where the signature field is malformed.
     pub(super) fn verify<E>(
         &self,
         envelope: &Envelope,
@@ -75,8 +79,8 @@ impl SignatureCache {
         })
     }
 
-    /// Runs `verify` unless the signature is known to be valid. The headers of a batch arrive together and go to several threads: the first
-    /// thread verifies, the others wait for its result.
+    /// Runs `verify` unless the signature is known to be valid. The headers of a batch arrive together and go
+    /// to several threads: the first thread verifies, the others wait for its result.
     fn verify_once<E>(&self, signature: [u8; 32], verify: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         let mut shard = self.0[usize::from(signature[0]) % SHARDS].lock();
         if shard.contains(&signature) {

@@ -1,11 +1,13 @@
-//! The signature field of a header. A busy peer signs several headers at once, so that it signs, and every other peer verifies, one signature
-//! for many transactions.
+//! The signature field of a header. A busy peer signs several headers at once, so that it signs, and every
+//! other peer verifies, one signature for many transactions.
 //!
-//! A header that is signed alone has the DER of its signature. A header of a batch has one signature over the Merkle tree of all their digests
-//! (RFC 9162 § 2.1), after its own inclusion proof: `0x01 || count (2 bytes, big-endian) || index (2 bytes, big-endian) || inclusion proof ||
-//! DER`. DER begins with 0x30, so the first byte distinguishes the forms, and count and index give the length of the proof. The signed message
-//! is `BATCH_DOMAIN || count || root`. The digest is the SHA-256 of what would be signed alone: the transaction id, unless the transaction was
-//! published again. docs/reference/protocol.md specifies this for other implementations.
+//! A header that is signed alone has the DER of its signature. A header of a batch has one signature over the
+//! Merkle tree of all their digests (RFC 9162 § 2.1), after its own inclusion proof: `0x01 || count (2 bytes,
+//! big-endian) || index (2 bytes, big-endian) || inclusion proof || DER`. DER begins with 0x30, so the first
+//! byte distinguishes the forms, and count and index give the length of the proof. The signed message is
+//! `BATCH_DOMAIN || count || root`. The digest is the SHA-256 of what would be signed alone: the transaction
+//! id, unless the transaction was published again. docs/reference/protocol.md specifies this for other
+//! implementations.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use sorcha_peer_core::tree;
@@ -63,7 +65,8 @@ pub(super) enum SignatureField<'a> {
     Batch { message: Vec<u8>, der: &'a [u8] },
 }
 
-/// Decodes signature fields. The proofs of consecutive headers pass through mostly the same nodes, which it hashes only once.
+/// Decodes signature fields. The proofs of consecutive headers pass through mostly the same nodes, which it
+/// hashes only once.
 #[derive(Default)]
 pub(super) struct FieldDecoder {
     /// For each level, the two siblings that were hashed last, and their parent.

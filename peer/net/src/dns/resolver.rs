@@ -1,8 +1,9 @@
-//! Resolves names with the system's resolver, which blocks a thread for up to half a minute when DNS servers are down.
+//! Resolves names with the system's resolver, which blocks a thread for up to half a minute when DNS servers
+//! are down.
 //!
-//! Only a few lookups run at a time, so that blocking threads stay free for reads of the store. Callers share the lookup of a name, the
-//! lookup continues when they give up, and a slow answer is cached: the system's resolver waits 5 s for a dead DNS server in each lookup
-//! (resolv.conf(5), `timeout`).
+//! Only a few lookups run at a time, so that blocking threads stay free for reads of the store. Callers share
+//! the lookup of a name, the lookup continues when they give up, and a slow answer is cached: the system's
+//! resolver waits 5 s for a dead DNS server in each lookup (resolv.conf(5), `timeout`).
 
 use std::collections::HashMap;
 use std::io;

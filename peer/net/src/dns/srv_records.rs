@@ -19,9 +19,11 @@ use crate::error_text::io_error_text;
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// One lookup, over all DNS servers and attempts: the default is two attempts of 5 s (resolv.conf(5)).
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
-/// Between the queries to the first DNS servers. Guess: a working server has answered by then, so later ones do not learn the name.
+/// Between the queries to the first DNS servers. Guess: a working server has answered by then, so later ones
+/// do not learn the name.
 const SERVER_DELAY: Duration = Duration::from_secs(1);
-/// Servers that are delayed so; further ones are asked with the last of them. glibc uses only three (`MAXNS`).
+/// Servers that are delayed so; further ones are asked with the last of them. glibc uses only three
+/// (`MAXNS`).
 const SERVERS_DELAYED_MAX: usize = 2;
 /// Peers of one service that one dial tries; the next dial chooses again.
 const TARGETS_MAX: usize = 4;
@@ -49,8 +51,9 @@ pub(crate) async fn resolve_service(name: &str) -> Result<Vec<Address>, String> 
     Ok(ordered)
 }
 
-/// The records of the first server in the list that has some (resolv.conf(5), `nameserver`), however fast later ones answer: a company's
-/// server knows names that a public one denies or answers differently. The queries overlap, so that the timeouts of dead servers do not add up.
+/// The records of the first server in the list that has some (resolv.conf(5), `nameserver`), however fast
+/// later ones answer: a company's server knows names that a public one denies or answers differently. The
+/// queries overlap, so that the timeouts of dead servers do not add up.
 async fn query_servers_in_order(
     servers: &[NameServerConfig],
     options: &ResolverOpts,
@@ -105,8 +108,8 @@ fn resolver_config(text: &[u8]) -> Result<(ResolverConfig, ResolverOpts), String
         .map_err(|error| format!("{RESOLV_CONF} is invalid: {error}"))
 }
 
-/// RFC 2782: the lowest priority first; within a priority at random, weighted. `random_below` returns a number below
-/// its argument.
+/// RFC 2782: the lowest priority first; within a priority at random, weighted. `random_below` returns a
+/// number below its argument.
 fn order_targets(mut records: Vec<SRV>, mut random_below: impl FnMut(u64) -> u64) -> Vec<Address> {
     // The target "." means that there is no such service.
     records.retain(|record| !record.target.is_root());

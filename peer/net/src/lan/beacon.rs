@@ -7,11 +7,12 @@
 //! | 2 | its peer port, big-endian, encrypted |
 //! | 16 | the tag of ChaCha20-Poly1305 (RFC 8439), which also covers the sender's IP address |
 //!
-//! Without the key, every beacon looks like new random bytes. The key is derived from the network's name and from the root of the sender's
-//! certificate. A receiver tries each root that it knows, so beacons keep working while a CA is replaced.
+//! Without the key, every beacon looks like new random bytes. The key is derived from the network's name and
+//! from the root of the sender's certificate. A receiver tries each root that it knows, so beacons keep
+//! working while a CA is replaced.
 //!
-//! A beacon is only a hint: the TLS handshake proves who listens. It has no time, so wrong clocks do not matter. A replay is valid only
-//! from the address of the original.
+//! A beacon is only a hint: the TLS handshake proves who listens. It has no time, so wrong clocks do not
+//! matter. A replay is valid only from the address of the original.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,5 @@
-//! Sends this peer's beacons, and tells the core about the beacons of other peers and about this machine's local addresses.
+//! Sends this peer's beacons, and tells the core about the beacons of other peers and about this machine's
+//! local addresses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,11 +18,13 @@ use super::socket::{bind_all_interfaces, broadcast};
 use super::subnets::{Subnet, list_subnets};
 use crate::nat::interfaces::wait_for_other_list;
 
-/// The UDP port of all beacons. It is not the number of the peer port, which differs between peers and answers STUN.
+/// The UDP port of all beacons. It is not the number of the peer port, which differs between peers and
+/// answers STUN.
 const BEACON_PORT: u16 = 7449;
 /// Between two checks for new addresses. Guess: DHCP itself takes about as long.
 const INTERFACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after each received datagram; the kernel drops the rest of a flood. Guess: 200 peers that start at once take a second.
+/// The pause after each received datagram; the kernel drops the rest of a flood. Guess: 200 peers that start
+/// at once take a second.
 const RECEIVE_PAUSE: Duration = Duration::from_millis(5);
 
 /// The beacons of one peer. It sends none until [`LanDiscovery::run`] has found a LAN.
@@ -43,7 +46,8 @@ impl LanDiscovery {
 
     /// Runs until it is dropped. Returns at once, without opening a socket, if the peer listens on loopback.
     ///
-    /// Without `receives_beacons`, it only reports the local addresses. The core needs them to refuse a punch into its own LAN.
+    /// Without `receives_beacons`, it only reports the local addresses. The core needs them to refuse a punch
+    /// into its own LAN.
     pub async fn run(self: Arc<Self>, receives_beacons: bool) {
         if self.listen.ip().to_canonical().is_loopback() {
             return;
@@ -102,7 +106,8 @@ impl LanDiscovery {
         }
     }
 
-    /// Returns the sender and the address of its peer port, if the datagram is the beacon of another peer in one of the subnets.
+    /// Returns the sender and the address of its peer port, if the datagram is the beacon of another peer in
+    /// one of the subnets.
     fn read_beacon(&self, datagram: &[u8], source: SocketAddr) -> Option<(PeerId, SocketAddr)> {
         let source = source.ip().to_canonical();
         if !self.subnets.load().iter().any(|subnet| subnet.own.is_on_link(source)) {

@@ -1,7 +1,8 @@
 //! The UDP sockets that send and receive beacons.
 //!
-//! A beacon goes to the broadcast address of an IPv4 subnet, or to the all-nodes address of IPv6 (RFC 4291 § 2.7.1). Every host receives
-//! both without joining a group, so one socket also serves the interfaces that appear later. Routers forward neither.
+//! A beacon goes to the broadcast address of an IPv4 subnet, or to the all-nodes address of IPv6 (RFC 4291 §
+//! 2.7.1). Every host receives both without joining a group, so one socket also serves the interfaces that
+//! appear later. Routers forward neither.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};

@@ -7,7 +7,8 @@ use if_addrs::{IfAddr, Interface};
 use sorcha_peer_core::address::AddressScope;
 use sorcha_peer_core::path::LocalAddress;
 
-/// Further subnets are ignored, those of the newest interfaces first. Guess: only routers and hosts of containers have more.
+/// Further subnets are ignored, those of the newest interfaces first. Guess: only routers and hosts of
+/// containers have more.
 const SUBNETS_MAX: usize = 16;
 
 /// A subnet, with this peer's address in it.

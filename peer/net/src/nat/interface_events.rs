@@ -31,7 +31,8 @@ impl InterfaceEvents {
         None
     }
 
-    /// Discards the waiting notifications, and returns whether there were any. An error counts as one: after an overflow some are lost.
+    /// Discards the waiting notifications, and returns whether there were any. An error counts as one: after
+    /// an overflow some are lost.
     pub(super) fn take_any(&self) -> bool {
         let mut has_any = false;
         loop {

@@ -57,7 +57,8 @@ pub async fn wait_for_change(known: &[LocalAddress]) -> Vec<LocalAddress> {
     wait_for_other_list(known, local_addresses, CHECK_INTERVAL).await
 }
 
-/// Waits until a list that is made from the interfaces differs from `known`, and returns the new list. Checks once in each `interval`.
+/// Waits until a list that is made from the interfaces differs from `known`, and returns the new list. Checks
+/// once in each `interval`.
 pub(crate) async fn wait_for_other_list<T: PartialEq>(
     known: &[T],
     list: impl Fn() -> io::Result<Vec<T>>,

@@ -1,6 +1,6 @@
-//! The background task that finds the addresses at which other peers can dial this one. It asks remote peers to connect back (dial-back),
-//! asks STUN servers for the kind of NAT, and has the router map the port; all again when this machine's addresses change. It also answers
-//! the STUN requests of other peers.
+//! The background task that finds the addresses at which other peers can dial this one. It asks remote peers
+//! to connect back (dial-back), asks STUN servers for the kind of NAT, and has the router map the port; all
+//! again when this machine's addresses change. It also answers the STUN requests of other peers.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -24,7 +24,8 @@ use crate::transport::Transport;
 
 /// Pause before the next attempt while there is no peer to ask. Guess.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
-/// Remote peers that serve as STUN servers if none are configured. Five keep a majority with two that are wrong.
+/// Remote peers that serve as STUN servers if none are configured. Five keep a majority with two that are
+/// wrong.
 const STUN_PEERS_MAX: usize = 5;
 /// Local addresses at which STUN requests are answered. Guess: only routers have more.
 const STUN_ADDRESSES_MAX: usize = 16;
@@ -85,8 +86,8 @@ pub async fn detect(
     tokio::join!(detecting, mapping);
 }
 
-/// Answers STUN requests by UDP at the number of the peer port. Each address has its own socket, so that answers come from the address
-/// that was asked.
+/// Answers STUN requests by UDP at the number of the peer port. Each address has its own socket, so that
+/// answers come from the address that was asked.
 async fn answer_stun(Settings { listen, nat, .. }: &Settings) {
     if !nat.answer_stun {
         return;
@@ -227,7 +228,8 @@ impl<P: Fn(Vec<Address>) + Sync> Detector<P> {
         addresses.take(STUN_PEERS_MAX).map(ToString::to_string).collect()
     }
 
-    /// Has the addresses tested again when the router maps the port, or opens its IPv6 firewall. Only the mapping over IPv4 is shown.
+    /// Has the addresses tested again when the router maps the port, or opens its IPv6 firewall. Only the
+    /// mapping over IPv4 is shown.
     async fn watch_mapping(&self, mut mappings: watch::Receiver<PortMapping>, is_ipv6: bool) {
         let mut before = None;
         while mappings.changed().await.is_ok() {

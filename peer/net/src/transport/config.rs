@@ -67,8 +67,8 @@ pub struct Timeouts {
 
 impl Default for Timeouts {
     fn default() -> Self {
-        // Guesses. A handshake takes 2 ms of processor time and two round trips, but hundreds of peers may start at once on one
-        // machine. Middleboxes that cut long connections do so after seconds.
+        // Guesses. A handshake takes 2 ms of processor time and two round trips, but hundreds of peers may
+        // start at once on one machine. Middleboxes that cut long connections do so after seconds.
         Self {
             handshake: Duration::from_secs(15),
             unused: Duration::from_secs(15),

@@ -1,8 +1,8 @@
 //! Finds out by which addresses remote peers reach this one.
 //!
-//! There are two sources. A remote peer that dials this one names the dialled address in the request that opens the link. And this peer can
-//! ask a peer that it has dialled to dial back. That peer dials only the source IP address of the request, so that no request can direct it
-//! to a third party.
+//! There are two sources. A remote peer that dials this one names the dialled address in the request that
+//! opens the link. And this peer can ask a peer that it has dialled to dial back. That peer dials only the
+//! source IP address of the request, so that no request can direct it to a third party.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Fuzz targets for what is read outside of TLS: answers of HTTP proxies, tunnelled connections, HTTP/2 frame headers.
+//! Fuzz targets for what is read outside of TLS: answers of HTTP proxies, tunnelled connections, HTTP/2 frame
+//! headers.
 
 pub use super::connection::fuzzing::control;
 pub use super::tcp::fuzzing::proxy;

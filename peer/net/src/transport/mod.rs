@@ -1,7 +1,8 @@
 //! Links to other peers over TLS: listening, dialling, sending and receiving frames.
 //!
-//! It does not interpret frames: it sends them to the driver (the task that runs the protocol's state machine) as [`Input`]s, between a
-//! `LinkUp` and a `LinkDown`. One port serves gRPC (`PeerLink`) and REST; a peer is identified by its certificate.
+//! It does not interpret frames: it sends them to the driver (the task that runs the protocol's state
+//! machine) as [`Input`]s, between a `LinkUp` and a `LinkDown`. One port serves gRPC (`PeerLink`) and REST; a
+//! peer is identified by its certificate.
 //!
 //! [`Transport`] is the handle to all of it. Each module imports only those in the rows below it:
 //!
@@ -22,8 +23,10 @@
 //!
 //! 1. Add a variant to `TransportKind` in the core.
 //! 2. Open its stream in `dial/attempt.rs` (`open_over`), and pass accepted streams to `listen/acceptor.rs`.
-//! 3. Add its name to the setting `links.rungs` in `common/settings/src/table.rs`. `dial/selector.rs` chooses among the enabled ones.
-//! 4. Add a variant to `LinkTransport` in `common/config/src/config.rs`, and to the list there that maps names to variants.
+//! 3. Add its name to the setting `links.rungs` in `common/settings/src/table.rs`. `dial/selector.rs` chooses
+//!    among the enabled ones.
+//! 4. Add a variant to `LinkTransport` in `common/config/src/config.rs`, and to the list there that maps
+//!    names to variants.
 //! 5. Map that variant to the `TransportKind` in `peer/node/src/assembly/settings.rs` (`transport_kind`).
 
 mod config;
@@ -109,20 +112,21 @@ impl Transport {
         tokio::spawn(dial::dial_address(Arc::clone(&self.dialer), op, address, expected, LinkPath::Direct));
     }
 
-    /// As [`Transport::dial`], for the address of `peer` on this machine's LAN. Neither side publishes an address because of this link.
+    /// As [`Transport::dial`], for the address of `peer` on this machine's LAN. Neither side publishes an
+    /// address because of this link.
     pub fn dial_local(&self, op: OpId, address: SocketAddr, peer: PeerId) {
         let address = Address::new(address.to_string());
         tokio::spawn(dial::dial_address(Arc::clone(&self.dialer), op, address, Some(peer), LinkPath::Local));
     }
 
-    /// Opens a link through two NATs in the background. The client of TLS gets `LinkUp` or `DialFailed`. The server gets `DialFailed`
-    /// if no connection opens, and otherwise accepts the link like any other.
+    /// Opens a link through two NATs in the background. The client of TLS gets `LinkUp` or `DialFailed`. The
+    /// server gets `DialFailed` if no connection opens, and otherwise accepts the link like any other.
     pub fn punch(&self, punch: Punch) {
         tokio::spawn(dial::punch_through_nats(Arc::clone(&self.dialer), punch, self.to_listener.clone()));
     }
 
-    /// Opens a link to `peer` in the background, through the peer at the other end of the link `relay`. `LinkUp` or `DialFailed`
-    /// follows within the timeout of a handshake.
+    /// Opens a link to `peer` in the background, through the peer at the other end of the link `relay`.
+    /// `LinkUp` or `DialFailed` follows within the timeout of a handshake.
     pub fn dial_through(&self, op: OpId, relay: LinkId, peer: PeerId) {
         tokio::spawn(dial::dial_through_relay(Arc::clone(&self.dialer), op, relay, peer));
     }
@@ -132,13 +136,15 @@ impl Transport {
         self.context.links.forwarder.stats()
     }
 
-    /// Queues a frame and returns the encoded bytes that it adds. A link whose queue is full is closed as too slow. A frame for a closed link is
-    /// dropped. A frame that will be packed waits for [`Transport::flush`], and adds 0 bytes here: [`Transport::take_byte_counts`] has its size.
+    /// Queues a frame and returns the encoded bytes that it adds. A link whose queue is full is closed as too
+    /// slow. A frame for a closed link is dropped. A frame that will be packed waits for
+    /// [`Transport::flush`], and adds 0 bytes here: [`Transport::take_byte_counts`] has its size.
     pub fn send(&self, link: LinkId, class: SendPriority, frame: &Frame) -> Option<usize> {
         self.context.links.get(link)?.send(class, frame)
     }
 
-    /// Whether a link spends processor time to send pushes and chunks in fewer bytes, if the remote peer reads such frames. Off at first.
+    /// Whether a link spends processor time to send pushes and chunks in fewer bytes, if the remote peer
+    /// reads such frames. Off at first.
     pub fn set_packing(&self, link: LinkId, is_on: bool) {
         if let Some(link) = self.context.links.get(link) {
             link.packing.set(is_on);
@@ -150,12 +156,14 @@ impl Transport {
         self.context.links.shared.budget.note_processor_wait(wait);
     }
 
-    /// Releases the frames that are to be packed. The driver calls this at the end of each turn, so that a burst is packed as a whole.
+    /// Releases the frames that are to be packed. The driver calls this at the end of each turn, so that a
+    /// burst is packed as a whole.
     pub fn flush(&self) {
         self.context.links.shared.end_turn();
     }
 
-    /// The encoded bytes a second that a link has passed to its connection in the last 8 s. `None` if it is closed or younger than a second.
+    /// The encoded bytes a second that a link has passed to its connection in the last 8 s. `None` if it is
+    /// closed or younger than a second.
     pub fn send_rate(&self, link: LinkId) -> Option<u64> {
         self.context.links.get(link)?.send_rate()
     }
@@ -165,7 +173,8 @@ impl Transport {
         self.context.links.shared.counters.take()
     }
 
-    /// Asks a linked peer for status reports, and waits for its answer. `None` if the link is closed or that peer gives none.
+    /// Asks a linked peer for status reports, and waits for its answer. `None` if the link is closed or that
+    /// peer gives none.
     pub async fn request_reports(&self, link: LinkId, request: v1::ReportRequest) -> Option<v1::Reports> {
         let link = self.context.links.get(link)?;
         link.request_reports(request).await
@@ -183,7 +192,8 @@ impl Transport {
         }
     }
 
-    /// Asks a linked peer what its retention has removed. `None` if the link is closed or that peer does not tell.
+    /// Asks a linked peer what its retention has removed. `None` if the link is closed or that peer does not
+    /// tell.
     pub async fn request_expired(&self, link: LinkId) -> Option<Vec<v1::ExpiredRange>> {
         let link = self.context.links.get(link)?;
         link.request_expired().await
@@ -215,7 +225,8 @@ impl Transport {
         }
     }
 
-    /// The direct links that this side has dialled, each with the remote peer and the channel for further calls.
+    /// The direct links that this side has dialled, each with the remote peer and the channel for further
+    /// calls.
     pub fn dialled_links(&self) -> Vec<(LinkId, PeerInfo, tonic::transport::Channel)> {
         self.context.links.dialled()
     }
@@ -238,8 +249,8 @@ impl Transport {
         }
     }
 
-    /// Asks one of the peers that this one has dialled, in round-robin order, to dial this peer at `port`. `None` if there is no such peer
-    /// or it does not answer.
+    /// Asks one of the peers that this one has dialled, in round-robin order, to dial this peer at `port`.
+    /// `None` if there is no such peer or it does not answer.
     pub async fn request_dial_back(&self, port: u16) -> Option<DialBackResult> {
         self.dial_back.ask_next_peer(&self.context.links, port).await
     }
@@ -265,8 +276,8 @@ impl Transport {
         self.listener.set_banned_networks(networks.collect());
     }
 
-    /// Certificates, roots or revocations were loaded: closes links to peers that are no longer trusted, and replaces those that were
-    /// opened with another certificate of this peer.
+    /// Certificates, roots or revocations were loaded: closes links to peers that are no longer trusted, and
+    /// replaces those that were opened with another certificate of this peer.
     pub fn trust_changed(&self) {
         self.close_untrusted();
         let own_certificate = self.context.tls.current().certificate_sha256;
@@ -277,8 +288,8 @@ impl Transport {
         }
     }
 
-    /// Closes links to peers whose certificate would be refused in a handshake now. After a load of the roots this checks a signature
-    /// for each link: call it on a thread for blocking work.
+    /// Closes links to peers whose certificate would be refused in a handshake now. After a load of the roots
+    /// this checks a signature for each link: call it on a thread for blocking work.
     pub fn close_untrusted(&self) {
         let now = Timestamp::now();
         let chains = Arc::clone(&self.context.tls.current().chains);
@@ -300,7 +311,8 @@ impl Transport {
         }
     }
 
-    /// SHA-256 of the roots by which the remote peers of all links are trusted. If there is only one root, that one.
+    /// SHA-256 of the roots by which the remote peers of all links are trusted. If there is only one root,
+    /// that one.
     pub fn roots_in_use(&self) -> BTreeSet<[u8; 32]> {
         let now = Timestamp::now();
         let credentials = self.context.tls.current();
@@ -324,8 +336,8 @@ impl Transport {
         self.context.links.count()
     }
 
-    /// Stops listening, closes all links, and cuts the rest at the deadline. Each link sends its `LinkDown`, so the driver has to
-    /// take inputs meanwhile.
+    /// Stops listening, closes all links, and cuts the rest at the deadline. Each link sends its `LinkDown`,
+    /// so the driver has to take inputs meanwhile.
     pub async fn shutdown(&self, deadline: Duration) {
         let until = tokio::time::Instant::now() + deadline;
         self.stop_new_links();

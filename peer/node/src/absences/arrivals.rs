@@ -1,4 +1,5 @@
-//! The sequence numbers that have arrived from each origin, and the gaps between them that are no longer expected to close.
+//! The sequence numbers that have arrived from each origin, and the gaps between them that are no longer
+//! expected to close.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -69,8 +70,8 @@ impl Series {
         Duration::from_millis(now.as_unix_ms().saturating_sub(self.settled.published.as_unix_ms()))
     }
 
-    /// Counts the gap directly after the settled numbers as missed, if any peer's retention can have caused it. Retention removes the
-    /// oldest transactions first, so those of later gaps may still be on their way.
+    /// Counts the gap directly after the settled numbers as missed, if any peer's retention can have caused
+    /// it. Retention removes the oldest transactions first, so those of later gaps may still be on their way.
     fn give_up_oldest(&mut self, now: WallTime) {
         if let Some(&(sequence, _)) = self.seen.ahead.first()
             && self.seen.position == self.settled.sequence
@@ -162,7 +163,8 @@ impl Arrivals {
             // If that series continues, its earlier numbers must not count as missed.
             self.since = self.since.max(WallTime::from_unix_ms(silent.incarnation));
         }
-        // The incarnation is the time of a start. A private register may have had transactions before this peer became a member.
+        // The incarnation is the time of a start. A private register may have had transactions before this
+        // peer became a member.
         let started = WallTime::from_unix_ms(stream.incarnation);
         let is_new = stream.private().is_none() && started > self.since;
         let first = if is_new { DatedNumber { sequence: 0, published: started } } else { number };
@@ -171,7 +173,8 @@ impl Arrivals {
         Some(series)
     }
 
-    /// Takes the transactions that wait for their dates out of the gaps. They are not verified yet, so they open no gap.
+    /// Takes the transactions that wait for their dates out of the gaps. They are not verified yet, so they
+    /// open no gap.
     pub(super) fn add_held_back(&mut self, numbers: &[Numbered]) {
         for number in numbers {
             if let Some(series) = self.series.get_mut(&number.stream)
@@ -182,7 +185,8 @@ impl Arrivals {
         }
     }
 
-    /// Records a moment at which the peer has nothing to fetch. The gaps of `quarantined` origins may still close.
+    /// Records a moment at which the peer has nothing to fetch. The gaps of `quarantined` origins may still
+    /// close.
     pub(super) fn sample(&mut self, now: WallTime, quarantined: &BTreeSet<PeerId>) {
         let is_starting = std::mem::take(&mut self.is_starting);
         for (stream, series) in self.series.iter_mut().filter(|(it, _)| !quarantined.contains(&it.origin)) {
@@ -210,8 +214,8 @@ impl Arrivals {
     }
 }
 
-/// A time at which the peer still received transactions, judged by the log up to `position`. After a long absence, retention has removed
-/// all of those, and the peer may hold only its own.
+/// A time at which the peer still received transactions, judged by the log up to `position`. After a long
+/// absence, retention has removed all of those, and the peer may hold only its own.
 fn read_last_presence(store: &Store, position: u64, own: PeerId) -> Option<WallTime> {
     let ranges = store.removed_ranges();
     let numbered = store.last_unnumbered().saturating_add(1)..=position;

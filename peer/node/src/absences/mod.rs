@@ -1,6 +1,6 @@
-//! Finds transactions that retention removed before this peer got them, whatever kept them away. It follows the store's log: a sequence
-//! number is missed if it stays absent while the peer has nothing to fetch, and the numbers before it are older than the retention.
-//! `expired` finds the losses that leave no such gap.
+//! Finds transactions that retention removed before this peer got them, whatever kept them away. It follows
+//! the store's log: a sequence number is missed if it stays absent while the peer has nothing to fetch, and
+//! the numbers before it are older than the retention. `expired` finds the losses that leave no such gap.
 
 mod arrivals;
 mod expired;
@@ -19,8 +19,9 @@ use crate::handle::{Command, NodeHandle, Stopped};
 /// The shortest time between two reads of the log.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until it is aborted, and is idle while no register has a retention. `start` is the store's last position before this run.
-/// `open_age` is the age from which retention may remove open transactions; `None` leaves them out.
+/// Runs until it is aborted, and is idle while no register has a retention. `start` is the store's last
+/// position before this run. `open_age` is the age from which retention may remove open transactions; `None`
+/// leaves them out.
 pub async fn track_absences(node: NodeHandle, mut start: u64, open_age: Option<Duration>) {
     while follow_log(&node, start, open_age).await.is_ok() {
         node.removed_while_away().set(BTreeMap::new());
@@ -71,7 +72,8 @@ async fn follow_log(node: &NodeHandle, mut start: u64, open_age: Option<Duration
     Ok(())
 }
 
-/// Whether the peer can receive transactions, and knows of none that it has yet to store, except those in quarantine or dated ahead.
+/// Whether the peer can receive transactions, and knows of none that it has yet to store, except those in
+/// quarantine or dated ahead.
 fn has_nothing_to_fetch(status: &StatusView) -> bool {
     status.caught_up
         && status.peers_linked > 0

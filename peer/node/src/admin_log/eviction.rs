@@ -1,8 +1,9 @@
-//! Chooses the entries that stay when the log is full, so that a flood evicts only the entries of its own actor.
+//! Chooses the entries that stay when the log is full, so that a flood evicts only the entries of its own
+//! actor.
 //!
-//! The sources share the room equally, and room that one does not need goes to the others (max-min fairness). A source's room is divided
-//! in the same way among trust domains, then among actors, and then among kinds. Trust domains come before actors, because a partner can
-//! create any number of peers.
+//! The sources share the room equally, and room that one does not need goes to the others (max-min fairness).
+//! A source's room is divided in the same way among trust domains, then among actors, and then among kinds.
+//! Trust domains come before actors, because a partner can create any number of peers.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,8 @@ struct Candidate {
     groups: [String; LEVELS],
 }
 
-/// Reduces the entries, which are oldest first, to `bytes_max`. Then appends one that says how many were deleted.
+/// Reduces the entries, which are oldest first, to `bytes_max`. Then appends one that says how many were
+/// deleted.
 pub(super) fn evict(entries: &[Entry], bytes_max: usize) -> Vec<Entry> {
     let candidates = entries.iter().enumerate().map(|(index, entry)| {
         let Actor { source, verified, .. } = &entry.actor;

@@ -1,4 +1,5 @@
-//! Reads and appends to the log's file, which has one entry in JSON on each line. Several processes may append at a time.
+//! Reads and appends to the log's file, which has one entry in JSON on each line. Several processes may
+//! append at a time.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};

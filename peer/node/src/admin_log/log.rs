@@ -19,9 +19,11 @@ use super::file;
 
 /// In the state directory.
 const LOG_FILE: &str = "admin-log.jsonl";
-/// Entries that wait for the disk; beyond it half of them are evicted. Guess: more than a peer verifies between two saves.
+/// Entries that wait for the disk; beyond it half of them are evicted. Guess: more than a peer verifies
+/// between two saves.
 const UNSAVED_BYTES_MAX: usize = 1024 * 1024;
-/// Pause after a save in the background, which bounds the syncs that other peers can cause. Also the delay of a retry.
+/// Pause after a save in the background, which bounds the syncs that other peers can cause. Also the delay of
+/// a retry.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a request waits for its entry to be saved (guess: only a failing disk takes longer).
 const SAVE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,7 +1,8 @@
-//! The log of administrative actions: who has admitted, removed, banned, erased or restored what. It is a file in the state directory,
-//! to which the running peer and commands such as `sorcha-peer remove` append.
+//! The log of administrative actions: who has admitted, removed, banned, erased or restored what. It is a
+//! file in the state directory, to which the running peer and commands such as `sorcha-peer remove` append.
 //!
-//! No action fails because its entry cannot be written: an administrator must be able to remove a stolen machine while the disk is full.
+//! No action fails because its entry cannot be written: an administrator must be able to remove a stolen
+//! machine while the disk is full.
 
 mod entry;
 mod eviction;

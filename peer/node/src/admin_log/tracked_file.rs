@@ -1,4 +1,5 @@
-//! Records how a file of rights changes. A snapshot in the state directory also reveals changes that were made while the peer was stopped.
+//! Records how a file of rights changes. A snapshot in the state directory also reveals changes that were
+//! made while the peer was stopped.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -33,7 +34,8 @@ pub struct TrackedFile {
 }
 
 impl TrackedFile {
-    /// Reads the snapshot of the file that people know as `name`. Without a snapshot, all content is recorded as added.
+    /// Reads the snapshot of the file that people know as `name`. Without a snapshot, all content is recorded
+    /// as added.
     pub fn open(log: &AdminLog, name: &'static str, kind: &'static str) -> Self {
         let snapshot = log.path_of(&format!("admin-log.{name}.json"));
         let content = snapshot.as_ref().and_then(|path| std::fs::read(path).ok()).unwrap_or_default();

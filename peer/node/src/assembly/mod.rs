@@ -35,8 +35,8 @@ use crate::partners::Partners;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::readiness::Readiness;
 
-/// Inputs from the network that wait for the driver; then sockets slow down (guess: a few ms of work, and at most 32 MiB where all peers send
-/// the largest frames).
+/// Inputs from the network that wait for the driver; then sockets slow down (guess: a few ms of work, and at
+/// most 32 MiB where all peers send the largest frames).
 const INPUTS_MAX: usize = 512;
 /// Requests of the local APIs that wait for the driver.
 const COMMANDS_MAX: usize = 1_024;
@@ -126,7 +126,8 @@ pub struct Parts {
     pub roster_exchange: Option<RosterExchange>,
 }
 
-/// The parts that the services of the peer port need. They exist before the transport, which needs those services to start.
+/// The parts that the services of the peer port need. They exist before the transport, which needs those
+/// services to start.
 #[derive(Debug, Clone)]
 pub struct PeerPortParts {
     /// Sends requests to the main loop, and reads the store.
@@ -155,7 +156,8 @@ pub struct MainLoop {
 }
 
 impl MainLoop {
-    /// Runs until a stop is requested and all links are closed, at most `links_deadline` after the request. Returns the time of the request.
+    /// Runs until a stop is requested and all links are closed, at most `links_deadline` after the request.
+    /// Returns the time of the request.
     pub fn run(
         self,
         stop: oneshot::Receiver<Stop>,
@@ -168,8 +170,8 @@ impl MainLoop {
     }
 }
 
-/// Creates the parts. The peer port listens from here on, and also serves the roster and `services`. Its inputs wait until the main loop
-/// runs.
+/// Creates the parts. The peer port listens from here on, and also serves the roster and `services`. Its
+/// inputs wait until the main loop runs.
 pub fn connect_parts(
     config: &Config,
     tls: Arc<TlsState>,
@@ -240,7 +242,8 @@ fn create_handle(config: &Config, store: Store, incarnation: u64) -> (NodeHandle
 }
 
 impl Parts {
-    /// Adds the bans of the configuration to the saved ones, and passes all to the transport. Returns them for the core.
+    /// Adds the bans of the configuration to the saved ones, and passes all to the transport. Returns them
+    /// for the core.
     fn enforce_bans(&self, config: &Config, mut bans: Vec<Ban>) -> Vec<Ban> {
         bans::save_denied(&config.state_directory, &self.tls.current());
         bans.extend(bans::list_configured(&self.tls.current(), wall_now()));
@@ -276,8 +279,8 @@ impl Parts {
         )
     }
 
-    /// Starts the threads that verify signatures and the task that saves the neighbours, and has the store report damaged transactions
-    /// to the core.
+    /// Starts the threads that verify signatures and the task that saves the neighbours, and has the store
+    /// report damaged transactions to the core.
     fn create_effects(&self, config: &Config, bans: watch::Sender<Vec<Ban>>) -> std::io::Result<Effects> {
         let store = self.node.store().clone();
         let completions = self.completions.clone();

@@ -1,4 +1,5 @@
-//! Loads and saves `bans.json` in the state directory: the bans that a person has set, or the core on evidence of misbehaviour.
+//! Loads and saves `bans.json` in the state directory: the bans that a person has set, or the core on
+//! evidence of misbehaviour.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Parses, loads and saves the bans of peers and IP networks. The core decides which peers are banned, and the transport enforces that.
+//! Parses, loads and saves the bans of peers and IP networks. The core decides which peers are banned, and
+//! the transport enforces that.
 
 mod denied;
 mod file;

@@ -4,8 +4,8 @@ use sorcha_peer_core::ban::Subject;
 use sorcha_peer_core::types::PeerId;
 use sorcha_pki::{BanTarget, SpiffeId, denied};
 
-/// Parses the target of a ban, and returns it with its name. The text is a peer (SPIFFE URI, name in the network of `own`, or id), an IP
-/// address or an IP network.
+/// Parses the target of a ban, and returns it with its name. The text is a peer (SPIFFE URI, name in the
+/// network of `own`, or id), an IP address or an IP network.
 pub fn parse_subject(text: &str, own: &SpiffeId) -> Result<(Subject, String), String> {
     let text = text.trim();
     if text.len() == 64

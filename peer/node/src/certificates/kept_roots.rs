@@ -1,5 +1,6 @@
-//! Keeps a copy of every root certificate that the peer has trusted, in the folder `kept-roots` of its state directory. After the loss of a
-//! CA, a peer's disk may have the last copy of the root that verifies the stored transactions.
+//! Keeps a copy of every root certificate that the peer has trusted, in the folder `kept-roots` of its state
+//! directory. After the loss of a CA, a peer's disk may have the last copy of the root that verifies the
+//! stored transactions.
 //!
 //! The peer never trusts a root because it is in this folder. An administrator has to make it a retired root.
 
@@ -65,10 +66,11 @@ impl RootFolder {
         self.roots.extend(bundle.roots().map(|root| (hex::encode(root.sha256()), root.der().to_vec())));
     }
 
-    /// Records a load of the certificates. `all` has the `current` and the retired roots, and `head` is the store's last position.
+    /// Records a load of the certificates. `all` has the `current` and the retired roots, and `head` is the
+    /// store's last position.
     ///
-    /// In a planned replacement, the old and the new root overlap, so a root that goes then was withdrawn on purpose. The CA was lost if
-    /// none of the previous current roots remains.
+    /// In a planned replacement, the old and the new root overlap, so a root that goes then was withdrawn on
+    /// purpose. The CA was lost if none of the previous current roots remains.
     fn record(&mut self, trust_domain: &str, current: &TrustBundle, all: &TrustBundle, head: u64) {
         self.add(all);
         let list_own = |bundle: &TrustBundle| -> BTreeSet<String> {
@@ -123,7 +125,8 @@ fn read_all_roots(tls_directory: &Path) -> TrustBundle {
     read_bundle(&[tls_directory.join(TRUST_FILE), tls_directory.join(RETIRED_FILE)])
 }
 
-/// Keeps the roots that a version before 0.4.0 has left in `tls_directory`. An enrolment may replace them before the peer has loaded them.
+/// Keeps the roots that a version before 0.4.0 has left in `tls_directory`. An enrolment may replace them
+/// before the peer has loaded them.
 pub(super) fn keep_before_enrolment(state_directory: &Path, tls_directory: &Path, trust_domain: &str) {
     let mut folder = RootFolder::read(state_directory);
     if !state_directory.is_dir() || !folder.history.current.is_empty() {
@@ -138,7 +141,8 @@ pub(super) fn keep_before_enrolment(state_directory: &Path, tls_directory: &Path
     }
 }
 
-/// Follows each load of the certificates. Ends at once in a network with a roster, which lists the former roots itself.
+/// Follows each load of the certificates. Ends at once in a network with a roster, which lists the former
+/// roots itself.
 pub async fn keep_roots(tls: Arc<TlsState>, store: Store, state_directory: PathBuf) {
     let mut loads = tls.loads();
     let mut folder = RootFolder::read(&state_directory);
@@ -192,7 +196,8 @@ mod tests {
         Authority::generate(domain, Timestamp::now(), ROOT_VALIDITY).unwrap().certificate().to_vec()
     }
 
-    /// Starts a peer with these roots. Returns each root that it keeps without trusting it, and whether the root counts as lost.
+    /// Starts a peer with these roots. Returns each root that it keeps without trusting it, and whether the
+    /// root counts as lost.
     fn load(state: &Path, current: &[&Vec<u8>], retired: &[&Vec<u8>]) -> BTreeMap<Vec<u8>, bool> {
         let bundle = |roots: &[&Vec<u8>]| {
             TrustBundle::from_der(&roots.iter().copied().cloned().collect::<Vec<_>>()).unwrap()

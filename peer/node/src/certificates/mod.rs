@@ -1,4 +1,5 @@
-//! Applies changes of certificates while the peer runs: to links, bans, signatures and the log. `sources` gets the certificates.
+//! Applies changes of certificates while the peer runs: to links, bans, signatures and the log. `sources`
+//! gets the certificates.
 
 pub mod kept_roots;
 pub mod sources;

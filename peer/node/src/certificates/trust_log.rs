@@ -1,4 +1,5 @@
-//! Records changes of the trusted roots, and of the bans and revocations in the file `denied`, in the log of administrative actions.
+//! Records changes of the trusted roots, and of the bans and revocations in the file `denied`, in the log of
+//! administrative actions.
 
 use std::sync::Arc;
 

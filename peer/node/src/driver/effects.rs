@@ -1,8 +1,9 @@
-//! Carries out the I/O that the core (the protocol's state machines) asks for, and sends the results back to it as inputs. The driver calls
-//! `Effects::start` for each such request, and `Effects::flush` before it waits again.
+//! Carries out the I/O that the core (the protocol's state machines) asks for, and sends the results back to
+//! it as inputs. The driver calls `Effects::start` for each such request, and `Effects::flush` before it
+//! waits again.
 //!
-//! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in the signature pool unless
-//! they are few. The core bounds how many of each are in progress.
+//! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in
+//! the signature pool unless they are few. The core bounds how many of each are in progress.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -30,7 +31,8 @@ use crate::handle::Failover;
 use crate::neighbours::Neighbours;
 use crate::telemetry::metrics::Metrics;
 
-/// Transactions that one thread reads from the store (guess: with many transactions, parallel reads matter more).
+/// Transactions that one thread reads from the store (guess: with many transactions, parallel reads matter
+/// more).
 const LOADS_PER_READ: usize = 32;
 
 /// Operations that are cheaper when many of them start together.
@@ -54,7 +56,8 @@ pub struct Effects {
     pub neighbours: watch::Sender<Neighbours>,
     /// Counts frames, events and refused submissions.
     pub metrics: Metrics,
-    /// Verifies signatures, and signs this peer's record (the description of itself that it sends to other peers).
+    /// Verifies signatures, and signs this peer's record (the description of itself that it sends to other
+    /// peers).
     pub signatures: SignaturePool,
     pub signer: HeaderSigner,
     /// Whether bodies are compressed for other peers.
@@ -176,20 +179,23 @@ impl Effects {
             .map_or(Source::Peer, |key| Source::ServingPeer(key.stored_key()))
     }
 
-    /// Makes the store wake the driver once after each group commit, when the results of all its writes are queued.
+    /// Makes the store wake the driver once after each group commit, when the results of all its writes are
+    /// queued.
     pub(super) fn connect_store(&self) {
         let completions = self.completions.clone();
         self.store.after_replies(move || completions.wake_after_group());
     }
 
-    /// Releases the frames that are packed together, starts the operations of the batch, and signs the headers whose time has come.
+    /// Releases the frames that are packed together, starts the operations of the batch, and signs the
+    /// headers whose time has come.
     pub(super) fn flush(&mut self, now: Instant) {
         self.transport.flush();
         if self.signer.is_due(now) {
             let signed = self.signer.sign_waiting(now).into_iter();
             self.completions.send_all(signed.map(|(op, result)| Input::Signed { op, result }));
         }
-        // A write that the store refused at once is queued already, but has not woken the driver. Does nothing if the queue is empty.
+        // A write that the store refused at once is queued already, but has not woken the driver. Does
+        // nothing if the queue is empty.
         self.completions.wake();
         let Batch { loads, lookups, keys, checks } = std::mem::take(&mut self.batch);
         if !checks.is_empty() {
@@ -222,7 +228,8 @@ impl Effects {
         }
     }
 
-    /// A callback for the store that queues its result as an input. It does not wake the driver: `connect_store` and `flush` do.
+    /// A callback for the store that queues its result as an input. It does not wake the driver:
+    /// `connect_store` and `flush` do.
     fn complete<T: 'static>(
         &self,
         input: impl FnOnce(T) -> Input + Send + 'static,
@@ -303,8 +310,8 @@ fn load_envelopes(
     let loaded = |found: Option<StoredTransaction>| {
         let StoredTransaction { envelope, body, .. } = found?;
         let body = body.map(|body| to_payload(body, compresses));
-        // This peer signed it under an earlier certificate, which other peers would refuse. `Untrusted` makes the core publish it again
-        // with a new signature, if it is still in the outbox.
+        // This peer signed it under an earlier certificate, which other peers would refuse. `Untrusted` makes
+        // the core publish it again with a new signature, if it is still in the outbox.
         if needs_new_signature(credentials, &envelope) {
             return Some(Loaded::Untrusted { envelope, body });
         }
@@ -313,7 +320,8 @@ fn load_envelopes(
     match (store.transactions(ids, PUSH_BODY_BYTES_MAX as u64), ids) {
         (Ok(found), _) => found.into_iter().map(loaded).collect(),
         (Err(error), [id]) => vec![log_unreadable(*id, &error)],
-        // One damaged transaction fails the whole read, so each is read by itself and only that one is missing.
+        // One damaged transaction fails the whole read, so each is read by itself and only that one is
+        // missing.
         (Err(_), _) => ids
             .iter()
             .flat_map(|id| load_envelopes(store, std::slice::from_ref(id), compresses, credentials))

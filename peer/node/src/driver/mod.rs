@@ -1,8 +1,10 @@
-//! The main loop of a peer. It waits for an input, hands it to the core (the protocol's state machines, which do no I/O), and carries out
-//! the outputs: replies to API callers, events, and effects such as sending a frame or writing to the store.
+//! The main loop of a peer. It waits for an input, hands it to the core (the protocol's state machines, which
+//! do no I/O), and carries out the outputs: replies to API callers, events, and effects such as sending a
+//! frame or writing to the store.
 //!
-//! Nothing here blocks. Effects run on other threads, except the signing of headers and a few verifications, and their results come back as inputs. The loop works
-//! in turns: a turn handles the inputs that wait before it starts a signature or a commit, so that many transactions share one.
+//! Nothing here blocks. Effects run on other threads, except the signing of headers and a few verifications,
+//! and their results come back as inputs. The loop works in turns: a turn handles the inputs that wait before
+//! it starts a signature or a commit, so that many transactions share one.
 
 mod completions;
 mod effects;
@@ -34,18 +36,22 @@ use crate::handle::history::{EventHistory, NodeEvent};
 use crate::handle::{Command, PeerWithTraffic, SubmissionSeries};
 use crate::telemetry::log_event;
 
-/// Inputs that one turn takes from the network, so that a flood does not delay local commands (guess; each takes microseconds).
+/// Inputs that one turn takes from the network, so that a flood does not delay local commands (guess; each
+/// takes microseconds).
 const NETWORK_INPUTS_PER_TURN: usize = 256;
-/// The loop yields to tokio after this many inputs, so that subscribers keep up with a busy peer. A transaction takes three inputs (it
-/// arrives, is signed or verified, is stored), so at most 42 are added between two yields, while a subscription sends up to 64.
+/// The loop yields to tokio after this many inputs, so that subscribers keep up with a busy peer. A
+/// transaction takes three inputs (it arrives, is signed or verified, is stored), so at most 42 are added
+/// between two yields, while a subscription sends up to 64.
 pub const INPUTS_PER_YIELD: usize = 128;
-/// Frames and results of effects that share one reading of the clocks (guess: together they take far less than a millisecond).
+/// Frames and results of effects that share one reading of the clocks (guess: together they take far less
+/// than a millisecond).
 const INPUTS_PER_CLOCK_READ: usize = 16;
 /// How often subscriptions learn which backlogs are on their way (guess: well within their shortest wait).
 const AWAITED_ORIGINS_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest sleep before the next deadline is read again, so that a clock error cannot stall the peer (guess).
 const SLEEP_MAX: Duration = Duration::from_secs(60);
-/// The part of the shutdown deadline that is reserved for closing links (guess: a few round trips on a slow line).
+/// The part of the shutdown deadline that is reserved for closing links (guess: a few round trips on a slow
+/// line).
 const CLOSE_LINKS_TIME: Duration = Duration::from_secs(1);
 
 /// The channels from which the driver gets its inputs.
@@ -129,8 +135,8 @@ impl Driver {
         }
     }
 
-    /// Runs until a stop is requested and all links are closed, but no longer than `deadline` after the stop. Returns the time of the
-    /// stop.
+    /// Runs until a stop is requested and all links are closed, but no longer than `deadline` after the stop.
+    /// Returns the time of the stop.
     pub async fn run(mut self, mut inputs: InputChannels, deadline: Duration) -> Instant {
         self.handle_outputs(self.clock.now().wall);
         let stop = loop {
@@ -145,8 +151,8 @@ impl Driver {
         stopped
     }
 
-    /// Refuses submissions, and waits until a linked peer has all transactions that only this one holds, but no longer than `until`: the disk
-    /// may be deleted after the stop.
+    /// Refuses submissions, and waits until a linked peer has all transactions that only this one holds, but
+    /// no longer than `until`: the disk may be deleted after the stop.
     async fn hand_over(&mut self, inputs: &mut InputChannels, until: Instant) {
         if !self.core.view().can_hand_over() {
             return;
@@ -171,7 +177,8 @@ impl Driver {
         self.effects.transport.stop_new_links();
         self.handle(Input::Shutdown { leaving: stop.leaving });
         loop {
-            // The core forgets a link once its closing frame is queued; the transport still has to send that frame.
+            // The core forgets a link once its closing frame is queued; the transport still has to send that
+            // frame.
             let links = self.effects.transport.link_count();
             if links == 0 && self.core.view().status().submissions_pending == 0 {
                 return;
@@ -187,7 +194,8 @@ impl Driver {
         }
     }
 
-    /// Handles the next inputs, or waits for one until `until`. Returns how to stop, where that is requested; a stopping peer ignores it.
+    /// Handles the next inputs, or waits for one until `until`. Returns how to stop, where that is requested;
+    /// a stopping peer ignores it.
     async fn handle_next(&mut self, inputs: &mut InputChannels, until: Instant) -> Option<Stop> {
         let now = Instant::now();
         self.effects.flush(now);
@@ -231,13 +239,14 @@ impl Driver {
         let network = input.into_iter().chain(std::iter::from_fn(|| inputs.network.try_recv().ok()));
         self.handle_all(self.effects.completions.take());
         self.handle_all(network.take(NETWORK_INPUTS_PER_TURN));
-        // Handles every command that is queued now: the core can refuse submissions under overload only if it sees them. The limit, with
-        // one for the command that `select!` may have taken, leaves commands that arrive meanwhile to the next turn.
+        // Handles every command that is queued now: the core can refuse submissions under overload only if it
+        // sees them. The limit, with one for the command that `select!` may have taken, leaves commands that
+        // arrive meanwhile to the next turn.
         let commands_max = 1 + inputs.commands.len();
         let commands = command.into_iter().chain(std::iter::from_fn(|| inputs.commands.try_recv().ok()));
         let stop = commands.take(commands_max).find_map(|command| self.handle_command(command));
-        // Tick now, because the timer fires up to a millisecond late: frames that these inputs made due are then sent with their other
-        // frames.
+        // Tick now, because the timer fires up to a millisecond late: frames that these inputs made due are
+        // then sent with their other frames.
         if self.deadline().is_some_and(|deadline| deadline <= Instant::now()) {
             self.handle(Input::Tick);
         }
@@ -439,7 +448,8 @@ impl Driver {
     }
 }
 
-/// Replies to a caller, which may be gone. A client that has submitted a transaction then learns the result by its idempotency key.
+/// Replies to a caller, which may be gone. A client that has submitted a transaction then learns the result
+/// by its idempotency key.
 fn reply<T>(sender: impl Into<Option<oneshot::Sender<T>>>, value: T) {
     drop(sender.into().map(|sender| sender.send(value)));
 }

@@ -10,7 +10,8 @@ use tokio::task::JoinHandle;
 
 /// What a transaction takes beside its body (guess: more than a header and a chain of certificates).
 const ENVELOPE_BYTES_MAX: u64 = 32 * 1024;
-/// The store measures its disk with each write. While room is short it also does so this often, because there may be no writes.
+/// The store measures its disk with each write. While room is short it also does so this often, because there
+/// may be no writes.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct RoomWatch {

@@ -1,8 +1,8 @@
-//! Remembers what the backup writers have last reported, for the status and the metrics. Each location has its own report, so that a
-//! writer that works cannot hide one that fails.
+//! Remembers what the backup writers have last reported, for the status and the metrics. Each location has
+//! its own report, so that a writer that works cannot hide one that fails.
 //!
-//! The reports survive a restart, because the reboot that restarts the peer may also have ended a writer. A location stays until an
-//! administrator retires it.
+//! The reports survive a restart, because the reboot that restarts the peer may also have ended a writer. A
+//! location stays until an administrator retires it.
 
 use std::cmp::Reverse;
 use std::io::ErrorKind;
@@ -21,8 +21,8 @@ use super::backup_schedule::ObservedSchedule;
 
 /// An encoded [`RememberedBackups`], in the state directory.
 const LOCATIONS_FILE: &str = "backup-locations";
-/// Beyond so many locations, the oldest single copy is forgotten, or else the location that has been silent longest. Guess: few peers have
-/// more than two.
+/// Beyond so many locations, the oldest single copy is forgotten, or else the location that has been silent
+/// longest. Guess: few peers have more than two.
 const LOCATIONS_MAX: usize = 16;
 /// A writer may be late by so many intervals and by this time, as in the alert `SorchaPeerBackupTooOld`.
 const LATE_INTERVALS_MAX: u64 = 3;
@@ -31,7 +31,8 @@ const LATE_MS_MAX: u64 = 60_000;
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 /// A clock that has lost more than this since a report was set back. Guess: more than NTP corrects.
 const SET_BACK_MS_MIN: u64 = 10_000;
-/// How long a location that never worked, and was probably mistyped, is shown beside the others. Guess: longer than a failing run retries.
+/// How long a location that never worked, and was probably mistyped, is shown beside the others. Guess:
+/// longer than a failing run retries.
 const MISTYPED_AFTER_MS: u64 = 600_000;
 
 /// Who runs a backup writer.
@@ -40,7 +41,8 @@ pub enum BackupOwner {
     Administrator,
     /// The peer itself, because of the setting `backup.to`.
     Peer,
-    /// The operator runs a single writer, so a report for a new location replaces that for the old one. The operator also remembers it.
+    /// The operator runs a single writer, so a report for a new location replaces that for the old one. The
+    /// operator also remembers it.
     Operator,
 }
 
@@ -84,7 +86,8 @@ impl Entry {
         Path::new(&self.report.location) == Path::new(location)
     }
 
-    /// A configured location that never worked is not saved, so that it is gone once the administrator has corrected the setting.
+    /// A configured location that never worked is not saved, so that it is gone once the administrator has
+    /// corrected the setting.
     fn outlasts_restart(&self) -> bool {
         let has_worked = self.report.completed_unix_ms > 0;
         match self.owner {
@@ -94,7 +97,8 @@ impl Entry {
         }
     }
 
-    /// If the clock was set back since the report, its time moves back too. Otherwise a stopped backup would look fresh for that long.
+    /// If the clock was set back since the report, its time moves back too. Otherwise a stopped backup would
+    /// look fresh for that long.
     fn report_at(&self, now: WallTime) -> Arc<BackupReport> {
         let expected_unix_ms =
             self.received.as_unix_ms().saturating_add(self.received_instant.elapsed().as_millis() as u64);
@@ -131,7 +135,8 @@ impl Entry {
             && has_never_worked(&self.report)
     }
 
-    /// Whether saving this entry can wait, because `previous` was saved lately and differs only in its times and counts.
+    /// Whether saving this entry can wait, because `previous` was saved lately and differs only in its times
+    /// and counts.
     fn is_saved_as(&self, previous: &Self) -> bool {
         let new = &self.report;
         let old = &previous.report;
@@ -160,7 +165,8 @@ pub struct BackupReports {
 }
 
 impl BackupReports {
-    /// Reads the locations of earlier runs. A file that cannot be read counts as empty, and a writer that still runs reports again.
+    /// Reads the locations of earlier runs. A file that cannot be read counts as empty, and a writer that
+    /// still runs reports again.
     pub(super) fn load(state_directory: &Path) -> Self {
         let path = state_directory.join(LOCATIONS_FILE);
         let read = std::fs::read(&path)
@@ -196,7 +202,8 @@ impl BackupReports {
         path.map_or(Ok(()), |path| files::write(&path, &saved.encode_to_vec(), 0o600))
     }
 
-    /// Replaces the report for a location. Returns the report with what was carried over from the previous one.
+    /// Replaces the report for a location. Returns the report with what was carried over from the previous
+    /// one.
     pub fn record(&self, mut report: BackupReport, owner: BackupOwner, now: WallTime) -> BackupReport {
         let mut locations = self.locations.lock();
         let Locations { entries, configured, needs_saving } = &mut *locations;

@@ -1,9 +1,11 @@
-//! Estimates the interval of a backup writer that runs once each time it is started, as by cron. Such a writer cannot state its interval.
+//! Estimates the interval of a backup writer that runs once each time it is started, as by cron. Such a
+//! writer cannot state its interval.
 
-/// A run that follows the previous one sooner is not counted, so that repeating a command by hand makes no schedule. Guess: below an
-/// hour, so that every run of an hourly job counts.
+/// A run that follows the previous one sooner is not counted, so that repeating a command by hand makes no
+/// schedule. Guess: below an hour, so that every run of an hourly job counts.
 const GAP_MS_MIN: u64 = 50 * 60_000;
-/// Gaps that ended longer ago are forgotten. It is more than a week, so that a weekend without runs is always among the gaps.
+/// Gaps that ended longer ago are forgotten. It is more than a week, so that a weekend without runs is always
+/// among the gaps.
 const REMEMBERED_MS: u64 = 8 * 86_400_000;
 
 /// The recent successful runs at one location: about 230 at most, given the two limits above.

@@ -113,7 +113,8 @@ pub enum Command {
     },
     /// Measures a round trip to a peer; `None`: there is no link, or it ended meanwhile.
     Ping(PeerId, oneshot::Sender<Option<Duration>>),
-    /// Looks up the URIs of the peer that sent a transaction and of the peers that are known to hold it durably.
+    /// Looks up the URIs of the peer that sent a transaction and of the peers that are known to hold it
+    /// durably.
     LocateTransaction {
         id: TxId,
         /// The peer that sent it, where that is known.
@@ -155,7 +156,8 @@ pub enum Command {
     Bans(oneshot::Sender<Vec<Ban>>),
     /// Lists all other peers.
     Peers(oneshot::Sender<Vec<PeerWithTraffic>>),
-    /// Refuses submissions from now on, and sends all transactions to peers that stay. The reply comes at once, with the progress.
+    /// Refuses submissions from now on, and sends all transactions to peers that stay. The reply comes at
+    /// once, with the progress.
     Drain {
         /// Other peers that leave too.
         leaving: Vec<PeerId>,
@@ -164,6 +166,7 @@ pub enum Command {
         /// Gets the progress.
         reply: oneshot::Sender<DrainView>,
     },
-    /// Leaves the network for good: the other peers forget this one, and the process ends. The reply comes when that has begun.
+    /// Leaves the network for good: the other peers forget this one, and the process ends. The reply comes
+    /// when that has begun.
     Leave(oneshot::Sender<()>),
 }

@@ -1,5 +1,5 @@
-//! Keeps recent events of the core, and how recent transactions arrived, in memory. The driver adds to the history; the local API reads it
-//! to show events, to trace a transaction, and to report peers that are away.
+//! Keeps recent events of the core, and how recent transactions arrived, in memory. The driver adds to the
+//! history; the local API reads it to show events, to trace a transaction, and to report peers that are away.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,11 +11,13 @@ use tokio::sync::{Notify, broadcast};
 
 use crate::admin_log::{AdminLog, Entry};
 
-/// Events in the history, not counting those of single transactions: a day of a quiet peer, minutes of a troubled one (guess).
+/// Events in the history, not counting those of single transactions: a day of a quiet peer, minutes of a
+/// troubled one (guess).
 const EVENTS_MAX: usize = 512;
 /// Transactions whose arrival is remembered: 1.3 MB, half an hour at 10 a second.
 const ARRIVALS_MAX: usize = 16_384;
-/// Forgotten peers that are remembered; beyond that, the earliest is dropped. Guess: more than an administrator looks after.
+/// Forgotten peers that are remembered; beyond that, the earliest is dropped. Guess: more than an
+/// administrator looks after.
 const DEPARTURES_MAX: usize = 256;
 
 /// An event with its time.
@@ -33,7 +35,8 @@ pub enum ArrivalPath {
     Submitted,
     /// The given remote peer sent it unasked; with the number of hops from the peer that published it.
     Pushed(PeerId, u32),
-    /// It was fetched from the given remote peer after an announcement, or received in a reconciliation with it.
+    /// It was fetched from the given remote peer after an announcement, or received in a reconciliation with
+    /// it.
     Repaired(PeerId),
 }
 
@@ -104,7 +107,8 @@ impl EventHistory {
             | Event::SyncEnded { received: 0, sent: 0, .. } => {}
             _ => push_bounded(&mut inner.events, Arc::clone(&event), EVENTS_MAX),
         }
-        // Sent under the lock, so that `follow` neither misses an event nor returns one twice. An error means that there are no watchers.
+        // Sent under the lock, so that `follow` neither misses an event nor returns one twice. An error means
+        // that there are no watchers.
         drop(self.watchers.send(event));
     }
 

@@ -1,5 +1,6 @@
-//! `NodeHandle`, through which the APIs and background tasks use the running peer. Most methods send a `Command` to the driver (the main
-//! loop, which owns the protocol state) and wait for its reply; the store and the settings are read directly.
+//! `NodeHandle`, through which the APIs and background tasks use the running peer. Most methods send a
+//! `Command` to the driver (the main loop, which owns the protocol state) and wait for its reply; the store
+//! and the settings are read directly.
 
 mod backup_reports;
 mod backup_schedule;
@@ -225,8 +226,8 @@ impl NodeHandle {
         self.register_settings.open.iter().any(|open| open == label)
     }
 
-    /// Whether a label has the form `<trusted domain>/<name>` and is not in `registers.open`. As for submissions, case and blanks do not
-    /// matter.
+    /// Whether a label has the form `<trusted domain>/<name>` and is not in `registers.open`. As for
+    /// submissions, case and blanks do not matter.
     pub fn is_private_name(&self, label: &str) -> bool {
         let Some(domain) = label::domain_of(label).filter(|_| !self.is_listed_as_open(label)) else {
             return false;
@@ -349,7 +350,8 @@ impl NodeHandle {
 
     /// As [`Self::submit`], with headers and conditions.
     ///
-    /// `on_queued` is called when the submission is in the queue of the main loop. A submission that starts after that is queued behind it.
+    /// `on_queued` is called when the submission is in the queue of the main loop. A submission that starts
+    /// after that is queued behind it.
     pub async fn submit_for(
         &self,
         submission: NewSubmission,
@@ -382,7 +384,8 @@ impl NodeHandle {
         self.ask(Command::RegisterNames).await
     }
 
-    /// Those of these private registers that exist. The driver decodes their declarations, so ask for a few dozen at a time.
+    /// Those of these private registers that exist. The driver decodes their declarations, so ask for a few
+    /// dozen at a time.
     pub async fn registers(&self, full_names: &[Arc<str>]) -> Result<Vec<RegisterView>, Stopped> {
         self.ask(|reply| Command::Registers(full_names.to_vec(), reply)).await
     }
@@ -392,7 +395,8 @@ impl NodeHandle {
         self.ask(Command::OwnedRegisters).await
     }
 
-    /// The retention of each private register that has one, if this peer is a member, and when it was made one.
+    /// The retention of each private register that has one, if this peer is a member, and when it was made
+    /// one.
     pub(crate) async fn retention_ages(&self) -> Result<Vec<(RegisterId, Duration, WallTime)>, Stopped> {
         self.ask(Command::RetentionAges).await
     }
@@ -407,7 +411,8 @@ impl NodeHandle {
         Ok(self.ask(|reply| Command::Registers(vec![full_name.into()], reply)).await?.pop())
     }
 
-    /// Has a declaration verified and admitted, and waits until it is durable. The inner error says why it is not.
+    /// Has a declaration verified and admitted, and waits until it is durable. The inner error says why it is
+    /// not.
     pub async fn declare(&self, signed: Arc<SignedDeclaration>) -> Result<Result<(), String>, Stopped> {
         self.admit(Admission::Declaration(signed)).await
     }
@@ -430,7 +435,8 @@ impl NodeHandle {
         self.ask(|reply| Command::Restore(transactions, reply)).await
     }
 
-    /// Starts reconciliation with the linked members of a private register. [`RegisterView::compared`] shows the result.
+    /// Starts reconciliation with the linked members of a private register. [`RegisterView::compared`] shows
+    /// the result.
     pub(crate) async fn compare_register(&self, id: RegisterId) -> Result<(), Stopped> {
         self.handle(Input::CompareRegister(id)).await
     }
@@ -458,7 +464,8 @@ impl NodeHandle {
         }
     }
 
-    /// The number of other peers that are known to hold a transaction durably, as soon as `wanted` do or after `wait`.
+    /// The number of other peers that are known to hold a transaction durably, as soon as `wanted` do or
+    /// after `wait`.
     pub async fn holders(&self, id: TxId, wanted: u32, wait: Duration) -> Result<u32, Stopped> {
         self.ask(|reply| Command::AwaitHolders { id, wanted, wait, reply }).await
     }
@@ -483,7 +490,8 @@ impl NodeHandle {
         self.ask(|reply| Command::Ping(peer, reply)).await
     }
 
-    /// The URIs of the peer `from`, which sent a transaction, and of the peers that are known to hold it durably.
+    /// The URIs of the peer `from`, which sent a transaction, and of the peers that are known to hold it
+    /// durably.
     pub async fn locate_transaction(
         &self,
         id: TxId,

@@ -1,5 +1,5 @@
-//! Async locks by name: work on one name runs one at a time, and work on different names concurrently. They serialise the changes of each
-//! private register.
+//! Async locks by name: work on one name runs one at a time, and work on different names concurrently. They
+//! serialise the changes of each private register.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,8 +7,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// Callers that hold a lock or wait for a name; further ones wait for a permit first. Enough to fill the store's group commits, and below
-/// the number of register changes (declarations) that the core takes at a time.
+/// Callers that hold a lock or wait for a name; further ones wait for a permit first. Enough to fill the
+/// store's group commits, and below the number of register changes (declarations) that the core takes at a
+/// time.
 const CALLERS_MAX: usize = 512;
 
 /// The names that are locked.

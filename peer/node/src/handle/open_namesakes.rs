@@ -1,4 +1,5 @@
-//! Remembers the recent submissions to open registers that have the short name of a private register, for the list of problems.
+//! Remembers the recent submissions to open registers that have the short name of a private register, for the
+//! list of problems.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

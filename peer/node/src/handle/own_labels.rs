@@ -1,7 +1,8 @@
-//! The open labels under which this peer has published, which stay open although they may look like the name of a private register.
+//! The open labels under which this peer has published, which stay open although they may look like the name
+//! of a private register.
 //!
-//! They are saved in `open-labels.json` in the state directory. The first start without that file finds the labels of earlier versions in
-//! the store. Transactions of other peers never count.
+//! They are saved in `open-labels.json` in the state directory. The first start without that file finds the
+//! labels of earlier versions in the store. Transactions of other peers never count.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -16,9 +17,11 @@ use sorcha_pki::files;
 
 /// The saved labels, in the state directory.
 const LABELS_FILE: &str = "open-labels.json";
-/// Labels of each kind; further ones must be listed in `registers.open`. Guess: far more than people name, and 2 MB at most.
+/// Labels of each kind; further ones must be listed in `registers.open`. Guess: far more than people name,
+/// and 2 MB at most.
 const LABELS_MAX: usize = 16_384;
-/// Longest search of the store, the newest transactions first. Well within the time that systemd and Kubernetes allow for a start.
+/// Longest search of the store, the newest transactions first. Well within the time that systemd and
+/// Kubernetes allow for a start.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The content of `open-labels.json`.
@@ -65,7 +68,8 @@ impl OwnLabels {
         labels.before_upgrade.contains(label) || labels.since_upgrade.contains(label)
     }
 
-    /// Notes that this peer has published an open transaction. Returns whether [`Self::save`] has something new to write.
+    /// Notes that this peer has published an open transaction. Returns whether [`Self::save`] has something
+    /// new to write.
     pub fn add(&self, label: &str) -> bool {
         if !has_private_form(label) || self.contains(label) {
             return false;
@@ -94,7 +98,8 @@ fn read(path: &Path) -> Option<SavedLabels> {
     parsed.inspect_err(warn).ok()
 }
 
-/// The labels of this peer's open transactions in the store. Of too many, those are dropped that look least like a private name.
+/// The labels of this peer's open transactions in the store. Of too many, those are dropped that look least
+/// like a private name.
 fn search(store: &Store) -> BTreeSet<String> {
     let started = Instant::now();
     let mut found = BTreeSet::new();

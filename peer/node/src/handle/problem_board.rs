@@ -1,4 +1,5 @@
-//! Holds the peer's one list of problems. A task of the API publishes the list; the status, the reports and the metrics read it.
+//! Holds the peer's one list of problems. A task of the API publishes the list; the status, the reports and
+//! the metrics read it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,8 @@ pub struct ProblemBoard {
 }
 
 impl ProblemBoard {
-    /// How long an administrator's request waits for a check. Guess: a check takes milliseconds unless the disk hangs.
+    /// How long an administrator's request waits for a check. Guess: a check takes milliseconds unless the
+    /// disk hangs.
     pub const REQUEST_WAIT: Duration = Duration::from_secs(2);
 
     /// The problems, the most urgent first, with the private ones. `None` if no check has finished lately.

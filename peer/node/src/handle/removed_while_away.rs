@@ -1,5 +1,5 @@
-//! The sequence numbers of transactions that retention removed from all peers before this one got them. `absences` finds them; the status
-//! and subscriptions report them.
+//! The sequence numbers of transactions that retention removed from all peers before this one got them.
+//! `absences` finds them; the status and subscriptions report them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! The shorter retentions that wait before they delete anything, because they are probably mistakes.
 //!
-//! They are saved in `retention.json` in the state directory, together with the age of open registers that is in force.
+//! They are saved in `retention.json` in the state directory, together with the age of open registers that is
+//! in force.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -112,13 +113,15 @@ pub struct RetentionWaits {
 }
 
 impl RetentionWaits {
-    /// Reads the file, and decides whether the `configured` age of open registers waits. `floor` is the store's. Blocks the thread.
+    /// Reads the file, and decides whether the `configured` age of open registers waits. `floor` is the
+    /// store's. Blocks the thread.
     pub(crate) fn load(state: &Path, store: &Store, configured: Option<Duration>, floor: WallTime) -> Self {
         let path = state.join(RETENTION_FILE);
         let read: Option<SavedRetentions> =
             std::fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let configured_ms = configured.map(|age| age.as_millis() as u64);
-        // Earlier versions wrote no file. If their retention has run, it is not interrupted, because the disk might fill up.
+        // Earlier versions wrote no file. If their retention has run, it is not interrupted, because the disk
+        // might fill up.
         let mut saved = read.clone().unwrap_or_else(|| SavedRetentions {
             open_age_ms: configured_ms.filter(|_| floor > WallTime::default()),
             ..SavedRetentions::default()

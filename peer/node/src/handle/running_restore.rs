@@ -1,5 +1,5 @@
-//! Tells the peer that a backup is being restored into it, so that it makes no removal of a writer final before the writer's transactions
-//! have arrived.
+//! Tells the peer that a backup is being restored into it, so that it makes no removal of a writer final
+//! before the writer's transactions have arrived.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What the parts of a peer share about serving applications together with other peers: which peers those are, and the hand-over of
-//! cursors before this one stops serving.
+//! What the parts of a peer share about serving applications together with other peers: which peers those
+//! are, and the hand-over of cursors before this one stops serving.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use tokio::sync::watch;
 
 use super::config_warning::ConfigWarning;
 
-/// The longest wait for the hand-over: time for consumers to finish their batches, and for one message to be lost.
+/// The longest wait for the hand-over: time for consumers to finish their batches, and for one message to be
+/// lost.
 pub const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
 /// The idempotency key of a submission.

@@ -1,4 +1,5 @@
-//! What a `NodeHandle` knows from the start of the peer: its identity, and the settings for submissions and registers.
+//! What a `NodeHandle` knows from the start of the peer: its identity, and the settings for submissions and
+//! registers.
 
 use std::sync::Arc;
 
@@ -40,7 +41,8 @@ pub struct SubmitSettings {
     pub body_bytes_max: u64,
     /// Bytes of all bodies that are being submitted.
     pub total_bytes_max: u64,
-    /// Whether the state directory outlives its machine. Without that, each submission waits until other peers hold the transaction.
+    /// Whether the state directory outlives its machine. Without that, each submission waits until other
+    /// peers hold the transaction.
     pub is_durable: bool,
     /// Whether bodies are compressed for other peers.
     pub compresses: bool,
@@ -63,7 +65,8 @@ pub struct RegisterSettings {
     pub retention_waits: Arc<RetentionWaits>,
     /// `registers.declaredBy` is `operator`.
     pub is_declared_by_operator: bool,
-    /// Signs declarations, and says which trust domains are trusted. Without it the peer cannot change registers.
+    /// Signs declarations, and says which trust domains are trusted. Without it the peer cannot change
+    /// registers.
     pub tls: Option<Arc<TlsState>>,
 }
 

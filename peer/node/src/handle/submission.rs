@@ -1,4 +1,5 @@
-//! What a caller passes to `NodeHandle::submit_for`, and the work on its body that is done before the driver gets it.
+//! What a caller passes to `NodeHandle::submit_for`, and the work on its body that is done before the driver
+//! gets it.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use super::serving::SubmissionKey;
 use super::settings::SubmitSettings;
 use super::submission_series::SubmissionSeries;
 
-/// Bodies up to this size are hashed on the calling task, which takes about 0.25 ms (guess at what does not delay other tasks).
+/// Bodies up to this size are hashed on the calling task, which takes about 0.25 ms (guess at what does not
+/// delay other tasks).
 const HASH_INLINE_BYTES_MAX: usize = 256 * 1024;
 
 /// A transaction to submit, with the caller's conditions.
@@ -24,7 +26,8 @@ pub struct NewSubmission {
     pub body: Bytes,
     pub headers: Headers,
     pub key: SubmissionKey,
-    /// Other peers that the caller will wait for. A private register with fewer other members refuses the submission.
+    /// Other peers that the caller will wait for. A private register with fewer other members refuses the
+    /// submission.
     pub holders_wanted: u32,
     pub privacy: Privacy,
     /// Set if the caller has several submissions in flight whose order matters.
@@ -58,8 +61,8 @@ impl NewSubmission {
     }
 }
 
-/// Checks the size of a body, and hashes it. A body that is pushed with its header is compressed here, once for all peers. The chunks of a
-/// larger one are compressed when they are read.
+/// Checks the size of a body, and hashes it. A body that is pushed with its header is compressed here, once
+/// for all peers. The chunks of a larger one are compressed when they are read.
 async fn prepare_body(body: Bytes, settings: SubmitSettings) -> Result<Body, SubmitRefused> {
     let bytes = body.len() as u64;
     let max = settings.body_bytes_max;

@@ -4,8 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use sorcha_peer_core::event::SubmitRefused;
 
-/// Ties together submissions that are numbered in the order in which they are queued. After a temporary refusal of one, the driver refuses
-/// those that it has yet to start, because they would overtake the retry. Clones stand for the same series.
+/// Ties together submissions that are numbered in the order in which they are queued. After a temporary
+/// refusal of one, the driver refuses those that it has yet to start, because they would overtake the retry.
+/// Clones stand for the same series.
 #[derive(Debug, Clone, Default)]
 pub struct SubmissionSeries(Arc<OnceLock<SubmitRefused>>);
 

@@ -1,4 +1,5 @@
-//! Reads the roster, the signed list of members and their certificates, for a backup, and merges it back during a restore.
+//! Reads the roster, the signed list of members and their certificates, for a backup, and merges it back
+//! during a restore.
 
 use std::fs;
 use std::path::PathBuf;
@@ -42,7 +43,8 @@ pub struct RosterBackup {
 impl RosterBackup {
     /// The encoded roster with its history.
     pub async fn export(&self) -> Vec<u8> {
-        // A command such as `remove` may have changed the file a moment ago. The task that watches the file logs read errors.
+        // A command such as `remove` may have changed the file a moment ago. The task that watches the file
+        // logs read errors.
         let _unreadable = self.roster.update(|files| files.roster().map(Some)).await;
         self.roster.current().to_bytes()
     }
@@ -64,7 +66,8 @@ impl RosterBackup {
         timeout(LOAD_TIMEOUT, loading).await.map_err(|_| RosterRestoreError::NotLoaded)
     }
 
-    /// Whether a restore has merged a roster, and may still bring transactions of the members that this roster removes.
+    /// Whether a restore has merged a roster, and may still bring transactions of the members that this
+    /// roster removes.
     pub fn is_restoring(&self) -> bool {
         self.read_marker(RESTORING_FILE).is_some()
     }

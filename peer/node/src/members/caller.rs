@@ -1,8 +1,9 @@
-//! The client side of the `Members` calls that work without a valid certificate of this peer: joining a network with an invitation, and
-//! exchanging the roster (the signed list of members and their certificates) with a peer that is not linked.
+//! The client side of the `Members` calls that work without a valid certificate of this peer: joining a
+//! network with an invitation, and exchanging the roster (the signed list of members and their certificates)
+//! with a peer that is not linked.
 //!
-//! The remote certificate is not checked. Nothing secret is sent, and every part of the answer is signed. The handshake proves the remote
-//! peer's key, by which the roster shows whether it is a member.
+//! The remote certificate is not checked. Nothing secret is sent, and every part of the answer is signed. The
+//! handshake proves the remote peer's key, by which the roster shows whether it is a member.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -35,7 +36,8 @@ use super::newcomer::wait_for_issuer;
 
 /// One call: the remote peer may ask others before it answers.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a new member waits for a call of its issuer: a round of calls to addresses that do not answer, and another one.
+/// How long a new member waits for a call of its issuer: a round of calls to addresses that do not answer,
+/// and another one.
 const ISSUER_CALL_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The certificate that a called peer has shown.
@@ -98,7 +100,8 @@ pub(super) async fn update(
         let request =
             v1::UpdateRequest { name: files.uri.peer().to_owned(), proof: proof.into(), roster: None };
         let mut client = client(channel);
-        // The first call reveals the remote peer's format, and fetches lists that a peer of format 1 would forget for this peer's.
+        // The first call reveals the remote peer's format, and fetches lists that a peer of format 1 would
+        // forget for this peer's.
         let (format, first) = match client.update(announced(request.clone())).await {
             Ok(answer) => (format_of(answer.metadata()), Some(answer.into_inner())),
             Err(status) if status.code() == Code::PermissionDenied => (format_of(status.metadata()), None),
@@ -180,8 +183,8 @@ pub enum JoinNetworkError {
     Members(#[from] MembersError),
 }
 
-/// Joins the network of an invitation, and writes the files of the new member. If no peer answers, the issuer may call this machine at
-/// `listen`, the peer's port.
+/// Joins the network of an invitation, and writes the files of the new member. If no peer answers, the issuer
+/// may call this machine at `listen`, the peer's port.
 pub async fn join(
     invitation: &Invitation,
     files: &MemberFiles,

@@ -1,4 +1,5 @@
-//! Says what is wrong with this peer's membership or certificate, and how to fix it. `status` and `members` show it.
+//! Says what is wrong with this peer's membership or certificate, and how to fix it. `status` and `members`
+//! show it.
 
 use jiff::Timestamp;
 use sorcha_pki::PublicKey;
@@ -24,15 +25,16 @@ impl LocalKeys {
         Ok(Self { key: Some(files.public_key()?), root })
     }
 
-    /// Whether the roster lists this peer as an issuer with a root that is not here, as after a restore from an older backup.
+    /// Whether the roster lists this peer as an issuer with a root that is not here, as after a restore from
+    /// an older backup.
     pub(super) fn lacks_root(&self, roster: &Roster, name: &str) -> bool {
         let mut listed = roster.working_issuers().filter(|issuer| issuer.peer == name).peekable();
         self.key.is_some() && listed.peek().is_some() && listed.all(|it| Some(&it.root) != self.root.as_ref())
     }
 }
 
-/// Why the other peers take this one for no member, and the same as a text with advice. `call_error`: why no other peer has answered the
-/// last calls.
+/// Why the other peers take this one for no member, and the same as a text with advice. `call_error`: why no
+/// other peer has answered the last calls.
 pub(super) fn membership_fault(
     roster: &Roster,
     name: &str,
@@ -77,7 +79,8 @@ pub(super) fn membership_fault(
     None
 }
 
-/// What is wrong with the certificate of a member. `call_error`: why no other peer has answered the last calls.
+/// What is wrong with the certificate of a member. `call_error`: why no other peer has answered the last
+/// calls.
 pub(super) fn certificate_fault(
     roster: &Roster,
     name: &str,

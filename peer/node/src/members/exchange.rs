@@ -1,9 +1,10 @@
-//! The gRPC service `Members`, by which the peers of a network without an operator exchange the roster, the signed list of members and
-//! their certificates.
+//! The gRPC service `Members`, by which the peers of a network without an operator exchange the roster, the
+//! signed list of members and their certificates.
 //!
-//! `Share` is a stream on each link that is not relayed, for changes of the roster, join requests and the names of linked members. `Update`
-//! serves a member that has no link, perhaps because its certificate has expired. `Join` serves a new member, and forwards its request to
-//! the linked peers if another peer created its invitation.
+//! `Share` is a stream on each link that is not relayed, for changes of the roster, join requests and the
+//! names of linked members. `Update` serves a member that has no link, perhaps because its certificate has
+//! expired. `Join` serves a new member, and forwards its request to the linked peers if another peer created
+//! its invitation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +35,8 @@ use super::format::{announce, announced, format_of};
 use super::shared_roster::SharedRoster;
 use crate::presence::AnnouncedLinks;
 
-/// How a peer ends its refusal of a machine that was replaced. The protocol has no code for that refusal, so these words must stay.
+/// How a peer ends its refusal of a machine that was replaced. The protocol has no code for that refusal, so
+/// these words must stay.
 pub(super) const REPLACED_NOTICE: &str = ", so this one must join with a new invitation";
 /// Longest message: the longest file of a roster, and some more.
 pub(super) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -42,14 +44,16 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 const MESSAGES_MAX: usize = 4;
 /// Join requests, and refusals, that are queued for forwarding. A request that is dropped is sent again.
 const JOINS_MAX: usize = 16;
-/// How long a new member waits for the peer that created its invitation. Less than a connection without a link lasts.
+/// How long a new member waits for the peer that created its invitation. Less than a connection without a
+/// link lasts.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two requests to linked peers for one new member.
 const JOIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Prefix of the bytes that are signed for an `UpdateRequest`.
 const UPDATE_REQUEST: &[u8] = b"UpdateRequest\0";
 
-/// The bytes that a caller of `Update` signs. `shown`: SHA-256 of the certificate that the called peer has shown.
+/// The bytes that a caller of `Update` signs. `shown`: SHA-256 of the certificate that the called peer has
+/// shown.
 pub(super) fn update_proof(shown: &[u8; 32]) -> Vec<u8> {
     [UPDATE_REQUEST, shown].concat()
 }
@@ -125,9 +129,11 @@ impl RosterExchange {
         let mut links = self.links.own.subscribe();
         roster.mark_changed();
         links.mark_changed();
-        // A peer of format 1 forgets a list when it gets a newer one, such as that of a restored issuer. So it sends first.
+        // A peer of format 1 forgets a list when it gets a newer one, such as that of a restored issuer. So
+        // it sends first.
         let mut remote_roster = (format == RosterFormat::Changes).then(v1::Roster::default);
-        // The remote peer sends each roster only once, so one that the disk has refused is merged again at this time.
+        // The remote peer sends each roster only once, so one that the disk has refused is merged again at
+        // this time.
         let mut retry_at: Option<Instant> = None;
         loop {
             let is_open = tokio::select! {
@@ -170,7 +176,8 @@ impl RosterExchange {
                         true
                     }
                     Some(Some(Content::Linked(linked))) => {
-                        // Not checked against the roster, which may arrive later. The size of a message bounds them.
+                        // Not checked against the roster, which may arrive later. The size of a message
+                        // bounds them.
                         let member = member.to_owned();
                         let names = linked.names.into_iter().collect();
                         self.links.of_others.send_modify(|links| drop(links.insert(member, names)));
@@ -295,7 +302,8 @@ impl Members for RosterExchange {
                 return Ok(answer(current.to_message(format)));
             }
             if !is_admitted {
-                // Repeated in each iteration, for peers that have linked meanwhile. Fails if no peer is linked.
+                // Repeated in each iteration, for peers that have linked meanwhile. Fails if no peer is
+                // linked.
                 let _ = self.joins.send(request.clone());
             }
             let waiting = async {

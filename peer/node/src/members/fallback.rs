@@ -1,7 +1,7 @@
 //! The addresses at which this peer has reached other members, kept outside the store.
 //!
-//! No member can dial a peer behind a NAT. If that peer has lost or forgotten the records of the other members, it would otherwise stay
-//! cut off for as long as its bootstrap peer is away.
+//! No member can dial a peer behind a NAT. If that peer has lost or forgotten the records of the other
+//! members, it would otherwise stay cut off for as long as its bootstrap peer is away.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ use super::files::{MemberFiles, MembersError};
 
 /// In the directory of the member's files. Each line has a member's name and its address.
 const FALLBACK_FILE: &str = "fallback-addresses";
-/// Members that are linked replace the others. Guess: each further address makes a cut-off peer dial the others less often.
+/// Members that are linked replace the others. Guess: each further address makes a cut-off peer dial the
+/// others less often.
 const ADDRESSES_MAX: usize = 3;
 
 /// A member whose record this peer has.
@@ -56,7 +57,8 @@ impl FallbackAddresses {
         Ok(write(&files.directory.join(FALLBACK_FILE), lines.concat().as_bytes(), 0o600)?)
     }
 
-    /// Takes the addresses of the present links. Drops former members, and members that are at one of the `configured` addresses.
+    /// Takes the addresses of the present links. Drops former members, and members that are at one of the
+    /// `configured` addresses.
     pub(super) fn update(
         &mut self,
         known: &[KnownMember<'_>],
@@ -76,7 +78,8 @@ impl FallbackAddresses {
         self.0 = useful.take(ADDRESSES_MAX).collect();
     }
 
-    /// The addresses to dial now. A linked peer learns of the members from its neighbours, and a known member is dialled anyway.
+    /// The addresses to dial now. A linked peer learns of the members from its neighbours, and a known member
+    /// is dialled anyway.
     pub(super) fn list_needed(&self, known: &[KnownMember<'_>]) -> Vec<String> {
         let is_needed = |name: &str| known.iter().all(|member| !member.is_linked && member.name != name);
         self.0.iter().filter(|(name, _)| is_needed(name)).map(|(_, address)| address.clone()).collect()

@@ -1,7 +1,9 @@
-//! The files of a member of a network without an operator: its key and the roster, the signed list of members and their certificates. An
-//! issuer, a member that issues certificates, also keeps its CA and the invitations that it has created.
+//! The files of a member of a network without an operator: its key and the roster, the signed list of members
+//! and their certificates. An issuer, a member that issues certificates, also keeps its CA and the
+//! invitations that it has created.
 //!
-//! The commands and the running peer both use these files. `write_tls` derives the certificate directory that `tls` reads from them.
+//! The commands and the running peer both use these files. `write_tls` derives the certificate directory that
+//! `tls` reads from them.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -109,7 +111,8 @@ impl MemberFiles {
         files.has_roster().unwrap_or(false).then_some(files)
     }
 
-    /// Whether the peer belongs to a network with a roster. Fails if that cannot be checked, for example for lack of permission.
+    /// Whether the peer belongs to a network with a roster. Fails if that cannot be checked, for example for
+    /// lack of permission.
     pub fn has_roster(&self) -> Result<bool, MembersError> {
         let path = self.directory.join(ROSTER_FILE);
         path.try_exists().map_err(|source| FileError::Io { path, verb: "read", source }.into())
@@ -164,7 +167,8 @@ impl MemberFiles {
         Ok(Some(path))
     }
 
-    /// Changes the roster while no other process does, and records the differences. Returns the roster with the result of `change`.
+    /// Changes the roster while no other process does, and records the differences. Returns the roster with
+    /// the result of `change`.
     pub fn change_roster<T>(
         &self,
         change: impl FnOnce(&mut Roster) -> Result<T, MembersError>,
@@ -298,7 +302,8 @@ impl MemberFiles {
         Ok(write(&self.directory.join(ADDRESSES_FILE), (addresses.join("\n") + "\n").as_bytes(), 0o600)?)
     }
 
-    /// Writes the directory that `tls` reads, if it differs: the newest valid certificate of this peer, and the roots to trust.
+    /// Writes the directory that `tls` reads, if it differs: the newest valid certificate of this peer, and
+    /// the roots to trust.
     pub fn write_tls(&self, roster: &Roster, now: Timestamp) -> Result<(), MembersError> {
         let name = self.uri.peer();
         let current = read_identity(&self.tls, name).ok();

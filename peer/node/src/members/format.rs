@@ -1,4 +1,5 @@
-//! How the two sides of a call of `Members` tell each other which format of the roster they read (roster.proto).
+//! How the two sides of a call of `Members` tell each other which format of the roster they read
+//! (roster.proto).
 
 use sorcha_roster::RosterFormat;
 use tonic::Request;

@@ -1,7 +1,9 @@
-//! The gRPC service `Newcomer`, which `sorcha-peer join` serves at the peer port while it reaches no member. A reinstalled office needs it
-//! when all other members are behind NATs: they still dial its address, and the one that has invited it admits it there.
+//! The gRPC service `Newcomer`, which `sorcha-peer join` serves at the peer port while it reaches no member.
+//! A reinstalled office needs it when all other members are behind NATs: they still dial its address, and the
+//! one that has invited it admits it there.
 //!
-//! The caller is not checked. The join request holds no secret, and the roster must be signed by the invitation's network.
+//! The caller is not checked. The join request holds no secret, and the roster must be signed by the
+//! invitation's network.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

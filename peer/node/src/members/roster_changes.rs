@@ -1,4 +1,5 @@
-//! Describes the differences between two rosters for the log of administrative actions. Renewed certificates are left out.
+//! Describes the differences between two rosters for the log of administrative actions. Renewed certificates
+//! are left out.
 
 use sorcha_roster::{IssuerEntry, Member, Roster};
 

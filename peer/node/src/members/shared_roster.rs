@@ -15,7 +15,8 @@ use super::files::{MemberFiles, MembersError};
 pub struct SharedRoster {
     files: Arc<MemberFiles>,
     current: watch::Sender<Arc<Roster>>,
-    /// Held from reading the file until `current` has the result, so that an older roster never replaces a newer one.
+    /// Held from reading the file until `current` has the result, so that an older roster never replaces a
+    /// newer one.
     order: Arc<Mutex<()>>,
 }
 
@@ -47,7 +48,8 @@ impl SharedRoster {
         worked.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
     }
 
-    /// Reads or changes the roster in its file, and notifies the subscribers if it is new. Returns whether `work` had a roster.
+    /// Reads or changes the roster in its file, and notifies the subscribers if it is new. Returns whether
+    /// `work` had a roster.
     pub(super) async fn update(
         &self,
         work: impl FnOnce(&MemberFiles) -> Result<Option<Roster>, MembersError> + Send + 'static,

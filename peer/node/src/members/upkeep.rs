@@ -1,5 +1,6 @@
-//! The background loops of a peer in a network without an operator. They keep its roster, the signed list of members and their
-//! certificates, up to date: reload the file, share it over links, call unlinked peers and new members, and renew certificates on an issuer.
+//! The background loops of a peer in a network without an operator. They keep its roster, the signed list of
+//! members and their certificates, up to date: reload the file, share it over links, call unlinked peers and
+//! new members, and renew certificates on an issuer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,8 +37,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ISSUE_INTERVAL: SignedDuration = SignedDuration::from_mins(10);
 /// Delay before an exchange that ended is restarted on the same link.
 const SHARE_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// Delay between calls to unlinked peers. It doubles up to the maximum while this peer is cut off (no link, or no valid certificate);
-/// otherwise the maximum applies at once.
+/// Delay between calls to unlinked peers. It doubles up to the maximum while this peer is cut off (no link,
+/// or no valid certificate); otherwise the maximum applies at once.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The maximum without a valid certificate, when only a call can bring the links back. Guess.
@@ -96,7 +97,8 @@ async fn watch_file(roster: &SharedRoster) {
     }
 }
 
-/// Adds the addresses of the command `connect` to those of `bootstrap.addresses`, and the fallback addresses while they are needed.
+/// Adds the addresses of the command `connect` to those of `bootstrap.addresses`, and the fallback addresses
+/// while they are needed.
 async fn watch_addresses(
     exchange: &RosterExchange,
     context: &MembershipContext,
@@ -111,7 +113,8 @@ async fn watch_addresses(
         let mut all = added.clone();
         all.retain(|address| !context.bootstrap.contains(address));
         all.extend(context.bootstrap.iter().cloned());
-        // The other members dial a peer without bootstrap addresses, and that peer is online even when it is alone.
+        // The other members dial a peer without bootstrap addresses, and that peer is online even when it is
+        // alone.
         if !all.is_empty() {
             let needed = refresh_fallback(&mut fallback, &exchange.roster, &context.node, &all).await;
             all.extend(needed);
@@ -176,8 +179,8 @@ async fn share_with_dialled_peers(exchange: &RosterExchange, transport: &Transpo
     }
 }
 
-/// Does the work of an issuer, if this peer is one: at an interval, and after each change of the roster, which may show that its list is
-/// that of a backup.
+/// Does the work of an issuer, if this peer is one: at an interval, and after each change of the roster,
+/// which may show that its list is that of a backup.
 async fn renew_certificates(roster: &SharedRoster) {
     let mut changes = roster.subscribe();
     let mut last: Option<Timestamp> = None;
@@ -216,7 +219,8 @@ fn renew(files: &MemberFiles, now: Timestamp) -> Result<Option<Roster>, MembersE
     Ok(Some(roster))
 }
 
-/// Exchanges rosters with known peers that are not linked: one of the two may have missed a change that the link would need.
+/// Exchanges rosters with known peers that are not linked: one of the two may have missed a change that the
+/// link would need.
 async fn call_unlinked_peers(
     exchange: &RosterExchange,
     context: &MembershipContext,
@@ -262,7 +266,8 @@ async fn wait_for_next_call(wait: Duration, is_certified: impl Fn() -> bool) {
     }
 }
 
-/// Exchanges rosters with the peers at these addresses. Returns why none of them has answered; a refusal rather than another error.
+/// Exchanges rosters with the peers at these addresses. Returns why none of them has answered; a refusal
+/// rather than another error.
 async fn exchange_with(
     exchange: &RosterExchange,
     proxy: Option<&Proxy>,
@@ -291,8 +296,8 @@ async fn exchange_with(
     last_error.filter(|_| !has_answer)
 }
 
-/// While this peer has invited a known name again, calls the addresses at which its new machine may wait: that machine reaches no member
-/// if all others are behind NATs.
+/// While this peer has invited a known name again, calls the addresses at which its new machine may wait:
+/// that machine reaches no member if all others are behind NATs.
 async fn call_new_members(
     exchange: &RosterExchange,
     context: &MembershipContext,
@@ -347,7 +352,8 @@ async fn report_faults(
             own.send_replace(machine);
         }
         let roster = Arc::clone(&changes.borrow());
-        // A linked peer learns of its own removal over the link. A refusal then comes from a machine that is out of date.
+        // A linked peer learns of its own removal over the link. A refusal then comes from a machine that is
+        // out of date.
         let is_linked = !exchange.links.own.borrow().is_empty();
         let fault = {
             let call_error = call_error.borrow();

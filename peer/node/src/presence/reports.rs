@@ -1,7 +1,9 @@
-//! Asks linked peers for a report of their state (transactions, outbox, certificate, problems), and answers their requests, so that any peer
-//! can list the members of the whole network. One request to all linked peers is a round; its result is cached briefly.
+//! Asks linked peers for a report of their state (transactions, outbox, certificate, problems), and answers
+//! their requests, so that any peer can list the members of the whole network. One request to all linked
+//! peers is a round; its result is cached briefly.
 //!
-//! Any peer of the network may ask, so an answer neither names private registers nor counts their transactions or members.
+//! Any peer of the network may ask, so an answer neither names private registers nor counts their
+//! transactions or members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +27,8 @@ use super::reported_problems::{remove_list, report_problems, restrict_to_partner
 use crate::handle::{NodeHandle, Stopped};
 use crate::telemetry::readiness::Readiness;
 
-/// How long the answers of other peers are reused. It bounds the requests that this peer sends, however often it is asked.
+/// How long the answers of other peers are reused. It bounds the requests that this peer sends, however often
+/// it is asked.
 const REUSE_TIME: Duration = Duration::from_millis(400);
 /// How long a peer may take to answer, beyond two round trips; twice as long if it asks others first. Guess.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
@@ -88,7 +91,8 @@ impl Reports {
         PresenceRules::new(status, self.heartbeat, wall_now())
     }
 
-    /// Asks the linked peers. With `indirect`, those of a small network also report on peers to which this one has no link.
+    /// Asks the linked peers. With `indirect`, those of a small network also report on peers to which this
+    /// one has no link.
     pub async fn collect(&self, indirect: bool) -> Result<Arc<Round>, Stopped> {
         let mut last = self.rounds[usize::from(indirect)].lock().await;
         if let Some(round) = last.as_ref().filter(|round| round.ended.elapsed() < REUSE_TIME) {
@@ -196,8 +200,8 @@ impl Reports {
     }
 }
 
-/// Adds the reports of linked peers as far as they fit. Their lists of problems get only the room that is left, so that one long list does
-/// not displace other peers.
+/// Adds the reports of linked peers as far as they fit. Their lists of problems get only the room that is
+/// left, so that one long list does not displace other peers.
 fn add_linked(answer: &mut v1::Reports, linked: Vec<(String, v1::Report)>) {
     let short: Vec<_> =
         linked.iter().map(|(uri, report)| (uri.clone(), remove_list(report.clone()))).collect();

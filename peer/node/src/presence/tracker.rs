@@ -15,7 +15,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two writes of when members were last connected, while none comes or goes.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The links that members announce to each other, on the streams that carry the roster. Clones share one state.
+/// The links that members announce to each other, on the streams that carry the roster. Clones share one
+/// state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AnnouncedLinks {
     /// The names of the members that this peer is linked to.
@@ -23,7 +24,8 @@ pub(crate) struct AnnouncedLinks {
     pub(crate) of_others: watch::Sender<LinksOfOthers>,
 }
 
-/// Calls `publish` after each check, and saves the results in `directory`. A change of `roster` causes a check at once. Never ends.
+/// Calls `publish` after each check, and saves the results in `directory`. A change of `roster` causes a
+/// check at once. Never ends.
 pub(crate) async fn track_members<Roster>(
     reports: &Reports,
     links: &AnnouncedLinks,

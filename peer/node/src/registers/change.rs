@@ -1,5 +1,6 @@
-//! A requested change of a private register, a series of transactions that only its members get. `to_edit` resolves the names and patterns
-//! in the request, and computes the members and roles after the change, which `editor` signs. No I/O.
+//! A requested change of a private register, a series of transactions that only its members get. `to_edit`
+//! resolves the names and patterns in the request, and computes the members and roles after the change, which
+//! `editor` signs. No I/O.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -179,8 +180,8 @@ impl Candidates<'_> {
     }
 }
 
-/// The URIs of the members that are named. A former member may be named in full, so that a removal can be repeated, and by a pattern while
-/// its removal is pending.
+/// The URIs of the members that are named. A former member may be named in full, so that a removal can be
+/// repeated, and by a pattern while its removal is pending.
 pub(super) fn resolve_members<'a>(
     given: &[String],
     now: &'a Declaration,

@@ -1,5 +1,6 @@
-//! Decides about a register that was created with a command before a restore brought back the earlier register of that name. An unused
-//! duplicate gives way. Any other stays, because replacing it would hide its transactions.
+//! Decides about a register that was created with a command before a restore brought back the earlier
+//! register of that name. An unused duplicate gives way. Any other stays, because replacing it would hide its
+//! transactions.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use super::change::{RegisterChange, RegisterError};
 use super::editor::RegisterEditor;
 use crate::handle::{Admission, NodeHandle};
 
-/// Replaces an unused duplicate of `restored`, the latest declaration in a backup. Fails if a duplicate has to stay.
+/// Replaces an unused duplicate of `restored`, the latest declaration in a backup. Fails if a duplicate has
+/// to stay.
 pub async fn replace_unused_duplicate(
     node: &NodeHandle,
     restored: &Arc<SignedDeclaration>,

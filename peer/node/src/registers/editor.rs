@@ -1,8 +1,10 @@
-//! Changes a private register: locks it, signs its next declaration (the history of its members, writers and owners), and hands that to the
-//! core, which stores and spreads it. The local API calls `RegisterEditor::change`; `upkeep` and `recovery` edit a `LockedRegister`.
+//! Changes a private register: locks it, signs its next declaration (the history of its members, writers and
+//! owners), and hands that to the core, which stores and spreads it. The local API calls
+//! `RegisterEditor::change`; `upkeep` and `recovery` edit a `LockedRegister`.
 //!
-//! A declaration that removes a writer only cuts it off. A second one makes its last valid transaction final, when the members have
-//! reported what they hold. A command signs that one itself if the reports come at once or if it is forced; otherwise `upkeep` does.
+//! A declaration that removes a writer only cuts it off. A second one makes its last valid transaction final,
+//! when the members have reported what they hold. A command signs that one itself if the reports come at once
+//! or if it is forced; otherwise `upkeep` does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,9 +26,11 @@ use super::shut_out::ShutOut;
 use super::writer_removal::{expects_report, find_risk, needs_comparison, removed_writers};
 use crate::handle::{NameGuard, NodeHandle};
 
-/// How long a change that is not ready is tried again (guess: enough for one reconciliation, and short enough for a person to wait).
+/// How long a change that is not ready is tried again (guess: enough for one reconciliation, and short enough
+/// for a person to wait).
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the removal of a writer waits for linked members, before and after it cuts the writer off. Guess: a few round trips.
+/// How long the removal of a writer waits for linked members, before and after it cuts the writer off. Guess:
+/// a few round trips.
 const LINKED_MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -42,8 +46,8 @@ impl<'a> RegisterEditor<'a> {
         Self { node }
     }
 
-    /// Changes a private register, and waits until that is durable here. `name` may lack the trust domain. A change that changes nothing
-    /// makes no declaration.
+    /// Changes a private register, and waits until that is durable here. `name` may lack the trust domain. A
+    /// change that changes nothing makes no declaration.
     pub async fn change(self, name: &str, change: RegisterChange) -> Result<RegisterView, RegisterError> {
         let name = self.parse_name(name)?;
         let began = Instant::now();
@@ -127,8 +131,9 @@ pub(super) struct LockedRegister<'a> {
 }
 
 impl LockedRegister<'_> {
-    /// Removes the earlier machines of these names, if the network has removed them and the register has not yet. Adding a name that is
-    /// still listed would change nothing, and the pending removal would then hit the new machine.
+    /// Removes the earlier machines of these names, if the network has removed them and the register has not
+    /// yet. Adding a name that is still listed would change nothing, and the pending removal would then hit
+    /// the new machine.
     async fn remove_predecessors(self, added: &[String]) -> Result<(), RegisterError> {
         let Some(now) = self.view.as_ref().map(|view| Arc::clone(&view.declaration)) else { return Ok(()) };
         let own = self.node.identity().uri.as_str();
@@ -149,8 +154,8 @@ impl LockedRegister<'_> {
         self.declare(&now, edit).await
     }
 
-    /// Makes those of these members writers again whose future transactions stay valid, because a removed owner took their role. Only a
-    /// new removal can record their last valid transaction.
+    /// Makes those of these members writers again whose future transactions stay valid, because a removed
+    /// owner took their role. Only a new removal can record their last valid transaction.
     async fn renew_unlimited_writers(self, named: &[String]) -> Result<(), RegisterError> {
         let Some(now) = self.view.as_ref().map(|view| Arc::clone(&view.declaration)) else { return Ok(()) };
         let mut edit = Edit::of(&now);
@@ -188,7 +193,8 @@ impl LockedRegister<'_> {
         if let (RegisterChange::Remove { peers, role, force }, Some(view)) = (change, &self.view) {
             writers = removed_writers(view, &edit).into_iter().map(str::to_owned).collect();
             if *force {
-                // Linked members may still report on a writer that is cut off now, if this peer can sign the second step.
+                // Linked members may still report on a writer that is cut off now, if this peer can sign the
+                // second step.
                 let stays_owner = edit.members.get(own).is_some_and(|roles| roles.is_owner);
                 let mut forced = resolve_members(peers, &now, own)?;
                 forced.retain(|peer| !(stays_owner && writers.iter().any(|writer| writer == peer)));
@@ -211,8 +217,8 @@ impl LockedRegister<'_> {
         Ok(writers)
     }
 
-    /// Makes the removals of these writers final, unless they wait for a member and are not forced. They need not wait for former members:
-    /// `check_writer_removals` has shown that those hold nothing more.
+    /// Makes the removals of these writers final, unless they wait for a member and are not forced. They need
+    /// not wait for former members: `check_writer_removals` has shown that those hold nothing more.
     async fn finish_removals(self, writers: &[String], force: bool) -> Result<(), RegisterError> {
         let Some(view) = &self.view else { return Ok(()) };
         let now = Arc::clone(&view.declaration);
@@ -226,7 +232,8 @@ impl LockedRegister<'_> {
         self.declare(&now, edit).await
     }
 
-    /// Waits until this peer's latest declaration is durable. The caller may be repeating a change that the store refused.
+    /// Waits until this peer's latest declaration is durable. The caller may be repeating a change that the
+    /// store refused.
     async fn save_again(&self) -> Result<(), RegisterError> {
         let own = self.node.identity().uri.as_str();
         let latest = self
@@ -239,7 +246,8 @@ impl LockedRegister<'_> {
         }
     }
 
-    /// Fails if the edit could void confirmed transactions, and then starts the comparisons that may rule that out.
+    /// Fails if the edit could void confirmed transactions, and then starts the comparisons that may rule
+    /// that out.
     async fn check_writer_removals(
         &self,
         view: &RegisterView,
@@ -266,7 +274,8 @@ impl LockedRegister<'_> {
         Err(RegisterError::NotReady(risk))
     }
 
-    /// The first declaration of a new register, without members. Fails if this peer may not create the register.
+    /// The first declaration of a new register, without members. Fails if this peer may not create the
+    /// register.
     fn first_declaration(&self) -> Result<Declaration, RegisterError> {
         let name = self.name;
         let identity = self.node.identity();
@@ -299,14 +308,16 @@ impl LockedRegister<'_> {
         }
     }
 
-    /// Signs the declaration that follows `now`, even if the edit changes nothing, and waits until it is durable.
+    /// Signs the declaration that follows `now`, even if the edit changes nothing, and waits until it is
+    /// durable.
     pub(super) async fn declare(self, now: &Declaration, mut edit: Edit) -> Result<(), RegisterError> {
         let own = self.node.identity().uri.as_str();
         let stays_writer = |peer: &str| edit.members.get(peer).is_some_and(|roles| roles.is_writer);
         if !now.with_role(Role::Writer).all(stays_writer) {
             edit.last_numbers = last_numbers(self.node, now).await?;
         }
-        // A grant counts only if it is dated after the network's last removal of that name, which another clock has dated.
+        // A grant counts only if it is dated after the network's last removal of that name, which another
+        // clock has dated.
         let removed_at = self.credentials.chains.last_removals();
         let added = edit.members.keys().filter(|peer| !now.has(peer, Role::Member));
         let earliest = added.filter_map(|peer| removed_at.get(peer)).max().map_or(0, |removed| removed + 1);
@@ -343,8 +354,8 @@ impl LockedRegister<'_> {
     }
 }
 
-/// A longer retention records what had expired under the previous one, and every member then deletes that. So it may record only what had
-/// expired at `time`, even if a clock that is ahead has dated the declaration.
+/// A longer retention records what had expired under the previous one, and every member then deletes that. So
+/// it may record only what had expired at `time`, even if a clock that is ahead has dated the declaration.
 fn limit_expiry(previous: &Declaration, mut next: Declaration, time: WallTime) -> Declaration {
     let by_age = time.as_unix_ms().saturating_sub(previous.retention.age_ms.unwrap_or(u64::MAX));
     next.expired_before_unix_ms =

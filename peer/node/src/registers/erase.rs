@@ -25,8 +25,8 @@ pub struct ErasureRequest {
     pub is_forced: bool,
 }
 
-/// The erasure for a request, without the transactions that are erased already, so it may name none. Its signer is this peer, or the
-/// operator for a register of the operator.
+/// The erasure for a request, without the transactions that are erased already, so it may name none. Its
+/// signer is this peer, or the operator for a register of the operator.
 pub async fn prepare_erasure(node: &NodeHandle, request: ErasureRequest) -> Result<Erasure, RegisterError> {
     let ErasureRequest { name, ids, reason, is_forced } = request;
     let view = node.register(name.clone()).await?.ok_or_else(|| {

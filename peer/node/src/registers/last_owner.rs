@@ -10,8 +10,9 @@ use super::known_peers::{DECODED_MAX, known_peers};
 use super::name_list::summarize_names;
 use crate::handle::{NodeHandle, Stopped};
 
-/// The names of the registers with other members in which no other owner stays, for a message. `leaving`: other peers that leave too. An
-/// owner that is not known to this peer may have left before, or never have existed.
+/// The names of the registers with other members in which no other owner stays, for a message. `leaving`:
+/// other peers that leave too. An owner that is not known to this peer may have left before, or never have
+/// existed.
 pub async fn registers_without_other_owner(
     node: &NodeHandle,
     leaving: &[PeerId],

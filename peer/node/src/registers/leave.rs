@@ -1,5 +1,5 @@
-//! Leaves a private register or rejoins it, at the request of this peer's administrator. Leaving discards this peer's copy, so the peer
-//! first finds out what would be lost with that copy.
+//! Leaves a private register or rejoins it, at the request of this peer's administrator. Leaving discards
+//! this peer's copy, so the peer first finds out what would be lost with that copy.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use super::change::RegisterError;
 use super::editor::not_found;
 use crate::handle::{Admission, NameGuard, NodeHandle};
 
-/// How long the linked members get to show or to fetch their copies (guess: several reconciliations, and within a command's timeout).
+/// How long the linked members get to show or to fetch their copies (guess: several reconciliations, and
+/// within a command's timeout).
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -1,5 +1,6 @@
-//! Gives a private register an owner again: after its owners were lost or have removed each other, or after it was created a second time.
-//! One peer claims the register, and the administrator of each other member consents (docs/operating/restore.md).
+//! Gives a private register an owner again: after its owners were lost or have removed each other, or after
+//! it was created a second time. One peer claims the register, and the administrator of each other member
+//! consents (docs/operating/restore.md).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +17,13 @@ use super::name_list::summarize_names;
 use super::shut_out::ShutOut;
 use crate::handle::NodeHandle;
 
-/// How long a claim waits for the owners' removal from the network. `sorcha-peer remove` writes a file, which the peer applies within
-/// 1.5 s, and it advises a claim as the next command.
+/// How long a claim waits for the owners' removal from the network. `sorcha-peer remove` writes a file, which
+/// the peer applies within 1.5 s, and it advises a claim as the next command.
 const REMOVAL_WAIT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Follows the declaration that is offered in the name of `owner`. Without `owner` this peer claims the register, which needs `force`
-/// while it has an owner. Waits until that is durable.
+/// Follows the declaration that is offered in the name of `owner`. Without `owner` this peer claims the
+/// register, which needs `force` while it has an owner. Waits until that is durable.
 pub async fn recover_register(
     node: &NodeHandle,
     name: &str,
@@ -41,7 +42,8 @@ pub async fn recover_register(
             await_removal_of_owners(node, &view.for_claim).await;
         }
         let shut_out = ShutOut::at(node);
-        // A grant counts only if it is dated after the network's last removal of this peer, which another clock has dated.
+        // A grant counts only if it is dated after the network's last removal of this peer, which another
+        // clock has dated.
         let earliest = shut_out.last_removal(own).map_or(0, |removed| removed + 1);
         let mut claim = view.for_claim.recovered(own, wall_now().as_unix_ms().max(earliest))?;
         // Two claims of the same rank would ignore each other, and split the register.
@@ -80,8 +82,8 @@ async fn await_removal_of_owners(node: &NodeHandle, declaration: &Declaration) {
     let _late = tokio::time::timeout(REMOVAL_WAIT, removed).await;
 }
 
-/// Adds a removal and a new grant of its signer's membership to a claim. The earlier grant has ended with a removal from the network. The
-/// signer stays a writer throughout, so none of its transactions becomes void.
+/// Adds a removal and a new grant of its signer's membership to a claim. The earlier grant has ended with a
+/// removal from the network. The signer stays a writer throughout, so none of its transactions becomes void.
 fn renew_membership(claim: &mut Declaration) {
     let is_membership = |change: &Change| change.peer == claim.signer && change.role == Role::Member;
     let Some(last) = claim.history.iter().rposition(is_membership) else { return };

@@ -1,5 +1,5 @@
-//! Sets the retention of a private register. Members apply a signed retention at once, so the owner waits with its signature if the new
-//! retention is probably a mistake and would delete transactions.
+//! Sets the retention of a private register. Members apply a signed retention at once, so the owner waits
+//! with its signature if the new retention is probably a mistake and would delete transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +52,8 @@ pub async fn plan_retention_wait(
         .map_err(|fault| RegisterError::Failed(fault.to_string()))
 }
 
-/// Signs the retentions whose wait is over, and drops those that another change has called off. Returns what has failed.
+/// Signs the retentions whose wait is over, and drops those that another change has called off. Returns what
+/// has failed.
 pub(super) async fn sign_due_retentions(node: &NodeHandle) -> Vec<RegisterError> {
     let mut errors = Vec::new();
     for name in node.register_settings().retention_waits.list_private().into_keys() {

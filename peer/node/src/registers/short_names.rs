@@ -1,8 +1,10 @@
-//! Resolves the names of partners' peers in a change of a register, and warns of peers that this peer does not know.
+//! Resolves the names of partners' peers in a change of a register, and warns of peers that this peer does
+//! not know.
 //!
-//! `sorcha-peer peers` prints names without their trust domain. Such a name means the peer of this peer's own trust domain, unless nothing
-//! here knows of that peer and exactly one partner has a peer of the name. A new member gets the history at once, so the caller must write
-//! the URI if the name could as well be meant for an own peer.
+//! `sorcha-peer peers` prints names without their trust domain. Such a name means the peer of this peer's own
+//! trust domain, unless nothing here knows of that peer and exactly one partner has a peer of the name. A new
+//! member gets the history at once, so the caller must write the URI if the name could as well be meant for
+//! an own peer.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +27,8 @@ pub struct NameWarnings {
     pub doubts: BTreeSet<String>,
 }
 
-/// Replaces the short names of partners' peers in a change of `register` by their URIs, and drops a full stop after the name of a known
-/// peer. Leaves what is not valid to the change itself.
+/// Replaces the short names of partners' peers in a change of `register` by their URIs, and drops a full stop
+/// after the name of a known peer. Leaves what is not valid to the change itself.
 pub async fn resolve_short_names(
     node: &NodeHandle,
     register: &str,
@@ -108,8 +110,8 @@ pub async fn resolve_short_names(
     Ok(NameWarnings { warnings, doubts })
 }
 
-/// Whether the caller may have meant `uri`, an unknown peer of the own trust domain: it is shut out, or its name begins with the same word
-/// as that of an own peer, as `ledger-peers-3` and `ledger-peers-0` do.
+/// Whether the caller may have meant `uri`, an unknown peer of the own trust domain: it is shut out, or its
+/// name begins with the same word as that of an own peer, as `ledger-peers-3` and `ledger-peers-0` do.
 fn could_be_own(node: &NodeHandle, known: &BTreeSet<String>, uri: &str) -> bool {
     let mut own_peers = known
         .iter()

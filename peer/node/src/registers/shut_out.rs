@@ -1,4 +1,5 @@
-//! Members that a declaration still lists although their roles have ended, because the network has shut them out.
+//! Members that a declaration still lists although their roles have ended, because the network has shut them
+//! out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +33,8 @@ impl ShutOut {
         self.excludes(member) || self.removed_at.get(member).is_some_and(|removed| granted <= *removed)
     }
 
-    /// When a peer lost the right to publish, in Unix milliseconds: by its removal from the network, or else from the register.
+    /// When a peer lost the right to publish, in Unix milliseconds: by its removal from the network, or else
+    /// from the register.
     pub fn writer_removed_at(&self, declaration: &Declaration, peer: &str) -> Option<u64> {
         let granted =
             declaration.changes(peer, Role::Writer).iter().rfind(|change| change.is_grant)?.at_unix_ms;

@@ -1,6 +1,8 @@
-//! A background task for the private registers that this peer owns. It signs a new declaration (a register's members and roles):
+//! A background task for the private registers that this peer owns. It signs a new declaration (a register's
+//! members and roles):
 //!
-//! - to remove members that are revoked, banned by the configuration, or were removed from the network since their grant,
+//! - to remove members that are revoked, banned by the configuration, or were removed from the network since
+//!   their grant,
 //! - to fix the last valid transaction of a removed writer, as the members report what they hold,
 //! - to shorten the retention when its wait is over,
 //! - to repeat the removals of a removed owner,
@@ -27,7 +29,8 @@ use super::retention::sign_due_retentions;
 use super::shut_out::ShutOut;
 use crate::handle::NodeHandle;
 
-/// Between two checks while the certificates do not change: another owner may have added a peer that is shut out here. Guess.
+/// Between two checks while the certificates do not change: another owner may have added a peer that is shut
+/// out here. Guess.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Between two checks whether a restore has finished. Guess.
 const RESTORE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,16 +39,19 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(500))
     .with_max_delay(CHECK_INTERVAL)
     .without_max_times();
-/// From a report on a removed writer until the check, so that one declaration answers the reports of all linked members. Guess.
+/// From a report on a removed writer until the check, so that one declaration answers the reports of all
+/// linked members. Guess.
 const REPORTS_DELAY: Duration = Duration::from_millis(500);
-/// Registers that are changed at a time (guess: enough to share commits, and it leaves room for changes that people ask for).
+/// Registers that are changed at a time (guess: enough to share commits, and it leaves room for changes that
+/// people ask for).
 const CHANGES_MAX: usize = 128;
 
-/// Checks all registers at the start, after each load of certificates, roots, revocations or roster, after reports on a
-/// removed writer, and at an interval. Never ends.
+/// Checks all registers at the start, after each load of certificates, roots, revocations or roster, after
+/// reports on a removed writer, and at an interval. Never ends.
 ///
-/// Nothing is signed while `is_restoring` returns true. The store then lacks transactions of removed writers, which a final removal would
-/// make invalid. After a partial restore, only the registers wait whose writers were removed before `partial_restore_began`.
+/// Nothing is signed while `is_restoring` returns true. The store then lacks transactions of removed writers,
+/// which a final removal would make invalid. After a partial restore, only the registers wait whose writers
+/// were removed before `partial_restore_began`.
 pub async fn maintain_declarations(
     node: NodeHandle,
     tls: Arc<TlsState>,
@@ -126,8 +132,8 @@ async fn update(node: NodeHandle, name: String, rules: Arc<DeclarationRules>) ->
     let removed: Vec<&str> =
         now.with_role(Role::Member).filter(|peer| !edit.members.contains_key(*peer)).collect();
     let peers = removed.join(", ");
-    // While this peer was away, another owner may have removed the peer and added its successor, which a second removal would end. The
-    // delay is safe, because a peer that is shut out gets no links meanwhile.
+    // While this peer was away, another owner may have removed the peer and added its successor, which a
+    // second removal would end. The delay is safe, because a peer that is shut out gets no links meanwhile.
     let has_other_owner = rules.shut_out.remaining_owners(&now).any(|owner| owner != node.identity().uri);
     let has_successor = removed.iter().any(|peer| !rules.shut_out.excludes(peer));
     let may_be_outdated =
@@ -165,7 +171,8 @@ impl DeclarationRules {
         }
         let mut edit = Edit::of(&view.declaration);
         if must_correct_date(view.signed.iter().map(|one| &*one.declaration), own, wall_now().as_unix_ms()) {
-            // Without cutoffs, because a declaration that only sets those must be dated after the previous one.
+            // Without cutoffs, because a declaration that only sets those must be dated after the previous
+            // one.
             return Some(edit);
         }
         edit.cutoffs = view.removals.cutoffs_to_sign(&view.declaration);
@@ -174,8 +181,8 @@ impl DeclarationRules {
             .then_some(edit)
     }
 
-    /// Whether an edit could void transactions that a partial restore has left in the backup. A ban or a revocation has no time, and
-    /// counts as earlier than the restore.
+    /// Whether an edit could void transactions that a partial restore has left in the backup. A ban or a
+    /// revocation has no time, and counts as earlier than the restore.
     fn awaits_restore(&self, view: &RegisterView, edit: &Edit) -> bool {
         let Some(began) = self.partial_restore_began else { return false };
         let removed =
@@ -185,8 +192,8 @@ impl DeclarationRules {
         })
     }
 
-    /// Whether a new member could not verify these declarations, now or once the roots other than this peer's have retired. `signed` is
-    /// oldest first.
+    /// Whether a new member could not verify these declarations, now or once the roots other than this peer's
+    /// have retired. `signed` is oldest first.
     fn must_sign_again(&self, signed: &[Arc<SignedDeclaration>]) -> bool {
         let credentials = &*self.credentials;
         let root_of = |one: &Arc<SignedDeclaration>| {
@@ -202,10 +209,11 @@ impl DeclarationRules {
     }
 }
 
-/// Whether the other members refuse the latest declaration of a signer, because its date is too far in the future.
+/// Whether the other members refuse the latest declaration of a signer, because its date is too far in the
+/// future.
 ///
-/// The wrong clock may also have decided which transactions count as expired. Such a declaration waits for its date, because the members
-/// would otherwise delete those transactions early.
+/// The wrong clock may also have decided which transactions count as expired. Such a declaration waits for
+/// its date, because the members would otherwise delete those transactions early.
 fn must_correct_date<'a>(
     declarations: impl Iterator<Item = &'a Declaration>,
     signer: &str,

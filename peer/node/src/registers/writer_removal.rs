@@ -1,7 +1,8 @@
 //! The checks of `register remove` before and after it cuts a writer off. No I/O.
 //!
-//! What the remaining members hold of the writer stays valid (`sorcha_registers::PendingRemovals`). But a transaction is lost to them if it
-//! was confirmed only by peers that leave too. The command refuses that unless it is forced.
+//! What the remaining members hold of the writer stays valid (`sorcha_registers::PendingRemovals`). But a
+//! transaction is lost to them if it was confirmed only by peers that leave too. The command refuses that
+//! unless it is forced.
 
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_core::view::{Feature, RegisterView};
@@ -10,8 +11,8 @@ use sorcha_registers::{Edit, Role};
 use super::name_list::summarize_names;
 use crate::handle::PeerWithTraffic;
 
-/// If it is not known when a writer was last online, members that were removed within this time count as holders of its transactions.
-/// Guess: the peers of one firm are removed on one day.
+/// If it is not known when a writer was last online, members that were removed within this time count as
+/// holders of its transactions. Guess: the peers of one firm are removed on one day.
 const FORMER_HOLDER_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The writers that an edit removes.
@@ -20,14 +21,15 @@ pub(super) fn removed_writers<'a>(view: &'a RegisterView, edit: &Edit) -> Vec<&'
     view.declaration.with_role(Role::Writer).filter(|peer| !stays(peer)).collect()
 }
 
-/// Whether a linked member may hold transactions that this peer lacks, and that it could not report after the removal of `writers`: it is
-/// one of them, or its version is too old.
+/// Whether a linked member may hold transactions that this peer lacks, and that it could not report after the
+/// removal of `writers`: it is one of them, or its version is too old.
 pub(super) fn needs_comparison(view: &RegisterView, writers: &[&str]) -> bool {
     let mut peers = writers.iter().map(|uri| PeerId::of_uri(uri)).chain(view.not_reporting.iter().copied());
     peers.any(|peer| is_exchanging(view, peer) && !view.compared.contains(&peer))
 }
 
-/// Whether the removal of `writer` waits for a report that will come in a moment, from this peer or a linked one.
+/// Whether the removal of `writer` waits for a report that will come in a moment, from this peer or a linked
+/// one.
 pub(super) fn expects_report(view: &RegisterView, own: &str, writer: &str) -> bool {
     view.removals.awaited(&view.declaration, writer).members.into_iter().any(|uri| {
         let peer = PeerId::of_uri(uri);
@@ -41,7 +43,8 @@ fn is_exchanging(view: &RegisterView, peer: PeerId) -> bool {
         && !view.outdated.contains(&(peer, Feature::PrivateRegisters))
 }
 
-/// Why the removal of `writer` by the owner `own` could void confirmed transactions, and what to do. `peers`: all known peers.
+/// Why the removal of `writer` by the owner `own` could void confirmed transactions, and what to do. `peers`:
+/// all known peers.
 pub(super) fn find_risk(
     view: &RegisterView,
     edit: &Edit,

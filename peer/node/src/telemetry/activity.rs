@@ -9,12 +9,14 @@ pub struct ActivityTotals {
     pub received: u64,
     pub sent_bytes: u64,
     pub received_bytes: u64,
-    /// Ascending bounds in seconds, each with the number of transactions that arrived within that time. The last bound is infinite.
+    /// Ascending bounds in seconds, each with the number of transactions that arrived within that time. The
+    /// last bound is infinite.
     pub latency_buckets: Vec<(f64, u64)>,
 }
 
 impl ActivityTotals {
-    /// The time in seconds within which `share` of the transactions since `earlier` arrived; `None` if none arrived.
+    /// The time in seconds within which `share` of the transactions since `earlier` arrived; `None` if none
+    /// arrived.
     ///
     /// Interpolates within a bucket, like Prometheus' `histogram_quantile`.
     pub fn latency_since(&self, earlier: &Self, share: f64) -> Option<f64> {

@@ -10,7 +10,8 @@ pub(crate) fn log_event(event: &Event) {
             tracing::info!(peer = peer.uri, dialled, "linked");
         }
         Event::LinkEnded { peer, reason, .. } => tracing::info!(peer = peer.uri, reason, "link ended"),
-        // Logged at the 1st, 2nd, 4th, ... failure, so that a user who waits for the first link sees why there is none.
+        // Logged at the 1st, 2nd, 4th, ... failure, so that a user who waits for the first link sees why
+        // there is none.
         Event::DialFailed { address, peer: None, failures, error } if failures.is_power_of_two() => {
             tracing::info!(%address, failures, "dialling a bootstrap address failed: {error}");
         }

@@ -1,4 +1,5 @@
-//! What a peer shows to monitoring: metrics, traces, the checks of `/readyz`, and the log lines of the core's events.
+//! What a peer shows to monitoring: metrics, traces, the checks of `/readyz`, and the log lines of the core's
+//! events.
 
 pub mod activity;
 mod event_log;

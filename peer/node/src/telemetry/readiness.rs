@@ -1,7 +1,8 @@
-//! The checks of `/readyz`: the store accepts transactions, the peer is not draining, the local API serves, and the certificate is valid.
-//! `Readiness` holds the state for the last two.
+//! The checks of `/readyz`: the store accepts transactions, the peer is not draining, the local API serves,
+//! and the certificate is valid. `Readiness` holds the state for the last two.
 //!
-//! Links to other peers are not checked: otherwise a network partition would stop the applications beside the peer.
+//! Links to other peers are not checked: otherwise a network partition would stop the applications beside the
+//! peer.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -126,7 +127,8 @@ impl Readiness {
         inner.config_warnings.iter().cloned().chain(denied).collect()
     }
 
-    /// The validity of the last loaded certificate; `None` if there is none, or other peers refuse it regardless of the time.
+    /// The validity of the last loaded certificate; `None` if there is none, or other peers refuse it
+    /// regardless of the time.
     pub fn certificate(&self) -> Option<Certificate> {
         self.0.lock().certificate.clone().ok()
     }
@@ -145,7 +147,8 @@ impl Readiness {
         self.0.lock().exclusion.clone()
     }
 
-    /// Whether this peer knows that its network has removed or revoked it, or that another machine has its name.
+    /// Whether this peer knows that its network has removed or revoked it, or that another machine has its
+    /// name.
     pub fn is_excluded(&self) -> bool {
         let inner = self.0.lock();
         inner.exclusion.is_some() || inner.tls.as_ref().is_some_and(|tls| tls.is_revoked_for_good())

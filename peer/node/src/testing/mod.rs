@@ -20,7 +20,8 @@ use tokio::sync::oneshot;
 pub use self::network::{RunningNode, TestNetwork};
 use crate::handle::Identity;
 
-/// The incarnation (start number) of the sample peer and of the origins of sample transactions. As a time it is long ago.
+/// The incarnation (start number) of the sample peer and of the origins of sample transactions. As a time it
+/// is long ago.
 pub const INCARNATION: u64 = 3;
 
 /// A peer named `test-peers-0`.

@@ -1,4 +1,5 @@
-//! Runs peers in a test's process. They are assembled as `sorcha-peer run` does it, without the APIs and the background tasks.
+//! Runs peers in a test's process. They are assembled as `sorcha-peer run` does it, without the APIs and the
+//! background tasks.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -133,7 +133,8 @@ fn only_the_network_key_makes_an_issuer() {
     assert_eq!(changed.merge(&Roster::new(other.public_key()), None), Err(RosterError::OtherNetwork));
 }
 
-/// Five offices, each away for up to 60 days at a time, of which two issue certificates. The peers run on their own.
+/// Five offices, each away for up to 60 days at a time, of which two issue certificates. The peers run on
+/// their own.
 #[test]
 fn a_network_lives_for_a_year_without_a_person() {
     let (_, mut roster, office, paris) = network();

@@ -1,4 +1,5 @@
-//! The roster through its public interface: single cases, networks with peers of format 1, and seeded histories.
+//! The roster through its public interface: single cases, networks with peers of format 1, and seeded
+//! histories.
 
 mod format_1;
 mod histories;

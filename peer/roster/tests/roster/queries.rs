@@ -1,4 +1,5 @@
-//! What a roster and an issuer answer to the rest of the peer, and the exact times at which their answers change.
+//! What a roster and an issuer answer to the rest of the peer, and the exact times at which their answers
+//! change.
 
 use jiff::{SignedDuration, Timestamp};
 use sha2::{Digest as _, Sha256};

@@ -1,5 +1,6 @@
-//! The checks that must pass after all faults have ended and enough time has passed: stores are equal, no acknowledged transaction is lost,
-//! and outboxes (accepted transactions that no other peer is known to hold) are empty.
+//! The checks that must pass after all faults have ended and enough time has passed: stores are equal, no
+//! acknowledged transaction is lost, and outboxes (accepted transactions that no other peer is known to hold)
+//! are empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -104,7 +105,8 @@ impl Holdings {
         self.private_holders.entry(id).or_default().insert(peer);
     }
 
-    /// Records that a peer's disk was replaced by `store`, and excuses the loss of the transactions that were `nowhere_else`.
+    /// Records that a peer's disk was replaced by `store`, and excuses the loss of the transactions that were
+    /// `nowhere_else`.
     pub(super) fn replace_disk(&mut self, peer: usize, store: &Store, nowhere_else: Vec<TxId>) {
         self.writers.on_other_disk(peer);
         self.excused.extend(nowhere_else);
@@ -149,8 +151,9 @@ impl Holdings {
             .or_else(find_loss)
     }
 
-    /// Acknowledged open transactions that must be at every full peer, each with the peer that acknowledged it. Excludes those whose only
-    /// copy was on a lost disk, and those that retention removed after a second peer had held them.
+    /// Acknowledged open transactions that must be at every full peer, each with the peer that acknowledged
+    /// it. Excludes those whose only copy was on a lost disk, and those that retention removed after a second
+    /// peer had held them.
     fn owed(&self, machines: &[Machine], secrecy: &Secrecy) -> Vec<(TxId, usize)> {
         let floor = floor(machines);
         let is_due = |id: &TxId| {

@@ -1,6 +1,6 @@
-//! Checks that one subscriber gets every transaction once and in order, and that the gaps reported to it are real. `Checker` keeps one
-//! `Delivery` per peer. A position is a transaction's place in the order of arrival at that peer; the cursor is the subscriber's durable
-//! record of the positions that it has acknowledged.
+//! Checks that one subscriber gets every transaction once and in order, and that the gaps reported to it are
+//! real. `Checker` keeps one `Delivery` per peer. A position is a transaction's place in the order of arrival
+//! at that peer; the cursor is the subscriber's durable record of the positions that it has acknowledged.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,8 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    /// The peer gets another disk, such as a restored backup, and the subscriber continues from the cursor there.
+    /// The peer gets another disk, such as a restored backup, and the subscriber continues from the cursor
+    /// there.
     pub(super) fn disk_replaced(&mut self, store: &Store) {
         self.peer_stopped();
         self.acknowledged = covered(store, 0).map(|(_, id)| id).collect();
@@ -101,7 +102,8 @@ impl Delivery {
         wrong.map(|what| (Property::DeliveredInOrder, format!("{id}, number {position}, {what}")))
     }
 
-    /// Checks the cursor after the store has committed a batch of writes. Returns a message if the cursor skipped a transaction.
+    /// Checks the cursor after the store has committed a batch of writes. Returns a message if the cursor
+    /// skipped a transaction.
     pub(super) fn check_commit(&mut self, at: Micros, store: &Store) -> Option<String> {
         self.note_set_aside(store);
         self.order.committed(at, store);
@@ -139,12 +141,14 @@ impl Delivery {
     }
 }
 
-/// Whether no transaction of a stream was ever set aside. Restored ones arrive a second time, which the check of the order does not model.
+/// Whether no transaction of a stream was ever set aside. Restored ones arrive a second time, which the check
+/// of the order does not model.
 fn is_whole(stream: PeerId, store: &Store) -> bool {
     store.hidden.iter().all(|position| store.log[*position as usize - 1].origin != stream)
 }
 
-/// The held transactions that the durable cursor covers: those after position `beyond`, and those acknowledged out of order.
+/// The held transactions that the durable cursor covers: those after position `beyond`, and those
+/// acknowledged out of order.
 fn covered(store: &Store, beyond: u64) -> impl Iterator<Item = (u64, TxId)> {
     let ahead = store.cursor.ahead.iter().flat_map(|(from, to)| *from..=*to);
     let positions = (beyond + 1..=store.cursor.position).chain(ahead);

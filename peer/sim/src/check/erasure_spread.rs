@@ -1,8 +1,8 @@
-//! Checks that erasures have taken effect everywhere once all faults have ended. An *erasure* is an owner's signed order to
-//! remove transaction bodies from a private register.
+//! Checks that erasures have taken effect everywhere once all faults have ended. An *erasure* is an owner's
+//! signed order to remove transaction bodies from a private register.
 //!
-//! All members of the register must know the same erasures, no disk may still contain an erased body, and each member must know
-//! which members have confirmed the erasure.
+//! All members of the register must know the same erasures, no disk may still contain an erased body, and
+//! each member must know which members have confirmed the erasure.
 
 use sorcha_peer_core::erasure::{MemberPresence, SignedErasure, erased_ids};
 use sorcha_peer_core::register::{RegisterId, Role};
@@ -42,7 +42,8 @@ fn find_bytes(machine: &Machine) -> Option<Finding> {
     ))
 }
 
-/// Whether `to` must admit an erasure from `from`. A former owner cannot vouch for its own, and a void grant made no owner.
+/// Whether `to` must admit an erasure from `from`. A former owner cannot vouch for its own, and a void grant
+/// made no owner.
 fn must_admit(from: &Machine, to: &Machine, signed: &SignedErasure) -> bool {
     let signer = &signed.erasure.signer;
     to.can_erase()

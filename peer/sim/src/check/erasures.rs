@@ -1,5 +1,6 @@
-//! The checks of erasures that hold at all times. An erasure is an owner's signed order to remove the bodies of transactions of a private
-//! register; its mark is a short hash of it. `erasure_spread` has the checks that must pass after all faults have ended.
+//! The checks of erasures that hold at all times. An erasure is an owner's signed order to remove the bodies
+//! of transactions of a private register; its mark is a short hash of it. `erasure_spread` has the checks
+//! that must pass after all faults have ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,9 +17,11 @@ use crate::peers::Machine;
 use crate::property::Property;
 use crate::queue::Micros;
 
-/// Requests of an old version to one peer for one erased transaction that are allowed at rest. The answer to the first may be lost.
+/// Requests of an old version to one peer for one erased transaction that are allowed at rest. The answer to
+/// the first may be lost.
 const REQUESTS_AT_REST_MAX: u32 = 2;
-/// Unanswered requests for chunks count as one for this long. A peer answers none for 10 s or more if large frames broke its last link.
+/// Unanswered requests for chunks count as one for this long. A peer answers none for 10 s or more if large
+/// frames broke its last link.
 const DOWNLOAD_ATTEMPT: Micros = 30_000_000;
 /// An attempt ends this long after its first answer was sent, which has arrived by then.
 const ANSWER_ARRIVES: Micros = 1_000_000;
@@ -57,7 +60,8 @@ pub struct ErasureChecker {
     admitted: BTreeMap<(usize, RegisterId), AdmittedErasures>,
     /// Each set of marks that a peer has had, by what a confirmation states of it: register, count and sum.
     confirmable: BTreeMap<(RegisterId, u64, u64), BTreeSet<u64>>,
-    /// While the network is at rest: how often each old version has asked each peer for each erased transaction.
+    /// While the network is at rest: how often each old version has asked each peer for each erased
+    /// transaction.
     requests_at_rest: Option<BTreeMap<(usize, usize, TxId), Requests>>,
 }
 

@@ -1,7 +1,8 @@
 //! Checks that peers catch up on the existing transactions of a network (its *history*).
 //!
-//! The checker keeps its own list of the transactions that a scenario has placed on disks, and compares each peer's disk with
-//! that list. The only thing that it reads from the code under test is whether the peer claims to have caught up.
+//! The checker keeps its own list of the transactions that a scenario has placed on disks, and compares each
+//! peer's disk with that list. The only thing that it reads from the code under test is whether the peer
+//! claims to have caught up.
 
 use std::sync::Arc;
 

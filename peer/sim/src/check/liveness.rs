@@ -1,5 +1,5 @@
-//! Checks that a running peer neither gets stuck nor grows without limit. Every I/O request (effect) and every submission must be
-//! answered, and every collection must stay within its bound.
+//! Checks that a running peer neither gets stuck nor grows without limit. Every I/O request (effect) and
+//! every submission must be answered, and every collection must stay within its bound.
 
 use super::registers::Finding;
 use crate::ledger::Ledger;
@@ -8,7 +8,8 @@ use crate::peers::Machine;
 use crate::property::Property;
 use crate::queue::Micros;
 
-/// An effect is answered within this time; a dial takes longest (`Conditions::dial_timeout`), a slow disk comes next.
+/// An effect is answered within this time; a dial takes longest (`Conditions::dial_timeout`), a slow disk
+/// comes next.
 pub const EFFECT_MAX: Micros = 30_000_000;
 
 /// Finds effects that have waited too long, and collections above their bounds.

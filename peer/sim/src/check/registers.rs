@@ -1,8 +1,9 @@
-//! The checks of private registers and partial peers that must pass after all faults have ended. A private register is a series of
-//! transactions that only its members get; its declaration is the signed history of its members, writers and owners. A partial peer holds
-//! only some of the open registers.
+//! The checks of private registers and partial peers that must pass after all faults have ended. A private
+//! register is a series of transactions that only its members get; its declaration is the signed history of
+//! its members, writers and owners. A partial peer holds only some of the open registers.
 //!
-//! No peer has an authoritative member list, so each member is compared with the peers that its own declaration lists as members.
+//! No peer has an authoritative member list, so each member is compared with the peers that its own
+//! declaration lists as members.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ pub(super) fn allows(declaration: &Declaration, header: &Header) -> bool {
     origin.and_then(|origin| declaration.last_valid(origin)).is_some_and(|last| header.number() <= last)
 }
 
-/// Whether `to` can store a transaction from `from`. It cannot if `from` has erased the body and `to` has no such erasure.
+/// Whether `to` can store a transaction from `from`. It cannot if `from` has erased the body and `to` has no
+/// such erasure.
 fn can_pass(from: &Machine, to: &Machine, envelope: &Envelope) -> bool {
     let has_erasure = |machine: &Machine| {
         envelope
@@ -39,8 +41,9 @@ fn can_pass(from: &Machine, to: &Machine, envelope: &Envelope) -> bool {
     has_body && !has_erasure(from) || has_erasure(to)
 }
 
-/// Whether a transaction is the holder's own, and only a report on the holder's pending removal allows it. The member that reported it may
-/// have been removed since, and a writer's own word does not count. If a remaining member holds it, that member passes it on.
+/// Whether a transaction is the holder's own, and only a report on the holder's pending removal allows it.
+/// The member that reported it may have been removed since, and a writer's own word does not count. If a
+/// remaining member holds it, that member passes it on.
 fn rests_on_writers_word(holder: &Machine, envelope: &Envelope) -> bool {
     let Some(known) = envelope.header().private.and_then(|id| holder.registers.get(&id)) else {
         return false;
@@ -64,7 +67,8 @@ pub(super) fn answers(declaration: &Declaration, removal: &Change) -> bool {
     changes.windows(2).any(|pair| made(&pair[0]) == made(removal) && pair[1].is_grant)
 }
 
-/// Whether the owner that made a removal has added the peer again in this declaration, and no other owner has removed that owner.
+/// Whether the owner that made a removal has added the peer again in this declaration, and no other owner has
+/// removed that owner.
 fn is_regrant_by_remover(signed: &Declaration, removal: &Change, known: &Declaration) -> bool {
     let is_regrant = |last: &Change| last.is_grant && last.by == removal.by && last.number > removal.number;
     signed.signer == removal.by
@@ -82,8 +86,9 @@ pub(crate) fn removal_of_signer<'a>(signed: &Declaration, known: &'a Declaration
         .nth(grants.checked_sub(1)?)
 }
 
-/// Whether peer `at` has saved what the docs say tells peer `of` that it is not a member: the declaration that removed it, or the one
-/// that removed the owner that added it. The word of `at` alone does not count if `of` knows that `at` is no owner.
+/// Whether peer `at` has saved what the docs say tells peer `of` that it is not a member: the declaration
+/// that removed it, or the one that removed the owner that added it. The word of `at` alone does not count if
+/// `of` knows that `at` is no owner.
 fn has_notice(at: &Machine, of: &Machine, id: RegisterId) -> bool {
     let saved = |machine: &Machine| -> Vec<Arc<Declaration>> {
         let kept =
@@ -129,7 +134,8 @@ impl Settlement<'_> {
                 && of.counts_as_member(other, &id)
         };
         let members: Vec<&Machine> = self.machines.iter().copied().filter(is_member).collect();
-        // A removed peer cannot learn of its removal if the declaration was lost with the disks of all members that it knows.
+        // A removed peer cannot learn of its removal if the declaration was lost with the disks of all
+        // members that it knows.
         let is_removed =
             members.iter().any(|other| other.registers.contains_key(&id) && !other.counts_as_member(of, &id));
         if is_removed && !members.iter().any(|other| has_notice(other, of, id)) {
@@ -139,7 +145,8 @@ impl Settlement<'_> {
         }
     }
 
-    /// The publication time before which retention may have removed transactions of the register at some peer.
+    /// The publication time before which retention may have removed transactions of the register at some
+    /// peer.
     fn floor(&self, declaration: &Declaration) -> WallTime {
         let now = self.machines.iter().map(|machine| machine.now(self.at).wall).max().unwrap_or_default();
         WallTime::from_unix_ms(
@@ -191,13 +198,14 @@ impl Settlement<'_> {
         None
     }
 
-    /// Finds a membership change that a peer does not apply, although a current owner signed it and the peer has it on its disk, or
-    /// although it is a removal that the peer has applied before.
+    /// Finds a membership change that a peer does not apply, although a current owner signed it and the peer
+    /// has it on its disk, or although it is a removal that the peer has applied before.
     pub(super) fn find_lost_change(&self) -> Option<Finding> {
         for machine in &self.machines {
             for (id, saved) in &machine.disk.store.registers {
                 let Some(known) = machine.registers.get(id) else { continue };
-                // A removed peer is sent nothing more, so what it kept as a mere link in the chain of owners stays one.
+                // A removed peer is sent nothing more, so what it kept as a mere link in the chain of owners
+                // stays one.
                 let is_member = machine.counts_as_member(machine, id);
                 let kept =
                     saved.declarations.kept().iter().filter(|one| is_member || one.basis != Basis::Link);
@@ -207,7 +215,8 @@ impl Settlement<'_> {
                         && known.has(&signed.signer, Role::Owner)
                         && removal_of_signer(signed, known).is_none()
                 });
-                // A removal that was repeated after a concurrent grant makes the history longer, until a grant answers it.
+                // A removal that was repeated after a concurrent grant makes the history longer, until a
+                // grant answers it.
                 let is_undone = |(peer, changes): &(&String, &Vec<Change>)| {
                     known.changes(peer, Role::Member).len() < changes.len()
                         && changes.last().is_none_or(|last| {
@@ -261,8 +270,9 @@ impl Settlement<'_> {
         })
     }
 
-    /// Checks an acknowledged private transaction at its origin, whose disk has not been replaced since. While the origin is a member
-    /// and holds it, [`Self::find_difference`] covers the other members. `holders`: the peers that have ever stored it.
+    /// Checks an acknowledged private transaction at its origin, whose disk has not been replaced since.
+    /// While the origin is a member and holds it, [`Self::find_difference`] covers the other members.
+    /// `holders`: the peers that have ever stored it.
     pub(super) fn find_loss(
         &self,
         origin: &Machine,
@@ -275,7 +285,8 @@ impl Settlement<'_> {
         let register = header.private?;
         let known = origin.registers.get(&register)?;
         let store = &origin.disk.store;
-        // An erased transaction needs no second holder: it leaves the outbox after a round with an old version.
+        // An erased transaction needs no second holder: it leaves the outbox after a round with an old
+        // version.
         let is_shared = holders.iter().any(|holder| *holder != peer) || store.erasures.names(register, &id);
         let has_expired = is_shared && header.published < self.floor(known);
         if store.find(&id).is_none() {
@@ -297,7 +308,8 @@ impl Settlement<'_> {
         (!is_returned).then(|| (Property::ReturnedToOutbox, vec![peer], detail))
     }
 
-    /// Finds a partial peer that differs from a full peer in the registers that the partial one holds, from time `floor` on.
+    /// Finds a partial peer that differs from a full peer in the registers that the partial one holds, from
+    /// time `floor` on.
     pub(super) fn find_unequal_part(&self, floor: WallTime) -> Option<Finding> {
         let full = self.machines.iter().find(|machine| !machine.holds.is_partial())?;
         self.machines.iter().filter(|machine| machine.holds.is_partial()).find_map(|partial| {
@@ -321,7 +333,8 @@ impl Settlement<'_> {
     }
 }
 
-/// Describes a register at a peer: each saved declaration with its roles, then the declaration that the peer acts on.
+/// Describes a register at a peer: each saved declaration with its roles, then the declaration that the peer
+/// acts on.
 pub(crate) fn describe(machine: &Machine, id: &RegisterId) -> String {
     let short = |uri: &str| uri.rsplit(['-', '/']).next().unwrap_or(uri).parse().unwrap_or(-1);
     let roles = |one: &Declaration| {

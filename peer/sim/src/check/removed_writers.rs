@@ -1,7 +1,8 @@
-//! Works out which of a writer's transactions must survive when the writer is removed from a private register.
+//! Works out which of a writer's transactions must survive when the writer is removed from a private
+//! register.
 //!
-//! The model records which member stored which transaction, and what the administrators did. It ignores the reports that the
-//! peers exchange about the removal, so it is independent of the code under test.
+//! The model records which member stored which transaction, and what the administrators did. It ignores the
+//! reports that the peers exchange about the removal, so it is independent of the code under test.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +17,14 @@ use crate::property::Property;
 /// What members have stored of each writer, and the acts that release the network from keeping it.
 #[derive(Debug, Default)]
 pub struct RemovedWriters {
-    /// By register and writer: the last transaction that another peer stored while its declaration allowed that.
+    /// By register and writer: the last transaction that another peer stored while its declaration allowed
+    /// that.
     stored_in_time: BTreeMap<(RegisterId, PeerId), TransactionNumber>,
-    /// These transactions, by the peer that stored them, each with the owner that had made that peer a member.
+    /// These transactions, by the peer that stored them, each with the owner that had made that peer a
+    /// member.
     confirmed: BTreeMap<(usize, TxId), PeerId>,
-    /// Each removal of an owner, with the members that its signer knew. A peer that only the removed owner had added is no remaining
-    /// member: no removal can wait for it.
+    /// Each removal of an owner, with the members that its signer knew. A peer that only the removed owner
+    /// had added is no remaining member: no removal can wait for it.
     owner_removals: Vec<(RegisterId, PeerId, BTreeSet<PeerId>)>,
     /// The writers whose removal an administrator has forced.
     forced: BTreeSet<(RegisterId, PeerId)>,
@@ -29,7 +32,8 @@ pub struct RemovedWriters {
     forced_owners: Vec<(RegisterId, PeerId, BTreeSet<PeerId>)>,
     /// The owner that had made the origin of a stored transaction a writer.
     writer_granters: BTreeMap<TxId, PeerId>,
-    /// The peers that were removed as members or owners at some time. A removed owner may be alone in having taken a peer for a writer.
+    /// The peers that were removed as members or owners at some time. A removed owner may be alone in having
+    /// taken a peer for a writer.
     removed: BTreeSet<(RegisterId, PeerId)>,
     /// The peers whose disks were replaced. Such a peer may have forgotten a removal that it had reported on.
     replaced_disks: BTreeSet<usize>,
@@ -84,8 +88,8 @@ impl RemovedWriters {
         self.replaced_disks.insert(peer);
     }
 
-    /// Whether a peer with this declaration may hold a transaction: the declaration allows it, or its writer's removal is pending and a
-    /// member had stored it, or a later one, in time.
+    /// Whether a peer with this declaration may hold a transaction: the declaration allows it, or its
+    /// writer's removal is pending and a member had stored it, or a later one, in time.
     pub(super) fn may_hold(&self, declaration: &Declaration, header: &Header) -> bool {
         let is_pending =
             |peer| declaration.pending_removal(peer).is_some() && PeerId::of_uri(peer) == header.origin;
@@ -94,7 +98,8 @@ impl RemovedWriters {
                 && self.stored_in_time.get(&(declaration.id(), header.origin)) >= Some(&header.number())
     }
 
-    /// Finds a transaction that a remaining member had stored in time, and has set aside although no removal was forced.
+    /// Finds a transaction that a remaining member had stored in time, and has set aside although no removal
+    /// was forced.
     pub(super) fn find_voided(&self, machine: &Machine) -> Option<Finding> {
         let peer = machine.number;
         machine.disk.store.set_aside.iter().find_map(|(id, (envelope, _))| {

@@ -1,6 +1,7 @@
-//! Inspects every frame that an honest peer sends for leaks of a private register (a series of transactions that only its members get). A
-//! frame may name the register or its transactions only if the sender considers the receiver a member. Exceptions: repeating what the
-//! receiver named first, telling it of its removal, and cancelling chunks that it was promised.
+//! Inspects every frame that an honest peer sends for leaks of a private register (a series of transactions
+//! that only its members get). A frame may name the register or its transactions only if the sender considers
+//! the receiver a member. Exceptions: repeating what the receiver named first, telling it of its removal, and
+//! cancelling chunks that it was promised.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +27,8 @@ enum Secret {
 #[derive(Debug)]
 struct Mention {
     secret: Secret,
-    /// True if the frame only asks for the secret or denies having it. That is no leak if the receiver named it first.
+    /// True if the frame only asks for the secret or denies having it. That is no leak if the receiver named
+    /// it first.
     may_echo: bool,
 }
 
@@ -46,7 +48,8 @@ pub struct Secrecy {
     hello_sent: BTreeSet<LinkId>,
     /// The private registers that pending store queries are about.
     summarized: BTreeMap<(usize, OpId), Vec<RegisterId>>,
-    /// The private registers of the store query whose answer is being handled; the fingerprints that are sent now cover them.
+    /// The private registers of the store query whose answer is being handled; the fingerprints that are sent
+    /// now cover them.
     summarizing: Vec<RegisterId>,
 }
 
@@ -276,8 +279,8 @@ fn is_sum_of_some(total: u64, parts: &[u64]) -> bool {
     is_sum_of_some(total.wrapping_sub(*first), rest) || is_sum_of_some(total, rest)
 }
 
-/// Whether `sent` may go to the peer `uri` to tell it that it is not a member. `known`: the sender's declaration. `believed`: the
-/// declarations that `uri` has sent and that list it as a member.
+/// Whether `sent` may go to the peer `uri` to tell it that it is not a member. `known`: the sender's
+/// declaration. `believed`: the declarations that `uri` has sent and that list it as a member.
 fn is_removal_notice(
     sent: &Declaration,
     known: &Declaration,

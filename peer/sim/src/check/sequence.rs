@@ -1,11 +1,14 @@
-//! Checks the order in which one subscriber gets transactions, and that those reported to it as missing really are missing.
+//! Checks the order in which one subscriber gets transactions, and that those reported to it as missing
+//! really are missing.
 //!
-//! The promise (docs/guides/subscribe.md, "Order"): transactions are delivered in the order of their arrival, and those of one origin
-//! in the order of their numbers. A transaction that arrives before its predecessors waits for them, for 10 s. Then the predecessors
-//! are reported as missing; if they arrive after all, they are delivered marked as late.
+//! The promise (docs/guides/subscribe.md, "Order"): transactions are delivered in the order of their arrival,
+//! and those of one origin in the order of their numbers. A transaction that arrives before its predecessors
+//! waits for them, for 10 s. Then the predecessors are reported as missing; if they arrive after all, they
+//! are delivered marked as late.
 //!
-//! The checks use only the deliveries, the disk and the virtual time. An origin is the peer that signed a transaction; it numbers its
-//! transactions anew in each incarnation (start). A position is a place in the order of arrival at the subscriber's peer.
+//! The checks use only the deliveries, the disk and the virtual time. An origin is the peer that signed a
+//! transaction; it numbers its transactions anew in each incarnation (start). A position is a place in the
+//! order of arrival at the subscriber's peer.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +60,8 @@ struct Life {
     acknowledged: BTreeMap<u64, (PeerId, Number)>,
     /// The last position that the subscriber has reached.
     position: u64,
-    /// Origin and position of the last event that may release waiting transactions: those of that origin before that position.
+    /// Origin and position of the last event that may release waiting transactions: those of that origin
+    /// before that position.
     release: Option<(PeerId, u64)>,
     /// The highest number reported as removed, by origin.
     removed: BTreeMap<PeerId, Number>,
@@ -101,7 +105,8 @@ impl OrderChecker {
             self.life.accounted_for.add(*origin, number.0, (number.1, number.1));
             let highest = self.life.removed.entry(*origin).or_insert(*number);
             *highest = (*highest).max(*number);
-            // The first of an incarnation may be removed while it waits for a backlog. It then releases its successors, as in `is_due`.
+            // The first of an incarnation may be removed while it waits for a backlog. It then releases its
+            // successors, as in `is_due`.
             if number.1 == 1 && to <= self.life.position {
                 self.life.release = Some((*origin, u64::MAX));
             }
@@ -128,16 +133,19 @@ impl OrderChecker {
         let life = &self.life;
         let (incarnation, sequence) = number;
         let progress = life.origins.get(&origin);
-        // A waiting transaction that retention removed before its turn also released the ones waiting behind it.
+        // A waiting transaction that retention removed before its turn also released the ones waiting behind
+        // it.
         let highest = progress.map(|progress| progress.highest).max(life.removed.get(&origin).copied());
         if highest.is_none_or(|highest| number > highest) {
             return Some(format!("is {number:?} of its origin and was delivered as late after {highest:?}"));
         }
-        // The predecessors of an acknowledged number were reported as missing, or not waited for, when that number was delivered.
+        // The predecessors of an acknowledged number were reported as missing, or not waited for, when that
+        // number was delivered.
         let was_missed = [&self.missing, &life.accounted_for]
             .iter()
             .any(|set| set.covers(origin, incarnation, (sequence, sequence)));
-        // A subscription does not wait for the end of an earlier incarnation, nor for numbers before the first one that it saw.
+        // A subscription does not wait for the end of an earlier incarnation, nor for numbers before the
+        // first one that it saw.
         let not_waited_for = highest.is_some_and(|highest| incarnation < highest.0)
             || progress
                 .is_none_or(|progress| number < progress.first || progress.position <= store.removed_to());
@@ -164,7 +172,8 @@ impl OrderChecker {
         let gap_message = format!(
             "numbers {from} to {to} of incarnation {incarnation} of {origin} were reported as missing"
         );
-        // After retention has removed an origin's last position, its order restarts at the lowest number that is read in the same batch.
+        // After retention has removed an origin's last position, its order restarts at the lowest number that
+        // is read in the same batch.
         let last = self.life.origins.get(&origin).map_or(0, |progress| progress.position);
         if store.removed_to() > 0 && last <= store.removed_to() {
             return None;
@@ -176,7 +185,8 @@ impl OrderChecker {
             if of == incarnation && (from..=to).contains(&sequence) && store.is_at(position) {
                 return Some(format!("{gap_message}, and {sequence} is at position {position}"));
             }
-            // For a transaction committed before the start, the wait is measured by the wall clock, which may have jumped since.
+            // For a transaction committed before the start, the wait is measured by the wall clock, which may
+            // have jumped since.
             let long_ago =
                 committed_at.is_none_or(|time| time + PREDECESSOR_WAIT.as_micros() as Micros <= at);
             has_waited |= long_ago && arrived.number > (incarnation, to) && !is_delivered(&arrived.id);
@@ -209,8 +219,8 @@ impl Life {
         }
     }
 
-    /// Whether the order of arrival allows this delivery now: it arrived after all earlier deliveries, or it waited for a transaction of
-    /// its origin that has just arrived or was just reported as missing.
+    /// Whether the order of arrival allows this delivery now: it arrived after all earlier deliveries, or it
+    /// waited for a transaction of its origin that has just arrived or was just reported as missing.
     fn is_due(&mut self, position: u64, origin: PeerId, number: Number, store: &Store) -> bool {
         let released_by = if position > self.position {
             position

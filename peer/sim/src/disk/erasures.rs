@@ -1,8 +1,8 @@
-//! The erasure state on a simulated disk. An *erasure* is an owner's signed order to remove transaction bodies from a private
-//! register.
+//! The erasure state on a simulated disk. An *erasure* is an owner's signed order to remove transaction
+//! bodies from a private register.
 //!
-//! The disk stores the orders, the members' confirmations, and the erased bodies that have not been physically removed (*purged*)
-//! yet.
+//! The disk stores the orders, the members' confirmations, and the erased bodies that have not been
+//! physically removed (*purged*) yet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ pub struct SavedErasures {
     /// By register and mark.
     records: BTreeMap<(RegisterId, u64), Arc<SignedErasure>>,
     pub(super) confirmations: BTreeMap<RegisterId, Confirmations>,
-    /// Erased or expired bodies with their registers. The store no longer reads them, but their bytes are on the disk until a purge.
+    /// Erased or expired bodies with their registers. The store no longer reads them, but their bytes are on
+    /// the disk until a purge.
     pub unpurged: BTreeMap<TxId, (RegisterId, Arc<Body>)>,
 }
 

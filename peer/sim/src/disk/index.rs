@@ -1,5 +1,6 @@
-//! The keys of a simulated disk's transactions, sorted by publication time and id. It answers the range queries of reconciliation, in which
-//! two peers compare fingerprints (sums of ids) of key ranges to find the transactions that one of them lacks.
+//! The keys of a simulated disk's transactions, sorted by publication time and id. It answers the range
+//! queries of reconciliation, in which two peers compare fingerprints (sums of ids) of key ranges to find the
+//! transactions that one of them lacks.
 
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{RangeDetail, RangeQuery, RangeView};
@@ -25,8 +26,8 @@ impl Index {
         &self.keys[self.keys.partition_point(|key| key.published < time)..]
     }
 
-    /// The sum of the ids published at or after `time`. Covers only ids, because peers may hold a republished transaction under either
-    /// time.
+    /// The sum of the ids published at or after `time`. Covers only ids, because peers may hold a republished
+    /// transaction under either time.
     pub fn sum_since(&self, time: WallTime) -> Fingerprint {
         self.sum(self.since(time))
     }

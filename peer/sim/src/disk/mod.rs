@@ -1,8 +1,9 @@
-//! A peer's simulated disk. Writes are queued and then committed together as a group; only a committed write is sure to survive a crash.
+//! A peer's simulated disk. Writes are queued and then committed together as a group; only a committed write
+//! is sure to survive a crash.
 //!
 //! It behaves as the real store does towards the core (one writer, group commit, atomic groups, one order of
-//! arrival, cursors) and can be slow, full, fail, lose power, or be replaced by an older copy. It knows nothing of the
-//! network.
+//! arrival, cursors) and can be slow, full, fail, lose power, or be replaced by an older copy. It knows
+//! nothing of the network.
 
 mod erasures;
 pub mod index;
@@ -21,7 +22,8 @@ pub use self::store::{Arrived, SavedRegister, Store, StoredTransaction, Write, s
 use crate::injected_fault::InjectedFault;
 use crate::queue::Micros;
 
-/// With the injected fault of an omitted sync, only one in this many groups is synced; a crash loses the later ones.
+/// With the injected fault of an omitted sync, only one in this many groups is synced; a crash loses the
+/// later ones.
 const OMITTED_SYNCS: u32 = 16;
 
 /// How long the disk takes.
@@ -81,7 +83,8 @@ pub struct Disk {
     pub backup: Option<Box<Store>>,
     /// The fault injected into its driver, if any.
     injected: Option<InjectedFault>,
-    /// With [`InjectedFault::OmittedSync`]: what has really reached the disk, and the number of commits since then.
+    /// With [`InjectedFault::OmittedSync`]: what has really reached the disk, and the number of commits since
+    /// then.
     reached: Box<Store>,
     unreached: u32,
 }
@@ -98,8 +101,8 @@ impl Disk {
         self.syncing.is_empty()
     }
 
-    /// Moves all queued writes into one group, to be committed after `Latency::sync`. Returns false if nothing is queued or a group is in
-    /// progress.
+    /// Moves all queued writes into one group, to be committed after `Latency::sync`. Returns false if
+    /// nothing is queued or a group is in progress.
     pub fn begin(&mut self) -> bool {
         if self.is_stalled || !self.syncing.is_empty() {
             return false;
@@ -141,8 +144,9 @@ impl Disk {
         (new, done)
     }
 
-    /// Simulates a power loss: queued writes are lost; the group in progress reaches the disk entirely or not at all. Only an
-    /// erasure at its start may be cut short as in the real store: its record is saved, and the bodies stay.
+    /// Simulates a power loss: queued writes are lost; the group in progress reaches the disk entirely or not
+    /// at all. Only an erasure at its start may be cut short as in the real store: its record is saved, and
+    /// the bodies stay.
     pub fn crash(&mut self, is_group_committed: bool) {
         if is_group_committed {
             self.commit();
@@ -169,8 +173,8 @@ impl Disk {
         self.store.incarnation
     }
 
-    /// Replaces the durable content with the last backup, or with an empty store if there is none or `by_backup` is false. The peer must
-    /// not be running. Returns the previous content.
+    /// Replaces the durable content with the last backup, or with an empty store if there is none or
+    /// `by_backup` is false. The peer must not be running. Returns the previous content.
     pub fn replace(&mut self, by_backup: bool) -> Store {
         let new = self.backup.as_deref().filter(|_| by_backup).cloned().unwrap_or_default();
         *self.reached = new.clone();

@@ -1,4 +1,5 @@
-//! Lets the disks of all machines share equal large bodies, so that thousands of disks need the memory of one.
+//! Lets the disks of all machines share equal large bodies, so that thousands of disks need the memory of
+//! one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -1,5 +1,6 @@
-//! The durable content of a simulated disk (transactions, their order of arrival, the outbox, private registers), and how writes and
-//! retention change it. `Disk` applies committed writes here; the core's reads and the checker are answered from it.
+//! The durable content of a simulated disk (transactions, their order of arrival, the outbox, private
+//! registers), and how writes and retention change it. `Disk` applies committed writes here; the core's reads
+//! and the checker are answered from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -43,7 +44,8 @@ pub enum Write {
         /// Header and proof.
         envelope: Arc<Envelope>,
     },
-    /// An erasure, which takes the bodies from the transactions that it names; the core gets an answer when it is committed.
+    /// An erasure, which takes the bodies from the transactions that it names; the core gets an answer when
+    /// it is committed.
     Erasure {
         /// The id of the effect.
         op: OpId,
@@ -84,7 +86,8 @@ pub type StoredTransaction = (Arc<Envelope>, Option<Arc<Body>>);
 pub struct Arrived {
     /// The id of the transaction.
     pub id: TxId,
-    /// The peer that published it. If it is numbered within its register: the [`stream_of`] that peer and that register.
+    /// The peer that published it. If it is numbered within its register: the [`stream_of`] that peer and
+    /// that register.
     pub origin: PeerId,
     /// Its incarnation and sequence.
     pub number: (u64, u64),
@@ -92,7 +95,8 @@ pub struct Arrived {
     pub at: WallTime,
 }
 
-/// Identifies the series of numbers in which a subscriber gets transactions; `register`: `None` for all open ones together.
+/// Identifies the series of numbers in which a subscriber gets transactions; `register`: `None` for all open
+/// ones together.
 pub fn stream_of(origin: PeerId, register: Option<&str>) -> PeerId {
     register.map_or(origin, |register| PeerId::of_uri(&format!("{origin} {register}")))
 }
@@ -105,7 +109,8 @@ pub struct SavedRegister {
     update: RegisterUpdate,
     /// The last position in the order of arrival when they were saved.
     pub saved_at: u64,
-    /// For the checker: the members that this disk has ever had as removed by another peer, each with its changes then.
+    /// For the checker: the members that this disk has ever had as removed by another peer, each with its
+    /// changes then.
     pub removals: BTreeMap<String, Vec<Change>>,
 }
 
@@ -141,7 +146,8 @@ pub struct Store {
     pub floor: WallTime,
     /// Transactions in the order of arrival; index 0 is position 1.
     pub log: Vec<Arrived>,
-    /// Positions in `log` whose transactions retention has removed. Such a transaction may arrive again at a later position.
+    /// Positions in `log` whose transactions retention has removed. Such a transaction may arrive again at a
+    /// later position.
     removed: BTreeSet<u64>,
     /// The machine's wall clock, used as the arrival time of the next commits.
     pub now: WallTime,
@@ -210,7 +216,8 @@ impl Store {
         self.erasures.save(signed);
     }
 
-    /// Whether the body of a transaction of this private register is on the disk, even if the store no longer reads it.
+    /// Whether the body of a transaction of this private register is on the disk, even if the store no longer
+    /// reads it.
     pub fn has_bytes(&self, register: RegisterId, id: &TxId) -> bool {
         let stored = self.transactions.get(id).or_else(|| self.set_aside.get(id));
         stored.is_some_and(|(envelope, body)| envelope.header().private == Some(register) && body.is_some())
@@ -238,8 +245,8 @@ impl Store {
         self.transactions.insert(envelope.id(), (envelope, body));
     }
 
-    /// Saves declarations, sets aside the transactions that they make invalid, and restores those that are valid again. Returns the
-    /// restored ones.
+    /// Saves declarations, sets aside the transactions that they make invalid, and restores those that are
+    /// valid again. Returns the restored ones.
     fn save_register(&mut self, update: &RegisterUpdate, injected: Option<InjectedFault>) -> Vec<TxId> {
         let validity = |header: &Header| {
             (header.private == Some(update.id)).then(|| update.allows(&header.origin, header.number()))

@@ -1,4 +1,5 @@
-//! The latency of the simulated network: a fixed delay for each sender and receiver, plus a little jitter for each frame.
+//! The latency of the simulated network: a fixed delay for each sender and receiver, plus a little jitter for
+//! each frame.
 
 use std::f64::consts::TAU;
 

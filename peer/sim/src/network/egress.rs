@@ -41,7 +41,8 @@ pub struct Departure {
 }
 
 impl Egress {
-    /// Queues a departure. Returns true if the uplink was idle; the caller must then call [`Egress::depart`] at once.
+    /// Queues a departure. Returns true if the uplink was idle; the caller must then call [`Egress::depart`]
+    /// at once.
     pub fn queue(&mut self, urgency: Urgency, departure: Departure) -> bool {
         self.bytes_waiting += u64::from(departure.bytes);
         self.waiting.insert((urgency, self.next), departure);

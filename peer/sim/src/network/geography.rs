@@ -1,4 +1,5 @@
-//! Peers in real cloud regions. The round trips are those of `data/azure-rtt-ms.csv` (Microsoft and contributors, CC BY 4.0).
+//! Peers in real cloud regions. The round trips are those of `data/azure-rtt-ms.csv` (Microsoft and
+//! contributors, CC BY 4.0).
 
 use std::sync::LazyLock;
 
@@ -25,13 +26,15 @@ static TABLE: LazyLock<Vec<(&str, Vec<Micros>)>> = LazyLock::new(|| {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Geography {
-    /// Spread the peers over N cloud regions, and use the real delays between those regions instead of random ones (0 to 16)
+    /// Spread the peers over N cloud regions, and use the real delays between those regions instead of random
+    /// ones (0 to 16)
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=REGIONS_MAX as i64))]
     pub regions: u8,
     /// Leave the `site` setting empty, so that peers do not know their region
     #[arg(long)]
     pub unlabelled: bool,
-    /// Make each region a cluster in which only N peers can be dialled from outside. With 0, every peer has a public address
+    /// Make each region a cluster in which only N peers can be dialled from outside. With 0, every peer has a
+    /// public address
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub exposed: u16,
     /// With --exposed, the last N regions accept no connections from outside

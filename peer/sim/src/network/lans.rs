@@ -1,7 +1,8 @@
 //! LANs behind NAT routers: the addresses of their machines, and what each router does to a TCP connection.
 //!
-//! Every LAN is 192.168.1.0/24, so the same local address leads to a different machine in each. No router forwards a port, accepts a
-//! connection that no machine has asked for, or passes packets from its own LAN back in (hairpinning).
+//! Every LAN is 192.168.1.0/24, so the same local address leads to a different machine in each. No router
+//! forwards a port, accepts a connection that no machine has asked for, or passes packets from its own LAN
+//! back in (hairpinning).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -36,13 +37,15 @@ pub enum Ports {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Router {
     pub ports: Ports,
-    /// It resets a SYN that arrives before its own machine has sent one, like bare masquerading. Otherwise it drops that SYN.
+    /// It resets a SYN that arrives before its own machine has sent one, like bare masquerading. Otherwise it
+    /// drops that SYN.
     pub resets_early_syn: bool,
     /// It silently forgets a connection that has been idle for longer than this.
     pub idle_timeout: Option<Micros>,
     /// Its LAN passes neither multicast nor broadcast.
     pub blocks_beacons: bool,
-    /// It is behind a second NAT, which preserves ports. All routers of one carrier have the same public address.
+    /// It is behind a second NAT, which preserves ports. All routers of one carrier have the same public
+    /// address.
     pub carrier: Option<u8>,
 }
 
@@ -118,7 +121,8 @@ impl Lans {
         })
     }
 
-    /// The source that the internet sees for a connection from `local`. `draw` is a random number for this connection.
+    /// The source that the internet sees for a connection from `local`. `draw` is a random number for this
+    /// connection.
     pub fn translate(&self, machine: usize, local: SocketAddr, draw: u64) -> SocketAddr {
         let Some((router, ip)) = self.router(machine).zip(self.public_ip(machine)) else { return local };
         // Changed ports lie below the ephemeral ports, so that none looks preserved by chance.

@@ -1,7 +1,7 @@
 //! A machine's own connection to the internet, such as a shop's mobile line.
 
-/// The rates of a line. Its routers never drop anything: frames wait in their buffers in order, however urgent they are. Traffic
-/// within a LAN does not use the line.
+/// The rates of a line. Its routers never drop anything: frames wait in their buffers in order, however
+/// urgent they are. Traffic within a LAN does not use the line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Line {
     pub up_bps: u64,

@@ -1,6 +1,8 @@
-//! Simulated links between peers: an item sent at one end arrives at the other in order, after a delay, or is lost.
+//! Simulated links between peers: an item sent at one end arrives at the other in order, after a delay, or is
+//! lost.
 //!
-//! The network inspects frames only to decide on shedding. The world tracks which peers are alive and interprets the frames.
+//! The network inspects frames only to decide on shedding. The world tracks which peers are alive and
+//! interprets the frames.
 
 pub mod delay;
 pub mod egress;
@@ -25,7 +27,8 @@ use self::slow_start::CongestionWindow;
 use crate::queue::Micros;
 use crate::random::{Purpose, unit};
 
-/// After a partition a stalled connection sends again within this time. Guess: a few doublings of TCP's timer.
+/// After a partition a stalled connection sends again within this time. Guess: a few doublings of TCP's
+/// timer.
 const WAKE_AFTER_PARTITION_MAX: Micros = 2_000_000;
 
 /// What the network does to frames.
@@ -47,8 +50,8 @@ pub struct Conditions {
     pub download_bps: u64,
     /// Whether frames wait for TCP's congestion window before they wait for the uplink.
     pub slow_start: bool,
-    /// If true, frames wait in the kernel's buffers, where urgent frames cannot overtake others; otherwise they wait in the peer's priority
-    /// queues.
+    /// If true, frames wait in the kernel's buffers, where urgent frames cannot overtake others; otherwise
+    /// they wait in the peer's priority queues.
     pub buffered: bool,
     /// A dial that is not answered fails after this.
     pub dial_timeout: Micros,
@@ -178,7 +181,8 @@ impl Network {
             .unwrap_or_else(|| delay.base(self.seed, from, to))
     }
 
-    /// Creates a link and returns the dialler's end, which is open. The acceptor's end opens when `Item::Up` arrives.
+    /// Creates a link and returns the dialler's end, which is open. The acceptor's end opens when `Item::Up`
+    /// arrives.
     pub fn link(&mut self, dialler: usize, acceptor: usize) -> LinkId {
         let number = self.ends.len() as u64;
         for (peer, other, is_open) in [(dialler, acceptor, true), (acceptor, dialler, false)] {
@@ -212,7 +216,8 @@ impl Network {
         self.is_open(end) && self.is_open(opposite(end)) && !self.is_relayed(end)
     }
 
-    /// Creates a link over two links to one relay, given by their ends at the dialler and at the acceptor. See [`Network::link`].
+    /// Creates a link over two links to one relay, given by their ends at the dialler and at the acceptor.
+    /// See [`Network::link`].
     pub fn link_through(&mut self, ends: [LinkId; 2]) -> LinkId {
         let link = self.link(self.other(opposite(ends[0])), self.other(opposite(ends[1])));
         for (end, up, down) in [(link, ends[0], ends[1]), (opposite(link), ends[1], ends[0])] {
@@ -232,8 +237,9 @@ impl Network {
         self.relayed.get(&LinkId(end.0 & !1))
     }
 
-    /// Breaks the relayed links that were carried by the link just closed at the end `closed`. Returns the relayed ends to notify, each
-    /// with its delay: the end at the closing peer, or the far end if the closing peer is the relay and `is_running`.
+    /// Breaks the relayed links that were carried by the link just closed at the end `closed`. Returns the
+    /// relayed ends to notify, each with its delay: the end at the closing peer, or the far end if the
+    /// closing peer is the relay and `is_running`.
     pub fn break_carried(&mut self, closed: LinkId, is_running: bool) -> Vec<(Micros, LinkId)> {
         let mut notifications = Vec::new();
         for (link, Carriers { ends, is_broken }) in &mut self.relayed {
@@ -288,7 +294,8 @@ impl Network {
         self.of_peer.get(peer).into_iter().flatten().copied()
     }
 
-    /// Until when TCP holds back these bytes, which are written at a link end now; `None`: they may leave at once.
+    /// Until when TCP holds back these bytes, which are written at a link end now; `None`: they may leave at
+    /// once.
     pub fn held_until(&mut self, now: Micros, end: LinkId, bytes: u32) -> Option<Micros> {
         if !self.conditions.slow_start {
             return None;
@@ -300,7 +307,8 @@ impl Network {
         Some(window.admit(now, bytes, round_trip)).filter(|at| is_behind || *at > now)
     }
 
-    /// Restarts the idle timeouts of the NATs on a link's path. Returns false if a NAT has already forgotten the connection.
+    /// Restarts the idle timeouts of the NATs on a link's path. Returns false if a NAT has already forgotten
+    /// the connection.
     fn refresh_mappings(&mut self, now: Micros, end: LinkId) -> bool {
         if let Some(ends) = self.carriers(end).map(|carriers| carriers.ends) {
             return ends.into_iter().all(|carrier| self.refresh_mappings(now, carrier));
@@ -342,8 +350,8 @@ impl Network {
         Some(from.last_arrival)
     }
 
-    /// Takes the next item sent from `end` at its scheduled arrival. Returns `None` if a partition holds it back, or its relay
-    /// no longer forwards it.
+    /// Takes the next item sent from `end` at its scheduled arrival. Returns `None` if a partition holds it
+    /// back, or its relay no longer forwards it.
     pub fn arrive(&mut self, end: LinkId) -> Option<Item> {
         let is_blocked = self.is_blocked(end);
         let is_broken = self.carriers(end).is_some_and(|it| it.is_broken);

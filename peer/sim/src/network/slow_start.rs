@@ -7,11 +7,12 @@ use crate::queue::Micros;
 
 /// Ten segments (RFC 6928).
 const INITIAL_BYTES: u32 = 10 * SEGMENT_BYTES;
-/// The flow-control window of the peer's HTTP/2 connections, which bounds the bytes in flight whatever TCP allows.
+/// The flow-control window of the peer's HTTP/2 connections, which bounds the bytes in flight whatever TCP
+/// allows.
 const WINDOW_BYTES_MAX: u32 = 2 * 1024 * 1024;
 
-/// The window grows by what is acknowledged while at least half of it is used (RFC 5681 § 3.1), and is halved for every retransmission
-/// timeout in which it is not (RFC 2861), as on Linux. Losses do not shrink it.
+/// The window grows by what is acknowledged while at least half of it is used (RFC 5681 § 3.1), and is halved
+/// for every retransmission timeout in which it is not (RFC 2861), as on Linux. Losses do not shrink it.
 #[derive(Debug, Default)]
 pub(super) struct CongestionWindow {
     /// The window is `INITIAL_BYTES` plus this.

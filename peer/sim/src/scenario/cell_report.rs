@@ -1,5 +1,5 @@
-//! Results of the `reach` scenario files, aggregated over seeds: one line per cell as text, or all data as JSON or YAML. A cell is one
-//! scenario at one network size and one delay; its thresholds are called "bars".
+//! Results of the `reach` scenario files, aggregated over seeds: one line per cell as text, or all data as
+//! JSON or YAML. A cell is one scenario at one network size and one delay; its thresholds are called "bars".
 
 use std::collections::BTreeMap;
 use std::fmt;

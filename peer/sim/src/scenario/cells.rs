@@ -1,4 +1,5 @@
-//! Scenario files for `reach`: one condition, the sizes and delays it is measured at, and the thresholds ("bars") it must meet.
+//! Scenario files for `reach`: one condition, the sizes and delays it is measured at, and the thresholds
+//! ("bars") it must meet.
 //!
 //! A file is a small matrix; each pair of a size and a delay is a cell, run with several seeds.
 
@@ -75,7 +76,8 @@ fn sigma() -> f64 {
     0.5
 }
 
-/// Thresholds for the cells with these peer counts and delays. Without `peers` or `delay_ms`, they apply to all values in the file.
+/// Thresholds for the cells with these peer counts and delays. Without `peers` or `delay_ms`, they apply to
+/// all values in the file.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Bars {

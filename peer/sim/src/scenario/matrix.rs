@@ -1,5 +1,5 @@
-//! Runs the cells of the `reach` scenario files, some in parallel, and compares their metrics with their thresholds ("bars"). A cell is one
-//! scenario at one network size and one delay, run with several seeds.
+//! Runs the cells of the `reach` scenario files, some in parallel, and compares their metrics with their
+//! thresholds ("bars"). A cell is one scenario at one network size and one delay, run with several seeds.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,8 @@ use crate::report::memory_peak_bytes;
 /// A run with at least this many peers runs alone, because its memory is measured.
 const ALONE_FROM_PEERS: usize = 5_000;
 
-/// If the median is within this share of its threshold, on either side, the result depends on the seeds, so more runs are made.
+/// If the median is within this share of its threshold, on either side, the result depends on the seeds, so
+/// more runs are made.
 const CLOSE_MARGIN: f64 = 0.15;
 /// The factor by which the number of runs then grows.
 const EXTRA_RUNS_FACTOR: u64 = 4;
@@ -71,7 +72,8 @@ fn run_cell(cell: &Cell) -> CellReport {
     report
 }
 
-/// The thresholds that the cell misses. Most apply to the median over seeds; duration, memory and completeness apply to every seed.
+/// The thresholds that the cell misses. Most apply to the median over seeds; duration, memory and
+/// completeness apply to every seed.
 fn missed(report: &CellReport) -> Vec<String> {
     let bars = &report.bars;
     let mut missed = Vec::new();

@@ -1,4 +1,5 @@
-//! The simulator's scenarios. Each sets up a simulated network, applies load and faults, and evaluates the results.
+//! The simulator's scenarios. Each sets up a simulated network, applies load and faults, and evaluates the
+//! results.
 
 pub mod bulk;
 pub mod cell_report;

@@ -1,5 +1,5 @@
-//! A small world that a test drives step by step. Every frame takes the same time, and disks and signatures take none, so a test can count
-//! round trips.
+//! A small world that a test drives step by step. Every frame takes the same time, and disks and signatures
+//! take none, so a test can count round trips.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use crate::world::{Settings, State, World};
 /// The time that a frame takes unless a test changes it.
 const DELAY: Micros = 5_000;
 
-/// Peers that all bootstrap from the first. It dereferences to the world's [`State`], with the machines and the probe.
+/// Peers that all bootstrap from the first. It dereferences to the world's [`State`], with the machines and
+/// the probe.
 #[derive(Debug)]
 pub struct ScriptedNetwork(World);
 
@@ -172,7 +173,8 @@ impl ScriptedNetwork {
         self.0.run_until(self.now + duration.as_micros() as Micros);
     }
 
-    /// Runs until `holds` is true, and returns how long that took. Panics at the deadline, and names the `condition`.
+    /// Runs until `holds` is true, and returns how long that took. Panics at the deadline, and names the
+    /// `condition`.
     #[track_caller]
     pub fn run_until(
         &mut self,

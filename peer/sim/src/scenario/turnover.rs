@@ -1,5 +1,5 @@
-//! Churn for the `reach` and `discovery` scenarios: at a fixed interval a random peer leaves or dies, and a new one joins. `audience` says
-//! which peers must get a transaction despite the churn.
+//! Churn for the `reach` and `discovery` scenarios: at a fixed interval a random peer leaves or dies, and a
+//! new one joins. `audience` says which peers must get a transaction despite the churn.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,8 @@ use crate::world::World;
 
 /// Number of bootstrap peers; they never leave, can be dialled, and are honest.
 pub(crate) const BOOTSTRAP_PEERS: usize = 3;
-/// A peer that started this long ago counts as a receiver: it has had time to join. Guess: a few round trips and dials.
+/// A peer that started this long ago counts as a receiver: it has had time to join. Guess: a few round trips
+/// and dials.
 pub(crate) const JOINED_AFTER: Micros = 5_000_000;
 
 /// Replaces peers while transactions are measured.

@@ -1,5 +1,6 @@
-//! The receiving side of simulated connections: completes dials, direct or through a relaying peer, and hands what arrives on links to the
-//! peers. A `LinkId` names one end of a link; `Network::other` gives the peer at the opposite end.
+//! The receiving side of simulated connections: completes dials, direct or through a relaying peer, and hands
+//! what arrives on links to the peers. A `LinkId` names one end of a link; `Network::other` gives the peer at
+//! the opposite end.
 
 use bytes::Bytes;
 use sorcha_peer_core::event::{DialError, Input, LinkOrigin, TransportKind};
@@ -15,7 +16,8 @@ use crate::network::{Item, opposite};
 use crate::peers::{Moment, Power};
 use crate::trace::Mark;
 
-/// The next item sent from this link end has reached the receiver's downlink, which passes items in the order of their arrival.
+/// The next item sent from this link end has reached the receiver's downlink, which passes items in the order
+/// of their arrival.
 pub(super) fn arrive(state: &mut State, sent_at: LinkId) {
     let Some(item) = state.network.arrive(sent_at) else { return };
     let bytes = if let Item::Frame(_, bytes) = &item { u64::from(*bytes) } else { 0 };
@@ -55,7 +57,8 @@ pub(super) fn receive(state: &mut State, sent_at: LinkId, item: Item) {
             state.trace.add(state.now, Mark::Frame, peer, detail);
             state.ledger.on_arrived(peer, &frame.message);
             let honest = state.machines[sender].adversary.is_none();
-            // An older version does not treat a partial peer's acknowledgement as a promise that the transaction is stored.
+            // An older version does not treat a partial peer's acknowledgement as a promise that the
+            // transaction is stored.
             let promises = !state.machines[sender].is_old || !state.machines[peer].holds.is_partial();
             if let Some(checker) = state.checker.as_mut().filter(|_| honest && promises) {
                 checker.on_frame(link, &frame);

@@ -1,5 +1,5 @@
-//! Drives a peer's core (the protocol state machine) as the real driver does: hands it inputs, executes its outputs, wakes it at its
-//! deadlines, and reports the commits of its disk.
+//! Drives a peer's core (the protocol state machine) as the real driver does: hands it inputs, executes its
+//! outputs, wakes it at its deadlines, and reports the commits of its disk.
 
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::peer::Peer;

@@ -1,5 +1,6 @@
-//! Executes effects on the simulated disk, network and application. An effect is an `Output` by which a peer's core (the protocol state
-//! machine) asks for I/O, such as a send, a dial or a write. `execute` performs it and schedules the answer as a later `Input`.
+//! Executes effects on the simulated disk, network and application. An effect is an `Output` by which a
+//! peer's core (the protocol state machine) asks for I/O, such as a send, a dial or a write. `execute`
+//! performs it and schedules the answer as a later `Input`.
 
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::event::{Input, Output, StoreFault, Verdict, Verifiable};
@@ -137,8 +138,8 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         Output::DeclareReply { token, result: Ok(()) } => {
             state.check_erasures(peer, |checker, machine| checker.on_acknowledged(machine, token));
         }
-        // Not simulated: no caller waits for holders or declarations, no peer gets a new certificate, nothing is restored
-        // from a backup, frames are not packed, and bans do not survive a restart.
+        // Not simulated: no caller waits for holders or declarations, no peer gets a new certificate, nothing
+        // is restored from a backup, frames are not packed, and bans do not survive a restart.
         Output::HoldersReply { .. }
         | Output::DeclareReply { .. }
         | Output::AcceptExpired { .. }
@@ -175,7 +176,8 @@ fn check_written(state: &mut State, peer: usize, envelope: &Envelope, has_body: 
     checker.record(state.now, check(&checker.erasures, peer, envelope));
 }
 
-/// Answers after the time of one signature operation. A single thread per peer signs and verifies, so operations queue up.
+/// Answers after the time of one signature operation. A single thread per peer signs and verifies, so
+/// operations queue up.
 fn after_signature(state: &mut State, peer: usize, input: Input) {
     let machine = &mut state.machines[peer];
     machine.verifying_until = machine.verifying_until.max(state.now) + state.settings.verify;

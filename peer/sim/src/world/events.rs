@@ -33,9 +33,11 @@ pub(super) enum LifeEvent {
     Purged { op: OpId, ids: Vec<TxId> },
     /// A handshake completes, if both sides are still running.
     Dialled(Box<PendingDial>),
-    /// A handshake through a relay (the remote peer of the link `relay`) completes, if the relay is linked to the target.
+    /// A handshake through a relay (the remote peer of the link `relay`) completes, if the relay is linked to
+    /// the target.
     DialledThrough { op: OpId, relay: LinkId, target: usize },
-    /// The handshakes of a punch complete at its client, if both sides still wait. `server`: the other side's machine and effect.
+    /// The handshakes of a punch complete at its client, if both sides still wait. `server`: the other side's
+    /// machine and effect.
     Punched { op: OpId, server: (usize, OpId) },
     /// One side of a punch stops waiting.
     PunchTimeout(OpId),

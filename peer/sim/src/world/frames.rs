@@ -1,5 +1,5 @@
-//! Sends a simulated peer's frames. If the peer is malicious, its frames are tampered with first. Each frame is then encoded,
-//! counted in the run's statistics (the ledger), and inspected by the checker.
+//! Sends a simulated peer's frames. If the peer is malicious, its frames are tampered with first. Each frame
+//! is then encoded, counted in the run's statistics (the ledger), and inspected by the checker.
 
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::{Frame, Message};

@@ -1,8 +1,9 @@
-//! `World`, through which scenarios add machines, inject faults and run the event loop. The loop takes the next event from the queue, hands
-//! it to a peer's core (the protocol state machine), and executes the effects (I/O requests) that the core returns.
+//! `World`, through which scenarios add machines, inject faults and run the event loop. The loop takes the
+//! next event from the queue, hands it to a peer's core (the protocol state machine), and executes the
+//! effects (I/O requests) that the core returns.
 //!
-//! All randomness comes from the seed and all timing from the queue. The real core implements the protocol; this module does not interpret
-//! frames.
+//! All randomness comes from the seed and all timing from the queue. The real core implements the protocol;
+//! this module does not interpret frames.
 //!
 //! The files of this folder are layers over the [`State`], and each calls only those below it:
 //!
@@ -165,12 +166,14 @@ impl World {
         warm::link_at_once(&mut self.state);
     }
 
-    /// Kills a machine's peer. With `silent` the whole machine goes down, so other peers get no connection reset.
+    /// Kills a machine's peer. With `silent` the whole machine goes down, so other peers get no connection
+    /// reset.
     pub fn crash(&mut self, peer: usize, silent: bool) {
         power::crash(&mut self.state, peer, silent);
     }
 
-    /// Lets a peer ask one of its linked peers, chosen by `draw`, for private data in every way that the protocol has.
+    /// Lets a peer ask one of its linked peers, chosen by `draw`, for private data in every way that the
+    /// protocol has.
     pub fn pry(&mut self, peer: usize, draw: u64) {
         prying::pry(&mut self.state, peer, draw);
     }
@@ -227,7 +230,8 @@ impl World {
         Some(token)
     }
 
-    /// Overrides the number of rows in a peer's grid from its next start on; `None`: derived from the members that it knows.
+    /// Overrides the number of rows in a peer's grid from its next start on; `None`: derived from the members
+    /// that it knows.
     pub fn set_rows(&mut self, peer: usize, rows: Option<u32>) {
         if let Some(rows) = rows {
             self.state.trace.add(self.state.now, Mark::Weather, peer, 9 | u64::from(rows) << 8);
@@ -289,12 +293,14 @@ impl World {
         self.set_partition(Partition::new(side, false));
     }
 
-    /// Puts a machine behind a NAT, before its peer is started. With [`Settings::has_routers`], the NAT is a home router.
+    /// Puts a machine behind a NAT, before its peer is started. With [`Settings::has_routers`], the NAT is a
+    /// home router.
     pub fn put_behind_nat(&mut self, peer: usize) {
         self.add_lan(Router::default(), &[peer]);
     }
 
-    /// Puts machines behind one router, before their peers are started. Without [`Settings::has_routers`], that only blocks dials to them.
+    /// Puts machines behind one router, before their peers are started. Without [`Settings::has_routers`],
+    /// that only blocks dials to them.
     pub fn add_lan(&mut self, router: Router, machines: &[usize]) {
         for &peer in machines {
             self.state.trace.add(self.state.now, Mark::Weather, peer, 6);
@@ -388,7 +394,8 @@ impl World {
         self.state.machines[peer].wall_ahead_ms = ahead_ms;
     }
 
-    /// Simulates the boot of a machine without a hardware clock: its wall clock is `ahead_ms` ahead of the simulation's.
+    /// Simulates the boot of a machine without a hardware clock: its wall clock is `ahead_ms` ahead of the
+    /// simulation's.
     pub fn switch_on(&mut self, peer: usize, ahead_ms: i64) {
         self.set_wall_ahead(peer, ahead_ms);
         self.state.machines[peer].is_steady = false;

@@ -1,5 +1,6 @@
-//! Passes the replies and events of each simulated peer to three observers: the ledger, which collects statistics, the checker,
-//! which verifies correctness, and the acquaintance tracker, which records which peers know each other.
+//! Passes the replies and events of each simulated peer to three observers: the ledger, which collects
+//! statistics, the checker, which verifies correctness, and the acquaintance tracker, which records which
+//! peers know each other.
 
 use sorcha_peer_core::ban::Subject;
 use sorcha_peer_core::event::Event;

@@ -1,5 +1,6 @@
-//! An attack in the `soak` scenario: a peer asks another for the data of private registers that it is not a member of, as if it had learned
-//! their ids. The checker then verifies that the answers leak nothing. A peer that is no owner also offers erasures.
+//! An attack in the `soak` scenario: a peer asks another for the data of private registers that it is not a
+//! member of, as if it had learned their ids. The checker then verifies that the answers leak nothing. A peer
+//! that is no owner also offers erasures.
 
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ pub(super) fn pry(state: &mut State, peer: usize, draw: u64) {
     let (asked, mut registers): (Vec<TxId>, Vec<RegisterId>) = foreign.take(ASKED_MAX).copied().unzip();
     registers.sort_unstable();
     registers.dedup();
-    // For half of the transactions the peer sends only the short id, so that an answer with the whole id counts as a leak.
+    // For half of the transactions the peer sends only the short id, so that an answer with the whole id
+    // counts as a leak.
     let (ids, short): (Vec<TxId>, Vec<TxId>) = asked.iter().partition(|id| id.as_bytes()[0] < 128);
     let salt = sorcha_peer_core::rules::salt(&state.settings.config.network, machine.now(state.now).wall);
     let short_ids = short.iter().map(|id| short_id(salt, id)).collect();

@@ -1,5 +1,6 @@
-//! Deliberate bugs in the handling of private registers, injected to prove that the checker catches them. They are here and not in
-//! `injected_fault` because they need the world's state (links, disks, declarations), not just one input or output.
+//! Deliberate bugs in the handling of private registers, injected to prove that the checker catches them.
+//! They are here and not in `injected_fault` because they need the world's state (links, disks,
+//! declarations), not just one input or output.
 
 use sorcha_peer_core::event::{LoadWhat, Loaded};
 use sorcha_peer_core::message::{Message, Push};
@@ -20,7 +21,8 @@ pub(super) fn leaking_links(state: &State, peer: usize, message: &Message) -> Ve
     if leaks { state.network.open_ends(peer) } else { Vec::new() }
 }
 
-/// Applies the injected fault about erased transactions, if any, to a message that a peer sends. Returns whether it is sent.
+/// Applies the injected fault about erased transactions, if any, to a message that a peer sends. Returns
+/// whether it is sent.
 pub(super) fn mishandle_erased(state: &State, peer: usize, link: LinkId, message: &mut Message) -> bool {
     match (state.settings.injected, message) {
         (Some(InjectedFault::UnpurgedServed), Message::Push(push)) => {
@@ -38,7 +40,8 @@ pub(super) fn mishandle_erased(state: &State, peer: usize, link: LinkId, message
     true
 }
 
-/// Applies the injected fault, if any, to a message that a peer is about to get. Returns the pushes that the peer wrongly answers with.
+/// Applies the injected fault, if any, to a message that a peer is about to get. Returns the pushes that the
+/// peer wrongly answers with.
 pub(super) fn mishandle(state: &State, peer: usize, link: LinkId, message: &mut Message) -> Vec<Push> {
     let machine = &state.machines[peer];
     match (state.settings.injected, message) {

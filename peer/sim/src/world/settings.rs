@@ -24,12 +24,14 @@ pub struct Settings {
     pub keep_records: bool,
     /// Whether records are sent only in hellos, so that each peer's view stays as it was at the start.
     pub records_frozen: bool,
-    /// Whether every frame is encoded and decoded by `sorcha-peer-wire`; otherwise only its length is computed.
+    /// Whether every frame is encoded and decoded by `sorcha-peer-wire`; otherwise only its length is
+    /// computed.
     pub through_wire: bool,
-    /// One in this many peers accepts only plain bodies and no offers of chunks, like an older version; 0: none.
+    /// One in this many peers accepts only plain bodies and no offers of chunks, like an older version; 0:
+    /// none.
     pub plain_every: usize,
-    /// Whether NATs are simulated as routers with LANs, addresses and ports. Otherwise a NAT only blocks dials, and peers try no way
-    /// around it.
+    /// Whether NATs are simulated as routers with LANs, addresses and ports. Otherwise a NAT only blocks
+    /// dials, and peers try no way around it.
     pub has_routers: bool,
     /// Whether a checker watches.
     pub checked: bool,

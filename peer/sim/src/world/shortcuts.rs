@@ -1,5 +1,6 @@
-//! Simulates what the transport does for a peer behind a router: beacons, dials within the LAN, and simultaneous opens through NATs
-//! (punches). Everything here only schedules events; `arrivals.rs` brings the links up.
+//! Simulates what the transport does for a peer behind a router: beacons, dials within the LAN, and
+//! simultaneous opens through NATs (punches). Everything here only schedules events; `arrivals.rs` brings the
+//! links up.
 
 use std::net::SocketAddr;
 
@@ -18,7 +19,8 @@ use crate::random::{self, Purpose};
 
 /// From the first SYN until a punch fails, as in the real transport.
 const PUNCH_TIMEOUT: Micros = 5_000_000;
-/// SYNs cross only if each arrives this long after the other was due to leave: the resolution of tokio's timers.
+/// SYNs cross only if each arrives this long after the other was due to leave: the resolution of tokio's
+/// timers.
 const TIMER_ERROR: Micros = 1_000;
 /// The first of Linux's ephemeral ports.
 const EPHEMERAL_PORT_MIN: u16 = 32_768;
@@ -56,7 +58,8 @@ pub(super) fn dial_local(state: &mut State, peer: usize, op: OpId, to: SocketAdd
     transport::connect(state, peer, dial);
 }
 
-/// Records the sockets of a link that `peer` has dialled. All its dials leave from one port, which changes with each start.
+/// Records the sockets of a link that `peer` has dialled. All its dials leave from one port, which changes
+/// with each start.
 pub(super) fn bind_dialled(state: &mut State, peer: usize, link: LinkId, path: LinkPath) {
     let seed = state.settings.seed;
     let epoch = u64::from(state.machines[peer].epoch);
@@ -80,7 +83,8 @@ fn pass_nat(state: &State, peer: usize, local: SocketAddr) -> Socket {
     Socket { local, seen: state.network.lans.translate(peer, local, draw) }
 }
 
-/// Begins one side of a punch. If the other side has begun and the NATs permit it, schedules the end of the handshakes.
+/// Begins one side of a punch. If the other side has begun and the NATs permit it, schedules the end of the
+/// handshakes.
 pub(super) fn punch(state: &mut State, peer: usize, request: Punch) {
     state.ledger.dials += 1;
     state.ledger.punches.push(Attempt { at: state.now, peer, to: request.to });
@@ -109,7 +113,8 @@ fn reaches(state: &State, from: &PendingPunch, to: &PendingPunch) -> bool {
     if !is_addressed || from.socket.seen.ip() == to.socket.seen.ip() {
         return false;
     }
-    // The worst case of a reset: the NAT keeps the port for the refused connection, so that later SYNs fail too.
+    // The worst case of a reset: the NAT keeps the port for the refused connection, so that later SYNs fail
+    // too.
     let is_early = from.starts + network.delay(from.peer, to.peer) < to.starts + TIMER_ERROR;
     let is_reset = is_early && network.lans.router(to.peer).is_some_and(|router| router.resets_early_syn);
     let same = (LinkPath::Punched, LinkEnds { local: request.from, remote: request.to });

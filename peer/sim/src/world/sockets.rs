@@ -1,4 +1,5 @@
-//! The addresses of TCP connections in a world with routers, and the simultaneous opens (punches) that are under way.
+//! The addresses of TCP connections in a world with routers, and the simultaneous opens (punches) that are
+//! under way.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! The data of a simulated world, which scenarios read and the other files of this folder change, and the scheduling of events.
+//! The data of a simulated world, which scenarios read and the other files of this folder change, and the
+//! scheduling of events.
 
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::peer::Peer;

@@ -1,15 +1,16 @@
-//! Simulates an application that subscribes to a peer's transactions, so that delivery can be checked across crashes.
+//! Simulates an application that subscribes to a peer's transactions, so that delivery can be checked across
+//! crashes.
 //!
-//! `subscribe` creates the subscriber when its peer starts. `deliver` lets it read from the peer's simulated disk, and reports
-//! each delivery or gap to the *checker*, which verifies that nothing is lost or out of order. Runs without a checker have no
-//! subscribers.
+//! `subscribe` creates the subscriber when its peer starts. `deliver` lets it read from the peer's simulated
+//! disk, and reports each delivery or gap to the *checker*, which verifies that nothing is lost or out of
+//! order. Runs without a checker have no subscribers.
 //!
-//! The subscriber acknowledges some deliveries. That progress, its *cursor*, is queued as a disk write, and the subscriber
-//! resumes from the stored cursor after a restart. If a transaction is waiting for an earlier one, an `Overdue` event is
-//! scheduled for the end of the wait.
+//! The subscriber acknowledges some deliveries. That progress, its *cursor*, is queued as a disk write, and
+//! the subscriber resumes from the stored cursor after a restart. If a transaction is waiting for an earlier
+//! one, an `Overdue` event is scheduled for the end of the wait.
 //!
-//! An `InjectedFault` is a deliberate bug that tests the checker itself. Two of them are applied here, by reordering or dropping
-//! deliveries.
+//! An `InjectedFault` is a deliberate bug that tests the checker itself. Two of them are applied here, by
+//! reordering or dropping deliveries.
 
 use super::events::LifeEvent;
 use super::state::State;

@@ -1,5 +1,6 @@
-//! The sending side of simulated connections: dials, TCP's congestion window, the machine's uplink, and closing. Everything here only
-//! schedules events; `arrivals.rs` handles them. A `LinkId` names one end of a link.
+//! The sending side of simulated connections: dials, TCP's congestion window, the machine's uplink, and
+//! closing. Everything here only schedules events; `arrivals.rs` handles them. A `LinkId` names one end of a
+//! link.
 
 use sorcha_peer_core::event::{DialError, Input};
 use sorcha_peer_core::path::LinkPath;

@@ -1,12 +1,13 @@
 //! A warm start: quickly sets up the links that a network would have after running for a while.
 //!
-//! The real core (the protocol state machine) creates the links from its ordinary inputs: it dials the peers that it needs in the grid (the
-//! arrangement of peers in rows by which transactions spread), and both sides exchange hellos with equal member lists, measure their round
-//! trip and reconcile. Only the network in between is skipped. Peers take [turns](super::warm_turn), so that the memory of each is touched
-//! once per step instead of once per frame. No frame is dropped, and no transaction may be in flight.
+//! The real core (the protocol state machine) creates the links from its ordinary inputs: it dials the peers
+//! that it needs in the grid (the arrangement of peers in rows by which transactions spread), and both sides
+//! exchange hellos with equal member lists, measure their round trip and reconcile. Only the network in
+//! between is skipped. Peers take [turns](super::warm_turn), so that the memory of each is touched once per
+//! step instead of once per frame. No frame is dropped, and no transaction may be in flight.
 //!
-//! The turns of a batch of peers run on all processors. Their effects are applied afterwards in the order of the peers, so the result does
-//! not depend on the number of processors.
+//! The turns of a batch of peers run on all processors. Their effects are applied afterwards in the order of
+//! the peers, so the result does not depend on the number of processors.
 
 use std::num::NonZero;
 use std::sync::Mutex;
@@ -26,7 +27,8 @@ use crate::trace::Mark;
 const DURATION_MIN: Micros = 75_000_000;
 /// Maximum duration: rounds of reconciliation on new links run one after another, 64 at most.
 const DURATION_MAX: Micros = 120_000_000;
-/// Below this many frames per peer and step, linking and reconciliation count as done and the normal network takes over. Guess.
+/// Below this many frames per peer and step, linking and reconciliation count as done and the normal network
+/// takes over. Guess.
 const IDLE_FRAMES_PER_PEER: f64 = 0.25;
 /// Peers that take their turns at once. Guess: what they send fits into the processor's cache.
 const BATCH_PEERS: usize = 256;

@@ -1,9 +1,10 @@
-//! Runs one peer for one step of a [warm start](super::warm), which sets up a network's links quickly by skipping the network
-//! simulation.
+//! Runs one peer for one step of a [warm start](super::warm), which sets up a network's links quickly by
+//! skipping the network simulation.
 //!
-//! In its *turn*, the peer handles everything that was sent to it since its last turn, and the timers that are due within the
-//! step. A turn changes only the peer's own machine, and its local I/O completes immediately. Pongs still arrive after the pair's
-//! round-trip time, so that the peer's latency estimates are realistic.
+//! In its *turn*, the peer handles everything that was sent to it since its last turn, and the timers that
+//! are due within the step. A turn changes only the peer's own machine, and its local I/O completes
+//! immediately. Pongs still arrive after the pair's round-trip time, so that the peer's latency estimates are
+//! realistic.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};

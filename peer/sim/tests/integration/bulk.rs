@@ -1,4 +1,5 @@
-//! Bulk transfers saturate an uplink without starving live traffic. The files in `scenarios/bulk` measure this in longer runs.
+//! Bulk transfers saturate an uplink without starving live traffic. The files in `scenarios/bulk` measure
+//! this in longer runs.
 
 use sorcha_peer_sim::scenario::bulk::{CatchUp, SlowLine, file};
 

@@ -1,4 +1,5 @@
-//! Tests which stream of a cursor `CursorService` lets read and acknowledge, and how long a stream holds transactions back.
+//! Tests which stream of a cursor `CursorService` lets read and acknowledge, and how long a stream holds
+//! transactions back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

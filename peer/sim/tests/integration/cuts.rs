@@ -1,4 +1,5 @@
-//! After a cut has ended, every peer knows every other one again, and pushes reach all. Reconciliation would hide it if they did not.
+//! After a cut has ended, every peer knows every other one again, and pushes reach all. Reconciliation would
+//! hide it if they did not.
 
 use std::ops::RangeInclusive;
 
@@ -10,9 +11,11 @@ use sorcha_peer_sim::peers::Machine;
 use sorcha_peer_sim::world::{Settings, World};
 
 const SECOND: u64 = 1_000_000;
-/// Links end within 15 s, and members are forgotten 15 s later, so these cuts end before, while and after that happens.
+/// Links end within 15 s, and members are forgotten 15 s later, so these cuts end before, while and after
+/// that happens.
 const CUT_SECONDS: [u64; 5] = [18, 22, 26, 34, 120];
-/// Enough for pushes between any two of the first six regions, and too little for an announcement and a fetch on top.
+/// Enough for pushes between any two of the first six regions, and too little for an announcement and a fetch
+/// on top.
 const PUSH_TIME_MAX: u64 = 300_000;
 
 fn run_for(world: &mut World, time: u64) {

@@ -8,7 +8,8 @@ use sorcha_peer_sim::world::{Settings, World};
 
 const SECOND: u64 = 1_000_000;
 
-/// How many other peers each peer knows at time `after` past the last start. Each has two bootstrap addresses.
+/// How many other peers each peer knows at time `after` past the last start. Each has two bootstrap
+/// addresses.
 fn known(peers: usize, seed: u64, within: u64, after: u64) -> Vec<usize> {
     let delay = Delay { mean_ms: 20.0, ..Conditions::default().delay };
     let conditions = Conditions { delay, ..Conditions::default() };

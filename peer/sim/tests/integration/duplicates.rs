@@ -1,4 +1,5 @@
-//! Two processes run with one certificate: the later one stays, the earlier one is notified, and neither causes a flood of dials.
+//! Two processes run with one certificate: the later one stays, the earlier one is notified, and neither
+//! causes a flood of dials.
 
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_sim::network::partition::Partition;

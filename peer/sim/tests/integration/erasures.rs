@@ -35,7 +35,8 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
     }
 }
 
-/// Three linked peers, of which `old` cannot erase. Peer 0 founds the registers, and all their members are owners.
+/// Three linked peers, of which `old` cannot erase. Peer 0 founds the registers, and all their members are
+/// owners.
 fn network(old: Option<usize>, registers: &[(&str, &[usize])]) -> World {
     let mut world = World::new(Settings { checked: true, ..Settings::default() });
     for peer in 0..3 {
@@ -132,7 +133,8 @@ fn the_checker_asks_for_nothing_impossible() {
         1_831_002_643,
         // A peer has two void grants, and no member keeps what would end the second.
         1_931_002_432,
-        // Only a removed writer and a removed member hold a transaction, and the writer's removal waits for that member.
+        // Only a removed writer and a removed member hold a transaction, and the writer's removal waits for
+        // that member.
         1_931_000_159,
         1_931_000_534,
         // The removal of an owner is forced, and so voids a writer that only this owner had added.
@@ -217,7 +219,8 @@ fn a_drain_does_not_wait_for_an_old_version_to_take_an_erased_transaction() {
     assert_no_violation(&world);
 }
 
-/// Peer 0 is cut off and erases a transaction, while peer 1 demotes it. Peer 2 is down; `is_shared`: it has the transaction.
+/// Peer 0 is cut off and erases a transaction, while peer 1 demotes it. Peer 2 is down; `is_shared`: it has
+/// the transaction.
 fn erase_while_demoted(is_shared: bool) -> (World, TxId) {
     let mut world = network(None, &[(ORDERS, &[0, 1, 2])]);
     world.set_partition(Partition::new(vec![0, 1, if is_shared { 0 } else { 2 }], false));

@@ -1,6 +1,8 @@
-//! Hashes over everything that simulated peers do and send. A change of structure or names leaves them as they are.
+//! Hashes over everything that simulated peers do and send. A change of structure or names leaves them as
+//! they are.
 //!
-//! After a change of behaviour, record them anew: `INSTA_UPDATE=always cargo test -p sorcha-peer-sim --test integration hashes`.
+//! After a change of behaviour, record them anew: `INSTA_UPDATE=always cargo test -p sorcha-peer-sim --test
+//! integration hashes`.
 
 use std::fmt::Write as _;
 use std::time::Duration;

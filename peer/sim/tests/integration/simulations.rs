@@ -252,7 +252,8 @@ fn peers_that_cannot_be_dialled_send_and_receive_below_the_grid_and_in_it() {
     }
 }
 
-/// With these seeds, some rows have no peer that can be dialled, or origins are linked only to a row's undiallable members.
+/// With these seeds, some rows have no peer that can be dialled, or origins are linked only to a row's
+/// undiallable members.
 #[test]
 fn no_peer_needs_repair_when_four_of_five_cannot_be_dialled() {
     for seed in [2, 31, 51] {

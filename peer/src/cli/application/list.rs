@@ -12,7 +12,8 @@ pub(super) const FAILOVER_KEY_FILE: &str = "failover.key";
 /// The address of each serving peer, by its name.
 pub(super) type Peers = BTreeMap<String, String>;
 
-/// The list with these serving peers in its section `failover`, and all its serving peers. The rest of the text stays as it is.
+/// The list with these serving peers in its section `failover`, and all its serving peers. The rest of the
+/// text stays as it is.
 pub(super) fn add_peers(list: &str, added: &[(String, String)]) -> Result<(String, Peers), String> {
     let documents = parse_yaml(list)?;
     let sections = documents.first().map_or(&[][..], fields_of);
@@ -119,7 +120,8 @@ pub(super) fn read_token_hashes(list: &str, application: &str) -> Result<(u64, V
     Ok((key.line, hashes.ok_or_else(|| advise_editor(application))?))
 }
 
-/// The list with these hashes as the application's `tokenSha256`. A single hash is written without brackets, which peers of 0.2.0 read too.
+/// The list with these hashes as the application's `tokenSha256`. A single hash is written without brackets,
+/// which peers of 0.2.0 read too.
 pub(super) fn set_token_hashes(list: &str, application: &str, hashes: &[String]) -> Result<String, String> {
     let (line, _) = read_token_hashes(list, application)?;
     let quoted = hashes.iter().map(|hash| format!("\"{hash}\"")).collect::<Vec<_>>().join(", ");

@@ -1,5 +1,5 @@
-//! `cert network`: creates a CA and the certificates of all peers of a small network. Repeated, it keeps the valid
-//! ones.
+//! `cert network`: creates a CA and the certificates of all peers of a small network. Repeated, it keeps the
+//! valid ones.
 
 use std::path::{Path, PathBuf};
 
@@ -86,7 +86,8 @@ fn find_replacement(out: &Path, authority: &Authority) -> Option<PathBuf> {
     directories.filter(|directory| roots::is_replaced(directory, authority)).min()
 }
 
-/// Whether the existing certificate can be kept. That of another CA is replaced, unless that CA is the successor of this one.
+/// Whether the existing certificate can be kept. That of another CA is replaced, unless that CA is the
+/// successor of this one.
 fn is_usable(directory: &Path, peer: &str, uri: &SpiffeId, authority: &Authority, now: Timestamp) -> bool {
     let root: [u8; 32] = Sha256::digest(authority.certificate()).into();
     check_directory(directory, peer).is_ok_and(|found| {

@@ -1,5 +1,5 @@
-//! Writes a new certificate into a peer's directory, and keeps the roots that its `ca.crt` has: those of partners, and those of an
-//! authority that is being replaced.
+//! Writes a new certificate into a peer's directory, and keeps the roots that its `ca.crt` has: those of
+//! partners, and those of an authority that is being replaced.
 
 use std::path::Path;
 
@@ -31,7 +31,8 @@ pub(super) fn write_certificate(
         .map_err(Failure::failed)
 }
 
-/// Whether a peer's directory shows that another CA has replaced this one: its root is retired, or the certificate is from a newer CA.
+/// Whether a peer's directory shows that another CA has replaced this one: its root is retired, or the
+/// certificate is from a newer CA.
 pub(super) fn is_replaced(directory: &Path, authority: &Authority) -> bool {
     is_retired(directory, authority) || has_newer_issuer(directory, authority).unwrap_or(false)
 }

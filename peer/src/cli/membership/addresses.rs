@@ -1,4 +1,5 @@
-//! Finds the addresses at which other machines can reach this peer: `init` prints them, and `invite` puts them into an invitation.
+//! Finds the addresses at which other machines can reach this peer: `init` prints them, and `invite` puts
+//! them into an invitation.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -58,7 +59,8 @@ fn is_loopback(address: &str) -> bool {
     socket.is_ok_and(|socket| socket.ip().to_canonical().is_loopback()) || address.starts_with("localhost:")
 }
 
-/// Resolves the host names, and warns of each that leads to no other machine. It is no error, because DNS may be set up later.
+/// Resolves the host names, and warns of each that leads to no other machine. It is no error, because DNS may
+/// be set up later.
 pub(super) async fn warn_of_unknown_names(addresses: &[String], console: &mut Console<'_>) {
     for address in addresses.iter().filter(|address| !is_loopback(address)) {
         let found: Vec<IpAddr> =
@@ -168,8 +170,8 @@ pub(super) async fn of_peer(config: &Config) -> Result<Vec<String>, Failure> {
     Ok(useful)
 }
 
-/// Whether the address of the link to this peer works for other machines too. That of a link over the LAN or through NATs does not, and a
-/// relayed link has only a label, such as `via office`.
+/// Whether the address of the link to this peer works for other machines too. That of a link over the LAN or
+/// through NATs does not, and a relayed link has only a label, such as `via office`.
 fn can_newcomer_dial(peer: &PeerInfo) -> bool {
     peer.linked
         && peer.dialled

@@ -1,4 +1,5 @@
-//! Records in the peer's log of administrative actions which user has run a command that changes the peer's files.
+//! Records in the peer's log of administrative actions which user has run a command that changes the peer's
+//! files.
 
 use std::path::Path;
 

@@ -1,5 +1,6 @@
-//! The command `audit`: lists what this peer holds of machines that were removed or replaced. All of it is valid, and carries the name
-//! that the machine had, so only the key in its certificate tells it from what the rightful machine of that name has signed.
+//! The command `audit`: lists what this peer holds of machines that were removed or replaced. All of it is
+//! valid, and carries the name that the machine had, so only the key in its certificate tells it from what
+//! the rightful machine of that name has signed.
 
 use clap::Args;
 use jiff::Timestamp;
@@ -163,8 +164,8 @@ const fn describe(machine: FormerMachine) -> &'static str {
     }
 }
 
-/// Counts the transactions for whose certificate `find_signer` answers, and returns the first `limit`. `since` applies to the time at
-/// which the peer has stored them, because a thief chooses their dates.
+/// Counts the transactions for whose certificate `find_signer` answers, and returns the first `limit`.
+/// `since` applies to the time at which the peer has stored them, because a thief chooses their dates.
 pub(super) async fn find_transactions(
     client: &Client,
     since: Timestamp,

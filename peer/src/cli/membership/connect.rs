@@ -1,5 +1,5 @@
-//! The command `connect`: gives this peer another address of a member, such as the new one of an office that has moved. The running peer
-//! dials it at once, and after each start.
+//! The command `connect`: gives this peer another address of a member, such as the new one of an office that
+//! has moved. The running peer dials it at once, and after each start.
 
 use clap::Args;
 use sorcha_cli::{Console, Failure, progress};

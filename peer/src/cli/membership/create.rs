@@ -1,5 +1,6 @@
-//! The commands `init`, which creates a network without an operator, and `join`, which enters one with an invitation. Both write the peer's
-//! key, certificate, roster (the signed list of members) and configuration, and then start the peer, unless `--no-start` is given.
+//! The commands `init`, which creates a network without an operator, and `join`, which enters one with an
+//! invitation. Both write the peer's key, certificate, roster (the signed list of members) and configuration,
+//! and then start the peer, unless `--no-start` is given.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +19,8 @@ use super::service::{STATE_DEFAULT, Service};
 use super::{addresses, admin_log, environment, occupied_state, owner, public_files};
 use crate::cli::config_file::{self, FILE_DEFAULT, host_name, proxy_of_environment};
 
-/// Shorter than the default, so that a disconnected member shows as away within 5 s. Networks without an operator have few links to ping.
+/// Shorter than the default, so that a disconnected member shows as away within 5 s. Networks without an
+/// operator have few links to ping.
 const HEARTBEAT_INTERVAL: &str = "2s";
 
 /// What a new peer consists of.
@@ -36,8 +38,8 @@ pub(super) struct NewPeerArgs {
     /// Write the files, but do not start the peer
     #[arg(long)]
     pub(super) no_start: bool,
-    /// Replace the peer of this machine. If its name and its network stay the same, it keeps its transactions and settings. Otherwise, its
-    /// files are moved aside
+    /// Replace the peer of this machine. If its name and its network stay the same, it keeps its transactions
+    /// and settings. Otherwise, its files are moved aside
     #[arg(long)]
     replace: bool,
 }
@@ -49,7 +51,8 @@ impl NewPeerArgs {
         Ok(MemberFiles::new(&state, &state.join("tls"), uri.clone()))
     }
 
-    /// The absolute path of the state directory. Without `--state`, a replacement uses that of the present peer.
+    /// The absolute path of the state directory. Without `--state`, a replacement uses that of the present
+    /// peer.
     fn find_state(&self) -> Result<PathBuf, Failure> {
         let inherits = self.replace && self.state == Path::new(STATE_DEFAULT);
         let present = if inherits { config_file::peek(&self.config) } else { None };
@@ -134,7 +137,8 @@ pub(super) struct NewPeer<'a> {
 }
 
 impl<'a> NewPeer<'a> {
-    /// Checks the machine and prepares the directories, before a network is created or an invitation is used up.
+    /// Checks the machine and prepares the directories, before a network is created or an invitation is used
+    /// up.
     fn prepare(
         args: &'a NewPeerArgs,
         new: NewIdentity<'_>,
@@ -166,7 +170,8 @@ impl<'a> NewPeer<'a> {
         Ok(Self { args, state, advertise, proxy, service, keeps_config, rollback, files })
     }
 
-    /// Prepares the first machine of a network. The command dials no peer, so an invalid proxy does not stop it.
+    /// Prepares the first machine of a network. The command dials no peer, so an invalid proxy does not stop
+    /// it.
     pub(super) fn prepare_first(
         args: &'a NewPeerArgs,
         new: NewIdentity<'_>,
@@ -182,8 +187,8 @@ impl<'a> NewPeer<'a> {
         addresses::report_reach(&self.advertise, addresses::default_port(), console).await
     }
 
-    /// Gives all files to the user that the peer runs as, and writes the configuration. That comes last, because it marks the peer as
-    /// complete.
+    /// Gives all files to the user that the peer runs as, and writes the configuration. That comes last,
+    /// because it marks the peer as complete.
     pub(super) fn write(
         &self,
         uri: &SpiffeId,
@@ -230,7 +235,8 @@ impl<'a> NewPeer<'a> {
         admin_log::record(&self.state, kind, message, console);
     }
 
-    /// Starts the systemd service that the packages install. Without that service, returns the configuration that this process has to run.
+    /// Starts the systemd service that the packages install. Without that service, returns the configuration
+    /// that this process has to run.
     pub(super) fn start(&self, console: &mut Console<'_>) -> Result<Option<PathBuf>, Failure> {
         let config = self.args.config.display();
         if self.args.no_start {

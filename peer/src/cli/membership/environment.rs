@@ -1,5 +1,5 @@
-//! Carries the environment of `init` and `join` over to the new peer. A service inherits no variables, so the proxy goes into the
-//! configuration, and other variables get a warning.
+//! Carries the environment of `init` and `join` over to the new peer. A service inherits no variables, so the
+//! proxy goes into the configuration, and other variables get a warning.
 
 use std::path::Path;
 

@@ -1,6 +1,7 @@
-//! The command `invite`: prints an invitation, one line with which one machine can `join` a network without an operator. It runs only on a
-//! peer that issues certificates, and stores the invitation there, so that the running peer can admit the new member. It also lists and
-//! cancels the invitations that this peer has created.
+//! The command `invite`: prints an invitation, one line with which one machine can `join` a network without
+//! an operator. It runs only on a peer that issues certificates, and stores the invitation there, so that the
+//! running peer can admit the new member. It also lists and cancels the invitations that this peer has
+//! created.
 
 use std::time::Duration;
 
@@ -35,7 +36,8 @@ pub(in crate::cli) struct InviteArgs {
     /// How long the invitation is valid, at most 30 days
     #[arg(long = "for", value_name = "TIME", value_parser = long_duration, default_value = "24h")]
     validity: Duration,
-    /// Address that the new peer uses to reach this peer; can be repeated [default: this peer's current addresses]
+    /// Address that the new peer uses to reach this peer; can be repeated [default: this peer's current
+    /// addresses]
     #[arg(long, value_name = "HOST:PORT", value_parser = addresses::parse)]
     address: Vec<String>,
     #[command(flatten)]

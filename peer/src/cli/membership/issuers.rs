@@ -1,6 +1,8 @@
-//! The command `promote`, which makes this peer an issuer of certificates in the roster, the signed list of members and issuers.
+//! The command `promote`, which makes this peer an issuer of certificates in the roster, the signed list of
+//! members and issuers.
 //!
-//! Adding or removing an issuer needs the network's key, which is derived from the recovery code that `init` printed.
+//! Adding or removing an issuer needs the network's key, which is derived from the recovery code that `init`
+//! printed.
 
 use std::io::BufRead as _;
 use std::path::PathBuf;
@@ -20,7 +22,8 @@ const ROOT_REPLACED_BEFORE: SignedDuration = SignedDuration::from_hours(30 * 24)
 /// Where the recovery code comes from.
 #[derive(Debug, Clone, Args)]
 pub(super) struct CodeArgs {
-    /// File with the recovery code that `sorcha-peer init` printed, or - for standard input [default: prompt for the code]
+    /// File with the recovery code that `sorcha-peer init` printed, or - for standard input [default: prompt
+    /// for the code]
     #[arg(long, value_name = "FILE")]
     code_file: Option<PathBuf>,
 }
@@ -70,7 +73,8 @@ pub(super) fn active_issuers_of(roster: &Roster, peer: &str) -> Vec<IssuerEntry>
     roster.active_issuers().filter(|issuer| issuer.peer == peer).cloned().collect()
 }
 
-/// Fails if the clock says a time before every root was made: certificates of that time would replace good ones.
+/// Fails if the clock says a time before every root was made: certificates of that time would replace good
+/// ones.
 pub(super) fn check_clock(roster: &Roster, now: Timestamp) -> Result<(), Failure> {
     let starts = roster.active_issuers().filter_map(|issuer| Some(describe(&issuer.root).ok()?.not_before));
     match starts.min() {
@@ -101,7 +105,8 @@ pub(in crate::cli) fn promote(args: &PromoteArgs, console: &mut Console<'_>) -> 
     }
     let network = (config.trust_domain.as_str(), config.network_id.as_str());
     let now = Timestamp::now();
-    // A root that this machine has is of no use: it is removed, about to expire, dated ahead, or was never announced.
+    // A root that this machine has is of no use: it is removed, about to expire, dated ahead, or was never
+    // announced.
     let issuer = files.create_new_issuer(now)?;
     owner::give_to_owner(&config.state_directory)?;
     files.change_roster(|roster| {

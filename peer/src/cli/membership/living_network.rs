@@ -1,5 +1,5 @@
-//! Keeps `recover` from taking over a network that is not lost. As soon as the recovered machine reaches such a network, it retires all
-//! issuers and replaces the machine whose name it has taken.
+//! Keeps `recover` from taking over a network that is not lost. As soon as the recovered machine reaches such
+//! a network, it retires all issuers and replaces the machine whose name it has taken.
 
 use std::time::Duration;
 
@@ -10,14 +10,16 @@ use sorcha_peer_node::members::read_remote_key;
 use super::lost_network::LostNetwork;
 use crate::cli::config_file::{is_undialable, proxy_of_environment};
 
-/// A backup that has changed within this time probably still has a writer. Guess: replacing all machines takes longer.
+/// A backup that has changed within this time probably still has a writer. Guess: replacing all machines
+/// takes longer.
 const RECENT_MS: u64 = 15 * 60_000;
 /// How long an address may take to answer (guess).
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a user has to call off a doubtful recovery (guess).
 const CALL_OFF_DELAY: Duration = Duration::from_secs(30);
 
-/// Warnings for each sign that the network still runs. A backup has no addresses, so only those in `--advertise` can be tried.
+/// Warnings for each sign that the network still runs. A backup has no addresses, so only those in
+/// `--advertise` can be tried.
 pub(super) async fn find_signs_of_life(lost: &LostNetwork, advertise: &[String]) -> Vec<String> {
     let proxy = proxy_of_environment(&lost.uri).ok().flatten();
     let mut signs = Vec::new();
@@ -40,7 +42,8 @@ pub(super) async fn find_signs_of_life(lost: &LostNetwork, advertise: &[String])
     signs.into_iter().map(|sign| format!("{sign}. {advice}")).collect()
 }
 
-/// Shows the effect of recovering as `name`. The user has given `--yes` or `--dry-run`, so a doubt delays the recovery instead of asking.
+/// Shows the effect of recovering as `name`. The user has given `--yes` or `--dry-run`, so a doubt delays the
+/// recovery instead of asking.
 pub(super) async fn confirm_recovery(
     lost: &LostNetwork,
     name: &str,

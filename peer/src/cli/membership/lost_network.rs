@@ -1,7 +1,8 @@
 //! What a backup says about a lost network, and how much of that the recovery code confirms. No I/O.
 //!
-//! The network key, which is derived from the recovery code, has signed the roots of the issuers, and those have signed the members. So
-//! write access to the backup is not enough to forge the roster. A root that the roster does not list has no such proof.
+//! The network key, which is derived from the recovery code, has signed the roots of the issuers, and those
+//! have signed the members. So write access to the backup is not enough to forge the roster. A root that the
+//! roster does not list has no such proof.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +86,8 @@ impl LostNetwork {
     }
 }
 
-/// `None` if the series has no valid roster. Only the network key removes an issuer, so a thief cannot invent such removals.
+/// `None` if the series has no valid roster. Only the network key removes an issuer, so a thief cannot invent
+/// such removals.
 fn count_removed_issuers(series: &BackedUpNetwork) -> Option<usize> {
     let roster = Roster::from_bytes(&series.roster).ok()?;
     Some(roster.issuers().filter(|issuer| issuer.is_removed).count())

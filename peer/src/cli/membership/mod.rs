@@ -1,4 +1,5 @@
-//! `init`, `invite`, `join`, `remove`, `readmit`, `audit`, `promote`, `recover` and `connect`: networks without an operator.
+//! `init`, `invite`, `join`, `remove`, `readmit`, `audit`, `promote`, `recover` and `connect`: networks
+//! without an operator.
 //!
 //! These commands change the files of the membership; the running peer notices and tells the others.
 

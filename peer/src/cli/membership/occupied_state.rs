@@ -1,4 +1,5 @@
-//! Keeps `init`, `join` and `recover` from overwriting the keys and the certificate of a peer that lives in their state directory.
+//! Keeps `init`, `join` and `recover` from overwriting the keys and the certificate of a peer that lives in
+//! their state directory.
 
 use std::path::Path;
 
@@ -9,7 +10,8 @@ use sorcha_pki::{SpiffeId, certificates_from_pem};
 
 use crate::cli::config_file::{self, FILE_DEFAULT};
 
-/// Fails unless the new peer `uri` may use the directory. A stopped peer may join again under its own name, and keep its transactions.
+/// Fails unless the new peer `uri` may use the directory. A stopped peer may join again under its own name,
+/// and keep its transactions.
 pub(super) fn check_vacant(state: &Path, uri: &SpiffeId) -> Result<(), Failure> {
     let configured =
         config_file::peek(Path::new(FILE_DEFAULT)).filter(|config| config.state_directory == state);

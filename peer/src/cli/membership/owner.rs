@@ -1,5 +1,5 @@
-//! File ownership under `sudo`. The peer usually runs as the user that owns its state directory, so a command that root runs gives
-//! the files that it has written to that user, and starts the peer as that user.
+//! File ownership under `sudo`. The peer usually runs as the user that owns its state directory, so a command
+//! that root runs gives the files that it has written to that user, and starts the peer as that user.
 
 use std::os::unix::fs::lchown;
 use std::os::unix::process::CommandExt as _;
@@ -13,7 +13,8 @@ use crate::cli::account::Account;
 /// Prefix of the directory in which `packaging/postrm` keeps the files of a purged peer for root.
 pub(super) const PURGED_PREFIX: &str = "purged-";
 
-/// Replaces this process by the peer, run as the owner of its state directory, if root has created that for another user.
+/// Replaces this process by the peer, run as the owner of its state directory, if root has created that for
+/// another user.
 pub(super) fn run_as_owner(state: &Path, config: &Path) -> Result<(), Failure> {
     let Some(Account { user, group }) = Account::of_directory(state) else { return Ok(()) };
     let mut command = Command::new(std::env::current_exe()?);

@@ -1,5 +1,5 @@
-//! Writes the files of a new peer that hold no secret. Every user can read them whatever the umask, because the service runs as another
-//! user than the command.
+//! Writes the files of a new peer that hold no secret. Every user can read them whatever the umask, because
+//! the service runs as another user than the command.
 
 use std::io::ErrorKind;
 use std::path::Path;

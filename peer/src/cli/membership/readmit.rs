@@ -1,7 +1,7 @@
 //! The command `readmit`, which undoes the removal of a member, and says what else there is to do.
 //!
-//! Only the owners of a private register can give the member its roles again. And the member may have stored removals that a removed
-//! issuer has signed, which the other peers accept from it once it is a member again.
+//! Only the owners of a private register can give the member its roles again. And the member may have stored
+//! removals that a removed issuer has signed, which the other peers accept from it once it is a member again.
 
 use std::time::Duration;
 
@@ -29,9 +29,9 @@ const EXCHANGE_DELAY: Duration = Duration::from_secs(3);
 pub(in crate::cli) struct ReadmitArgs {
     /// Name of the removed peer
     name: String,
-    /// How long to wait for the readmitted peer to connect. The command waits only if you have ever removed an issuer (a peer that issues
-    /// certificates). A thief may have used that issuer to remove other peers. The command warns you if the readmitted peer reports such
-    /// removals
+    /// How long to wait for the readmitted peer to connect. The command waits only if you have ever removed
+    /// an issuer (a peer that issues certificates). A thief may have used that issuer to remove other peers.
+    /// The command warns you if the readmitted peer reports such removals
     // A peer without links calls the others once a minute.
     #[arg(long, value_name = "TIME", value_parser = duration_or_zero, default_value = "70s")]
     wait: Duration,
@@ -140,7 +140,8 @@ async fn report_lost_roles(
     )?)
 }
 
-/// The commands that give a peer its roles in one register again, each with the machine to run it on. `own`: the name of this peer.
+/// The commands that give a peer its roles in one register again, each with the machine to run it on. `own`:
+/// the name of this peer.
 fn list_steps(roles: RegisterRoles<'_>, uri: &SpiffeId, own: &str) -> Vec<String> {
     let Some((lost, is_certain)) = roles.lost_by(uri.as_str()) else { return Vec::new() };
     let register = &roles.register.name;

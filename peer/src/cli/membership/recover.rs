@@ -1,7 +1,8 @@
-//! The command `recover`, which sets up the first machine of a lost network from its backup and its recovery code. `backup restore` then
-//! brings the transactions.
+//! The command `recover`, which sets up the first machine of a lost network from its backup and its recovery
+//! code. `backup restore` then brings the transactions.
 //!
-//! The backup cannot know of later removals, so the command only lists the members until the administrator confirms them with `--yes`.
+//! The backup cannot know of later removals, so the command only lists the members until the administrator
+//! confirms them with `--yes`.
 
 use std::path::PathBuf;
 
@@ -30,14 +31,16 @@ pub(in crate::cli) struct RecoverArgs {
     location: LocationArgs,
     #[command(flatten)]
     code: CodeArgs,
-    /// Name of this peer. It takes over the private registers of the lost machine with this name [default: the peer that was backed up]
+    /// Name of this peer. It takes over the private registers of the lost machine with this name [default:
+    /// the peer that was backed up]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Members that must stay out, separated by commas: those that were stolen, or removed after the last backup
+    /// Members that must stay out, separated by commas: those that were stolen, or removed after the last
+    /// backup
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     remove: Vec<String>,
-    /// Accept the old transactions under this root certificate, although the recovery code does not confirm the root; can be repeated. A
-    /// backup that version 0.2.0 wrote needs this option
+    /// Accept the old transactions under this root certificate, although the recovery code does not confirm
+    /// the root; can be repeated. A backup that version 0.2.0 wrote needs this option
     #[arg(long, value_name = "FINGERPRINT", value_parser = parse_fingerprint)]
     trust_root: Vec<String>,
     /// Confirm the members, and set up this machine. Without this option, the command only lists the members
@@ -132,7 +135,8 @@ pub(in crate::cli) fn plan_rehearsal(
     Ok((lost.uri, unverified))
 }
 
-/// Writes the membership of a drill's temporary peer, as a recovery does that removes no member and trusts every root.
+/// Writes the membership of a drill's temporary peer, as a recovery does that removes no member and trusts
+/// every root.
 pub(in crate::cli) fn rehearse_recovery(
     series: &[BackedUpNetwork],
     key: &NetworkKey,
@@ -300,7 +304,8 @@ impl RecoveryPlan<'_> {
     fn write_membership(&self, files: &MemberFiles, key: &NetworkKey) -> Result<(), MembersError> {
         let mut roster = self.lost.roster.clone();
         let now = Timestamp::now();
-        // As the root of a removed issuer, a root reaches every later member, and verifies only old transactions.
+        // As the root of a removed issuer, a root reaches every later member, and verifies only old
+        // transactions.
         for (fingerprint, root) in self.lost.unverified_roots() {
             if self.trusted_roots.contains(fingerprint) {
                 roster.set_issuer(key, (UNKNOWN_ISSUER, &root[..]), true, now)?;

@@ -1,5 +1,5 @@
-//! The command `remove`, which takes a member out of a network without an operator. It first makes the change in a copy of the roster, and
-//! says on standard error what that ends. `--dry-run` stops after that report.
+//! The command `remove`, which takes a member out of a network without an operator. It first makes the change
+//! in a copy of the roster, and says on standard error what that ends. `--dry-run` stops after that report.
 
 use std::time::Duration;
 
@@ -31,9 +31,9 @@ const LISTED_MAX: usize = 20;
 pub(in crate::cli) struct RemoveArgs {
     /// Name of the peer to remove
     name: String,
-    /// Time at which the machine was stolen or compromised. The command lists the peer's transactions since that time. If the stolen peer
-    /// could issue certificates, the command also removes the peers that it has let join since then. Such a peer stays if another peer has
-    /// also admitted it
+    /// Time at which the machine was stolen or compromised. The command lists the peer's transactions since
+    /// that time. If the stolen peer could issue certificates, the command also removes the peers that it has
+    /// let join since then. Such a peer stays if another peer has also admitted it
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
     #[command(flatten)]
@@ -151,7 +151,8 @@ impl RemovalPlan<'_> {
         lines
     }
 
-    /// What the user may not expect to lose. With `--since` the machine is stolen, and nothing must hold up its removal.
+    /// What the user may not expect to lose. With `--since` the machine is stolen, and nothing must hold up
+    /// its removal.
     async fn find_doubts(&self, config: &Config) -> Vec<String> {
         let Self { name, before, after, since, .. } = *self;
         if since.is_some() {

@@ -1,6 +1,8 @@
-//! `--replace` of `init`, `join` and `recover`: makes way for the new peer on a machine that has one, and deletes nothing.
+//! `--replace` of `init`, `join` and `recover`: makes way for the new peer on a machine that has one, and
+//! deletes nothing.
 //!
-//! A peer that keeps its name and its network keeps its files. The files of any other peer are moved aside, and return if the command fails.
+//! A peer that keeps its name and its network keeps its files. The files of any other peer are moved aside,
+//! and return if the command fails.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};

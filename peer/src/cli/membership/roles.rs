@@ -1,6 +1,7 @@
 //! Which roles in a private register count, given the removals from the network. No I/O.
 //!
-//! A register lists a removed member until an owner takes it out. Its roles count only if it was made a member after its last removal.
+//! A register lists a removed member until an owner takes it out. Its roles count only if it was made a
+//! member after its last removal.
 
 use sorcha_peer_core::presence::name_of;
 use sorcha_proto::v1::{RegisterHistoryEntry, RegisterInfo};
@@ -47,8 +48,8 @@ impl<'a> RegisterRoles<'a> {
         self.removed_at(peer).is_none_or(|removed| grant.at_unix_ms > removed).then(|| self.until(peer, None))
     }
 
-    /// The roles that a peer has lost through its last removal from the network. With them comes whether that is certain: an owner may
-    /// have taken the peer out just before.
+    /// The roles that a peer has lost through its last removal from the network. With them comes whether that
+    /// is certain: an owner may have taken the peer out just before.
     pub(super) fn lost_by(self, peer: &str) -> Option<(MemberRoles, bool)> {
         let last = self.last_change(peer, "member")?;
         let removed = self.removed_at(peer)?;
@@ -69,8 +70,8 @@ impl<'a> RegisterRoles<'a> {
         self.names(&self.register.owners)
     }
 
-    /// The name of the owner that has claimed the register since the peer's last removal from the network. Only a claim or the founding
-    /// makes a peer an owner by its own signature.
+    /// The name of the owner that has claimed the register since the peer's last removal from the network.
+    /// Only a claim or the founding makes a peer an owner by its own signature.
     pub(super) fn claimant_since_removal(self, peer: &str) -> Option<&'a str> {
         let removed = self.removed_at(peer)?;
         let mut grants = self.register.owners.iter().filter_map(|owner| self.last_change(owner, "owner"));

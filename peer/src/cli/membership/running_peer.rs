@@ -1,4 +1,5 @@
-//! Asks the running peer of this machine for what the files of the membership do not say. The commands work without its answers too.
+//! Asks the running peer of this machine for what the files of the membership do not say. The commands work
+//! without its answers too.
 
 use std::time::Duration;
 

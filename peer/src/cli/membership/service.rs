@@ -11,7 +11,8 @@ use crate::cli::account::{Access, Account};
 use crate::cli::config_file::FILE_DEFAULT;
 
 const UNIT: &str = "sorcha-peer.service";
-/// Where people, the tarball and the Debian package put the unit, in systemd's order of precedence (systemd.unit(5)).
+/// Where people, the tarball and the Debian package put the unit, in systemd's order of precedence
+/// (systemd.unit(5)).
 const UNIT_DIRECTORIES: [&str; 4] = [
     "/etc/systemd/system",
     "/usr/local/lib/systemd/system",
@@ -28,7 +29,8 @@ const BACKUP_DROP_IN: &str = "backup.conf";
 pub(in crate::cli) const STATE_DEFAULT: &str = "/var/lib/sorcha";
 /// Describes the service's user to systemd-sysusers(8).
 const USER_DEFINITION: &str = "sorcha-peer.conf";
-/// What a state directory may contain before its first peer: the mark of a mount point, and the remains of a failed `init` or `join`.
+/// What a state directory may contain before its first peer: the mark of a mount point, and the remains of a
+/// failed `init` or `join`.
 const ENTRIES_OF_UNUSED_STATE: [&str; 3] = ["lost+found", "members", "tls"];
 
 /// The installed service.
@@ -63,7 +65,8 @@ impl Service {
         Some(name.trim().to_owned()).filter(|name| !name.is_empty())
     }
 
-    /// Gives a new state directory to the service's user. Returns why the service cannot use the directory, if it cannot.
+    /// Gives a new state directory to the service's user. Returns why the service cannot use the directory,
+    /// if it cannot.
     pub(super) fn claim_state(&self, state: &Path) -> Result<Option<String>, Failure> {
         let is_root = rustix::process::geteuid().is_root();
         let Some(name) = self.user_name().filter(|name| is_root && name != "root") else { return Ok(None) };
@@ -158,7 +161,8 @@ fn escape_path(path: &Path) -> String {
     path.display().to_string().replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%")
 }
 
-/// The line of a drop-in without which the unit's sandbox hides this path; empty if the sandbox does not hide it.
+/// The line of a drop-in without which the unit's sandbox hides this path; empty if the sandbox does not hide
+/// it.
 pub(in crate::cli) fn find_unhiding_setting(path: &Path) -> &'static str {
     let is_in = |directories: &[&str]| directories.iter().any(|directory| path.starts_with(directory));
     if is_in(&["/home", "/root", "/run/user"]) {
@@ -187,7 +191,8 @@ pub(in crate::cli) struct DropIn {
     pub(in crate::cli) content: String,
 }
 
-/// The drop-in that lets the service write its backup to this directory. `None` if it needs none, or has this one already.
+/// The drop-in that lets the service write its backup to this directory. `None` if it needs none, or has this
+/// one already.
 pub(in crate::cli) fn find_backup_drop_in(directory: &Path) -> Option<DropIn> {
     // With the hyphen, and without `RequiresMountsFor=`, the peer starts even if the directory is gone.
     let content = format!(

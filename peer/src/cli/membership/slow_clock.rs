@@ -1,12 +1,13 @@
-//! Corrects the date of a removal if this machine's clock is behind. A date that is too early invalidates transactions that the removed
-//! peer has already acknowledged. See docs/internals/clocks.md.
+//! Corrects the date of a removal if this machine's clock is behind. A date that is too early invalidates
+//! transactions that the removed peer has already acknowledged. See docs/internals/clocks.md.
 
 use jiff::SignedDuration;
 use sorcha_peer_core::clock_trust::OUTVOTING_PEERS_MIN;
 use sorcha_peer_core::types::bounds::CLOCK_OFFSET_MS_MAX;
 use sorcha_proto::v1::Status;
 
-/// Limits how far stolen machines can postpone their removal. Certificates are backdated by as much, so new ones are valid at once.
+/// Limits how far stolen machines can postpone their removal. Certificates are backdated by as much, so new
+/// ones are valid at once.
 const CORRECTION_MAX: SignedDuration = SignedDuration::from_hours(24);
 
 /// A clock that is behind the clocks of most linked peers.

@@ -23,7 +23,8 @@ fn assert_readable(store: &Store, transactions: &[Transaction]) {
     }
 }
 
-/// Stores 200 transactions, of which every second is older than 1,000 ms and a [`secret`]. Returns the others.
+/// Stores 200 transactions, of which every second is older than 1,000 ms and a [`secret`]. Returns the
+/// others.
 fn fill_mixed(store: &Store) -> Vec<Transaction> {
     let all: Vec<_> = (1..=100).flat_map(|number| [secret(number), small(1000 + number)]).collect();
     persist_in_groups(store, &all);

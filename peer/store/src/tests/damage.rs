@@ -1,5 +1,6 @@
-//! Damage to each kind of file, in each way, of a stopped or a running store: only transactions whose bytes were hit are missing, the store
-//! says which, no reader gets wrong bytes, and what another peer sends is stored again.
+//! Damage to each kind of file, in each way, of a stopped or a running store: only transactions whose bytes
+//! were hit are missing, the store says which, no reader gets wrong bytes, and what another peer sends is
+//! stored again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -196,7 +197,8 @@ impl Fixture {
         self.transactions.keys().copied().filter(is_missing).collect()
     }
 
-    /// Reads everything, and stores again what is missing, as other peers would send it. Returns the original positions of that.
+    /// Reads everything, and stores again what is missing, as other peers would send it. Returns the original
+    /// positions of that.
     fn read_and_restore(&self, store: &Store) -> BTreeSet<u64> {
         let missing = self.find_missing(store);
         for (position, one) in &self.transactions {
@@ -232,7 +234,8 @@ impl Fixture {
             store.compact().expect("idle");
         }
         let hit = self.damage(&disk, target, way, rng);
-        // Only `tail` says where the log ends. The snapshots are not needed while the log has all its segments.
+        // Only `tail` says where the log ends. The snapshots are not needed while the log has all its
+        // segments.
         let cannot_tell = target == Target::Tail;
 
         // The commands read the real disk, so a start stands in for them where that does not fail.

@@ -1,5 +1,5 @@
-//! Another program deletes, moves or empties the files of a running store: what is confirmed afterwards is durable, and what can still be
-//! read is saved.
+//! Another program deletes, moves or empties the files of a running store: what is confirmed afterwards is
+//! durable, and what can still be read is saved.
 
 use super::faulty_disk::{Failure, FaultyDisk, read_position, settings};
 use super::*;

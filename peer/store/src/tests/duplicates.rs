@@ -1,4 +1,5 @@
-//! A transaction is found by its id and keeps its position, whether the lookup has that id in memory or on the disk.
+//! A transaction is found by its id and keeps its position, whether the lookup has that id in memory or on
+//! the disk.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! Failing syncs, failing reads and a full disk: an answered transaction is durable, a refused one leaves nothing behind, and the store
-//! accepts again as soon as the disk does.
+//! Failing syncs, failing reads and a full disk: an answered transaction is durable, a refused one leaves
+//! nothing behind, and the store accepts again as soon as the disk does.
 
 use std::sync::{Arc, mpsc};
 
@@ -185,7 +185,8 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     for reports_capacity in [false, true] {
         let (disk, store, held) = fill(reports_capacity);
         (1..=held).for_each(|number| assert_eq!(read_position(&store, &large(number)), Some(number)));
-        // This body does not fit beside 18 others, whatever the maintenance thread has freed since the first refusal.
+        // This body does not fit beside 18 others, whatever the maintenance thread has freed since the first
+        // refusal.
         let larger = transaction(held + 2, held + 2, vec![1_u8; 400_000]);
         assert!(matches!(persist(&store, larger.clone()), Err(StoreFault::Full(_))));
         assert_eq!(*store.head().borrow(), held);

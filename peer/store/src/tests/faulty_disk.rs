@@ -1,7 +1,8 @@
 //! A real directory whose calls can fail, and images of what a kill or a power failure leaves of it.
 //!
-//! The disk notes the content of each file at its last sync, and the names at the last sync of the folder. After a power failure each
-//! page, length and name is as it was then or as it is now, independently of all others.
+//! The disk notes the content of each file at its last sync, and the names at the last sync of the folder.
+//! After a power failure each page, length and name is as it was then or as it is now, independently of all
+//! others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -43,8 +44,8 @@ pub(super) fn temporary_directory() -> TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a directory")
 }
 
-/// A segment is sealed at so many transactions, each seal writes a run of the lookup, no idempotency key expires, and an unreadable
-/// page is given up at once.
+/// A segment is sealed at so many transactions, each seal writes a run of the lookup, no idempotency key
+/// expires, and an unreadable page is given up at once.
 pub(super) fn settings(segment_entries: usize) -> Settings {
     let limits = Limits {
         segment_entries,
@@ -56,7 +57,8 @@ pub(super) fn settings(segment_entries: usize) -> Settings {
     Settings { limits, ..usual_settings() }
 }
 
-/// The position of a transaction, as other peers read it. Panics if the store returns other bytes than it was given.
+/// The position of a transaction, as other peers read it. Panics if the store returns other bytes than it was
+/// given.
 pub(super) fn read_position(store: &Store, (envelope, body): &Transaction) -> Option<u64> {
     let stored = store.transactions(&[envelope.id()], u64::MAX).expect("readable").remove(0)?;
     assert!(stored.envelope == *envelope && stored.body.as_ref() == Some(body.bytes()), "wrong bytes");
@@ -148,7 +150,8 @@ pub(super) struct Controls {
     pub(super) files_read: BTreeSet<String>,
 }
 
-/// A file, whatever its name. It stays open, so that it outlasts its removal and its number is not used again.
+/// A file, whatever its name. It stays open, so that it outlasts its removal and its number is not used
+/// again.
 struct Inode {
     file: File,
     synced: Vec<u8>,
@@ -208,7 +211,8 @@ impl State {
         Some((number, self.inodes.entry(number).or_insert(Inode { file, synced: Vec::new(), dropped: 0..0 })))
     }
 
-    /// The files with their inodes. Another thread may be making one call meanwhile, so they are listed until that is over.
+    /// The files with their inodes. Another thread may be making one call meanwhile, so they are listed until
+    /// that is over.
     fn list(&mut self) -> BTreeMap<String, u64> {
         let mut last = None;
         loop {

@@ -1,4 +1,5 @@
-//! The lookup: what its runs and merges keep, the room that they ask for, and what is left when they fail or are interrupted.
+//! The lookup: what its runs and merges keep, the room that they ask for, and what is left when they fail or
+//! are interrupted.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

@@ -1,4 +1,5 @@
-//! What the disk has lost counts as missing until it returns or the loss is accepted, and no cursor gets twice what it had acknowledged.
+//! What the disk has lost counts as missing until it returns or the loss is accepted, and no cursor gets
+//! twice what it had acknowledged.
 
 use super::faulty_disk::{PAGE_BYTES, read_position, settings, temporary_directory};
 use super::*;
@@ -15,7 +16,8 @@ fn start(directory: &Path, segment_entries: usize) -> Store {
     open_with(directory, &settings(segment_entries), None).expect("the store opens").0
 }
 
-/// A stopped store with 40 orders of two runs. The cursor `done` has acknowledged all of them, and `new` none.
+/// A stopped store with 40 orders of two runs. The cursor `done` has acknowledged all of them, and `new`
+/// none.
 fn store_orders(segment_entries: usize) -> tempfile::TempDir {
     let directory = temporary_directory();
     for last in [20, 40] {

@@ -1,4 +1,5 @@
-//! Tests of the store through its interface. This file has what they share: transactions, stores, and waiting for replies.
+//! Tests of the store through its interface. This file has what they share: transactions, stores, and waiting
+//! for replies.
 
 mod compaction;
 mod damage;
@@ -107,7 +108,8 @@ fn usual_settings() -> Settings {
     Settings { cache_bytes: CACHE, clock: Arc::new(clock), ..Settings::default() }
 }
 
-/// Limits with which a few hundred transactions span many segments, parts and runs of the lookup, and the fixed [`clock`].
+/// Limits with which a few hundred transactions span many segments, parts and runs of the lookup, and the
+/// fixed [`clock`].
 fn small_settings() -> Settings {
     let limits = Limits {
         segment_bytes: 16 * 1024,
@@ -143,7 +145,8 @@ fn open_small(directory: &Path) -> (Store, RecoveredState) {
 type Opener = fn(&Path) -> (Store, RecoveredState);
 const BOTH_SIZES: [Opener; 2] = [open, open_small];
 
-/// Opens a store, and waits for the compaction of its start. Its files then change only by writes for a minute.
+/// Opens a store, and waits for the compaction of its start. Its files then change only by writes for a
+/// minute.
 fn open_idle(directory: &Path) -> Store {
     let (store, _) = open(directory);
     store.compact().expect("compacted");
@@ -334,7 +337,8 @@ fn save(store: &Store, update: RegisterUpdate) {
     wait(|reply| store.save_register(Arc::new(update), reply));
 }
 
-/// Submits a transaction: a client does where there is a key, otherwise another peer. The receiver gets the reply.
+/// Submits a transaction: a client does where there is a key, otherwise another peer. The receiver gets the
+/// reply.
 fn submit(store: &Store, transaction: Transaction, key: &str) -> mpsc::Receiver<Result<u64, StoreFault>> {
     submit_at(store, transaction, key, clock())
 }

@@ -1,4 +1,5 @@
-//! The outbox: transactions that no other peer is known to hold are listed, skipped by retention, and can be published again.
+//! The outbox: transactions that no other peer is known to hold are listed, skipped by retention, and can be
+//! published again.
 
 use sorcha_peer_core::envelope::SyncKey;
 

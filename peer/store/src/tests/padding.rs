@@ -1,4 +1,5 @@
-//! Small groups overwrite padding. It is never reported as damage, never hides damage, and never stays in a sealed segment.
+//! Small groups overwrite padding. It is never reported as damage, never hides damage, and never stays in a
+//! sealed segment.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Errors of the disk that pass leave no lasting harm: in seeded histories, at a start, and after the store has given pages up.
+//! Errors of the disk that pass leave no lasting harm: in seeded histories, at a start, and after the store
+//! has given pages up.
 
 use std::collections::BTreeMap;
 

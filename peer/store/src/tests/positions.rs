@@ -1,4 +1,5 @@
-//! Positions across restarts, new disks and restored copies: none is assigned twice, and a reader is told of every gap.
+//! Positions across restarts, new disks and restored copies: none is assigned twice, and a reader is told of
+//! every gap.
 
 use super::*;
 use crate::LogItem;

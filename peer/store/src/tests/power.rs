@@ -1,5 +1,6 @@
-//! The power fails before each call that changes the disk, also while the store recovers from that. The store then has all that it has
-//! acknowledged, has each unanswered change as a whole or not at all, and reports no loss.
+//! The power fails before each call that changes the disk, also while the store recovers from that. The store
+//! then has all that it has acknowledged, has each unanswered change as a whole or not at all, and reports no
+//! loss.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -174,7 +175,8 @@ impl History {
         Self { steps, facts, images: disk.control(|controls| std::mem::take(&mut controls.images)) }
     }
 
-    /// Starts a store on an image, and says what is wrong with it. Returns the images of that start if it `is_interrupted`.
+    /// Starts a store on an image, and says what is wrong with it. Returns the images of that start if it
+    /// `is_interrupted`.
     fn recover(
         &self,
         (step, image): &(usize, Image),

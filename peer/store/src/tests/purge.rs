@@ -1,4 +1,5 @@
-//! What derives from an erased body leaves the disk with it, and so does all of a register that this peer has left.
+//! What derives from an erased body leaves the disk with it, and so does all of a register that this peer has
+//! left.
 
 use sorcha_peer_core::erasure::{Confirmation, Confirmations};
 use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedState};

@@ -21,7 +21,8 @@ fn scan(keys: &[SyncBound], lower: SyncBound, upper: SyncBound) -> (Fingerprint,
     (fingerprint, ids)
 }
 
-/// Compares an answer with a scan of `keys`, which are sorted. No bound in it may name a register outside the selection.
+/// Compares an answer with a scan of `keys`, which are sorted. No bound in it may name a register outside the
+/// selection.
 pub(super) fn check_view(
     keys: &[SyncBound],
     selection: Option<&Selection>,

@@ -1,4 +1,5 @@
-//! Private registers: declarations, setting aside and restoring, retention, and all of it after a crash or a repair.
+//! Private registers: declarations, setting aside and restoring, retention, and all of it after a crash or a
+//! repair.
 
 use sorcha_peer_core::register::StoredRegister;
 

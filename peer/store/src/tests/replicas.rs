@@ -1,4 +1,5 @@
-//! Cursors that other peers keep too: their replicas survive restarts and compaction, and only a greater identity replaces one.
+//! Cursors that other peers keep too: their replicas survive restarts and compaction, and only a greater
+//! identity replaces one.
 
 use sorcha_peer_core::delivery::Series;
 use sorcha_peer_core::failover::{CursorIdentity, CursorReplica, ParkedEntry, ParkedState, Stream};

@@ -1,4 +1,5 @@
-//! Retention removes the oldest transactions in bounded steps, and leaves indices, cursors and statistics correct.
+//! Retention removes the oldest transactions in bounded steps, and leaves indices, cursors and statistics
+//! correct.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -1,4 +1,5 @@
-//! Disks that fill up under mixed retention and readers: there is always a way out that needs no more room, and it loses nothing.
+//! Disks that fill up under mixed retention and readers: there is always a way out that needs no more room,
+//! and it loses nothing.
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};

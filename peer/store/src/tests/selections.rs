@@ -1,4 +1,5 @@
-//! Queries about a selection of registers are answered as a scan of all transactions would, and reveal nothing of other registers.
+//! Queries about a selection of registers are answered as a scan of all transactions would, and reveal
+//! nothing of other registers.
 
 use std::collections::BTreeSet;
 

@@ -72,7 +72,8 @@ impl World {
         (started.expect("started").0, network)
     }
 
-    /// Starts a peer. With `bootstrap` addresses it dials those, and advertises only a closed port, so that it cannot be dialled.
+    /// Starts a peer. With `bootstrap` addresses it dials those, and advertises only a closed port, so that
+    /// it cannot be dialled.
     async fn peer(&self, name: &str, bootstrap: &[SocketAddr], deadline: Duration) -> TestPeer {
         let bootstrap: Vec<String> = bootstrap.iter().map(ToString::to_string).collect();
         let advertise = if bootstrap.is_empty() { "" } else { "'127.0.0.1:1'" };
@@ -102,7 +103,8 @@ impl World {
     }
 }
 
-/// A TCP relay to `to`. It forwards bytes while the value of the returned sender is `true`, and holds them back otherwise.
+/// A TCP relay to `to`. It forwards bytes while the value of the returned sender is `true`, and holds them
+/// back otherwise.
 async fn line(to: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
     async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut open: watch::Receiver<bool>) {
         let mut bytes = [0; 4096];

@@ -51,7 +51,8 @@ impl Entry {
         Self { fields, body: None }
     }
 
-    /// The entry of the next push, and the inclusion proof of its signature. Fields that the push does not need keep their prediction.
+    /// The entry of the next push, and the inclusion proof of its signature. Fields that the push does not
+    /// need keep their prediction.
     pub(super) fn followed_by(&self, frame: &Frame, push: &Push<Carried>) -> (Self, Bytes) {
         let mut fields = self.fields.predict_next();
         let body = push.body.as_ref().map(|body| body.plain().clone());
@@ -87,7 +88,8 @@ impl Entry {
         fields[NumberField::Flags] = flags.iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum();
 
         let mut entry = Self { fields: with_header(fields.clone(), push.envelope.header()), body };
-        // The header may have fields of a later version, another encoding, or the root of a body that is not in the push.
+        // The header may have fields of a later version, another encoding, or the root of a body that is not
+        // in the push.
         if entry.restore_header().as_ref() != Ok(push.envelope.signed()) {
             fields[StringField::VerbatimHeader] = push.envelope.signed().clone();
             entry.fields = fields;

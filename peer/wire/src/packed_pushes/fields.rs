@@ -1,6 +1,8 @@
-//! The numbers and byte strings that describe one push in a packed frame. Only those that differ from their prediction are written.
+//! The numbers and byte strings that describe one push in a packed frame. Only those that differ from their
+//! prediction are written.
 //!
-//! The order of both lists is part of the protocol. Fields that change often come first, so that their mask fits into one byte.
+//! The order of both lists is part of the protocol. Fields that change often come first, so that their mask
+//! fits into one byte.
 
 use std::ops::{Index, IndexMut};
 

@@ -1,8 +1,9 @@
-//! Packs pushes of one origin and one register into as few bytes as possible, and restores them exactly (frame 47).
+//! Packs pushes of one origin and one register into as few bytes as possible, and restores them exactly
+//! (frame 47).
 //!
-//! Each push becomes an [`entry`], which lacks what the receiver can compute. An entry is written as its difference from the previous
-//! one. Bodies and other text go into one section, which is deflated. Numbers, hashes and signatures go into another, which is not.
-//! docs/reference/protocol.md specifies the format.
+//! Each push becomes an [`entry`], which lacks what the receiver can compute. An entry is written as its
+//! difference from the previous one. Bodies and other text go into one section, which is deflated. Numbers,
+//! hashes and signatures go into another, which is not. docs/reference/protocol.md specifies the format.
 
 mod entry;
 mod fields;
@@ -101,7 +102,8 @@ impl PushPacker {
         }
     }
 
-    /// Adds a push. Returns `false` and changes nothing if the frame is no push, has another origin or register, or does not fit.
+    /// Adds a push. Returns `false` and changes nothing if the frame is no push, has another origin or
+    /// register, or does not fit.
     pub fn add(&mut self, frame: &Frame) -> bool {
         let Message::Push(push) = &frame.message else { return false };
         let header = push.envelope.header();
@@ -129,7 +131,8 @@ impl PushPacker {
         true
     }
 
-    /// The frame with the added pushes, of which there must be at least one. Deflating is too slow for the main loop.
+    /// The frame with the added pushes, of which there must be at least one. Deflating is too slow for the
+    /// main loop.
     pub fn finish(mut self, may_deflate: bool) -> (v1::Frame, BodyBytes) {
         for (place, proof) in &self.proofs {
             self.nodes.write_proof(place, proof, &mut self.sections);
@@ -140,7 +143,8 @@ impl PushPacker {
     }
 }
 
-/// The compressed size reveals what two bodies have in common, so only those of one origin and register share a frame.
+/// The compressed size reveals what two bodies have in common, so only those of one origin and register share
+/// a frame.
 fn may_share_frame(one: &Header, other: &Header) -> bool {
     one.origin == other.origin && one.private == other.private && one.register == other.register
 }

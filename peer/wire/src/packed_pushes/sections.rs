@@ -1,4 +1,5 @@
-//! The two sections of a packed frame: `binary` for bytes that do not compress, and `text`, which may be deflated.
+//! The two sections of a packed frame: `binary` for bytes that do not compress, and `text`, which may be
+//! deflated.
 
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};

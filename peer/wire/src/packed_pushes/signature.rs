@@ -1,7 +1,8 @@
 //! Leaves out the parts of a signature field that the receiver can compute. Nothing is verified here.
 //!
-//! An ECDSA signature travels as its two scalars, without the framing of DER. The field of a batch signature is `0x01 || count || index ||
-//! inclusion proof || DER`, and most nodes of its proof follow from the other headers in the frame.
+//! An ECDSA signature travels as its two scalars, without the framing of DER. The field of a batch signature
+//! is `0x01 || count || index || inclusion proof || DER`, and most nodes of its proof follow from the other
+//! headers in the frame.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Compressed bodies from other peers: those that decompress to their declared size are accepted, all others are reported as a bad body,
-//! and no more memory is allocated than a body may have.
+//! Compressed bodies from other peers: those that decompress to their declared size are accepted, all others
+//! are reported as a bad body, and no more memory is allocated than a body may have.
 
 use std::sync::Arc;
 

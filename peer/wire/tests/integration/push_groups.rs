@@ -1,5 +1,5 @@
-//! Tests frames that combine several transactions: round trips, which transactions can be combined, the bytes saved, and invalid
-//! input.
+//! Tests frames that combine several transactions: round trips, which transactions can be combined, the bytes
+//! saved, and invalid input.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Tests transactions that carry a digest in place of their signer's certificate: decoding, invalid input, and the bytes saved.
+//! Tests transactions that carry a digest in place of their signer's certificate: decoding, invalid input,
+//! and the bytes saved.
 
 use std::sync::Arc;
 

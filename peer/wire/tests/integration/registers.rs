@@ -1,4 +1,5 @@
-//! Tests the frames and fields for registers: compatibility with older versions, size limits, and invalid input.
+//! Tests the frames and fields for registers: compatibility with older versions, size limits, and invalid
+//! input.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Tests that every encoded value decodes to the same value, and that arbitrary bytes never make a decoder panic.
+//! Tests that every encoded value decodes to the same value, and that arbitrary bytes never make a decoder
+//! panic.
 
 use std::sync::Arc;
 
@@ -99,7 +100,8 @@ fn payload(max: usize) -> impl Strategy<Value = Payload> {
     )
 }
 
-/// An envelope with its certificate or a reference to it, and an optional body whose length matches the header.
+/// An envelope with its certificate or a reference to it, and an optional body whose length matches the
+/// header.
 fn with_body() -> impl Strategy<Value = (Carried, Option<Payload>)> {
     let certificate = prop_oneof![bytes(600).prop_map(Ok), any::<[u8; 32]>().prop_map(Err)];
     let parts = (header(), bytes(72), certificate, proptest::option::of(payload(4096)));

@@ -1,4 +1,5 @@
-//! The test vectors of `proto/vectors` that are bytes on the wire: the same in every version and every language.
+//! The test vectors of `proto/vectors` that are bytes on the wire: the same in every version and every
+//! language.
 //! Size: most of it is the list of frames, one after another as the vectors have them.
 
 #[path = "../../../../proto/vectors/support.rs"]
@@ -399,8 +400,8 @@ fn frames_value() -> Value {
     })
 }
 
-/// Named plain bytes, with LZ4 blocks that decompress to them. The first blocks come from a real encoder; the others are edge cases that a
-/// decoder must handle.
+/// Named plain bytes, with LZ4 blocks that decompress to them. The first blocks come from a real encoder; the
+/// others are edge cases that a decoder must handle.
 fn blocks() -> Vec<(&'static str, Value, Vec<u8>)> {
     let repeat = |pattern: &[u8], bytes: usize| json!({"repeat": hex::encode(pattern), "bytes": bytes});
     let mut run = vec![0x1f, b'a', 1, 0];
@@ -423,7 +424,8 @@ fn blocks() -> Vec<(&'static str, Value, Vec<u8>)> {
     ]
 }
 
-/// The packed bytes from the file, if they are still valid: another version of the library may compress differently, and both are right.
+/// The packed bytes from the file, if they are still valid: another version of the library may compress
+/// differently, and both are right.
 fn packed_now(pattern: &[u8], bytes_plain: usize) -> Vec<u8> {
     let plain = repeated(pattern, bytes_plain);
     let file = support::read("packed").unwrap_or_default();

@@ -25,9 +25,9 @@ fn register_comes_back(network: &Network) -> Result<(), String> {
     }
 }
 
-/// Machines that take each other for members say the same. No machine is a witness of its own decisions, so they may differ until a
-/// recovery if each refuses the other's, or if one that was removed applies its own because of a witness that the other does not hear,
-/// or those of an owner that the other has never heard of.
+/// Machines that take each other for members say the same. No machine is a witness of its own decisions, so
+/// they may differ until a recovery if each refuses the other's, or if one that was removed applies its own
+/// because of a witness that the other does not hear, or those of an owner that the other has never heard of.
 fn views_agree(network: &Network) -> Result<(), String> {
     let roles_at = |machine| {
         let view = network.view(machine).unwrap();
@@ -50,7 +50,8 @@ fn views_agree(network: &Network) -> Result<(), String> {
     pairs().find(differ).map_or(Ok(()), |(one, other)| Err(format!("m{one} and m{other} differ")))
 }
 
-/// The decisions of `signer` that `at` does not take from it, because it knows that the signer was removed, or the owner that added it.
+/// The decisions of `signer` that `at` does not take from it, because it knows that the signer was removed,
+/// or the owner that added it.
 fn refused(network: &Network, signer: usize, at: usize) -> impl Iterator<Item = DecisionId> {
     let model = &network.model;
     let known = network.knowledge(at);
@@ -63,8 +64,8 @@ fn refused(network: &Network, signer: usize, at: usize) -> impl Iterator<Item = 
     network.knowledge(signer).into_iter().filter(is_refused)
 }
 
-/// Whether the signer of a decision is an owner only by a grant of `witness`, which `at` refuses. Otherwise a removed owner could appoint
-/// another owner, and vouch for its removals.
+/// Whether the signer of a decision is an owner only by a grant of `witness`, which `at` refuses. Otherwise a
+/// removed owner could appoint another owner, and vouch for its removals.
 fn is_of_unknown_owner(network: &Network, id: DecisionId, witness: usize, at: usize) -> bool {
     let decisions = &network.model.decisions;
     let appoints =
@@ -73,7 +74,8 @@ fn is_of_unknown_owner(network: &Network, id: DecisionId, witness: usize, at: us
     latest.is_some_and(|latest| refused(network, witness, at).any(|grant| grant == latest))
 }
 
-/// A removal that a machine stored in time holds there and at its fellow members, unless a grant was made knowing of it.
+/// A removal that a machine stored in time holds there and at its fellow members, unless a grant was made
+/// knowing of it.
 fn removals_hold(network: &Network) -> Result<(), String> {
     for (witness, at) in pairs()
         .filter(|(one, other)| one == other || network.shares(*one, *other) && network.shares(*other, *one))
@@ -111,7 +113,8 @@ fn grants_of_owners_hold(network: &Network) -> Result<(), String> {
     Ok(())
 }
 
-/// A member is one by a grant that an owner in office knew, or the removers of the grant's signer took it for a member too.
+/// A member is one by a grant that an owner in office knew, or the removers of the grant's signer took it for
+/// a member too.
 fn grants_of_removed_owners_are_void(network: &Network) -> Result<(), String> {
     let decisions = &network.model.decisions;
     for (at, peer) in pairs().filter(|(at, peer)| network.has(*at, *peer, Role::Member)) {

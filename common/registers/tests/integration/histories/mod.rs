@@ -1,6 +1,6 @@
-//! Seeded histories of one register: owners change it while machines are away, lose their disks, are restored from backups or stolen, and
-//! while the CA is replaced. Writers publish meanwhile. A model that knows only who signed and stored what, knowing what, then checks
-//! the documented promises.
+//! Seeded histories of one register: owners change it while machines are away, lose their disks, are restored
+//! from backups or stolen, and while the CA is replaced. Writers publish meanwhile. A model that knows only
+//! who signed and stored what, knowing what, then checks the documented promises.
 //!
 //!     SORCHA_HISTORIES=10000 SORCHA_FIRST_SEED=$RANDOM cargo test -p sorcha-registers --test integration histories
 

@@ -42,8 +42,9 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    /// Whether the promise covers a transaction: no removal was forced, its member remains, and a credible member knew that the writer
-    /// was one. An owner that has lost its office is not credible, because it could make up a grant afterwards.
+    /// Whether the promise covers a transaction: no removal was forced, its member remains, and a credible
+    /// member knew that the writer was one. An owner that has lost its office is not credible, because it
+    /// could make up a grant afterwards.
     pub(crate) fn must_stay(&self, Confirmation { writer, member, knew_grant, .. }: &Confirmation) -> bool {
         let remains =
             |peer: &usize| !self.was_removed(*peer, Role::Member) && !self.replaced_disks.contains(peer);
@@ -53,8 +54,8 @@ impl Model {
             && knew_grant.iter().any(|peer| remains(peer) && !former_owners.contains(peer))
     }
 
-    /// Whether an administrator has forced the removal of this writer, or of an owner that made it a writer without the knowledge of
-    /// that owner's remover.
+    /// Whether an administrator has forced the removal of this writer, or of an owner that made it a writer
+    /// without the knowledge of that owner's remover.
     fn is_forced_out(&self, writer: usize) -> bool {
         let is_forced_grant = |(id, one): (DecisionId, &Decision)| {
             one.grants.contains(&(writer, Role::Writer))
@@ -74,7 +75,8 @@ impl Model {
         self.decisions.iter().any(|one| one.removals.contains(&(peer, role)))
     }
 
-    /// The owners that were removed, and those that such an owner appointed without the knowledge of its remover.
+    /// The owners that were removed, and those that such an owner appointed without the knowledge of its
+    /// remover.
     fn former_owners(&self) -> BTreeSet<usize> {
         let owners = |changes: &BTreeSet<(usize, Role)>| -> Vec<usize> {
             changes.iter().filter(|(_, role)| *role == Role::Owner).map(|(peer, _)| *peer).collect()

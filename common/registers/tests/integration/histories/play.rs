@@ -53,7 +53,8 @@ impl Game {
         self.recover()
     }
 
-    /// A machine publishes, whatever its role. Another one confirms the transaction if it takes that machine for a writer.
+    /// A machine publishes, whatever its role. Another one confirms the transaction if it takes that machine
+    /// for a writer.
     fn publish(&mut self) {
         let writer = self.rng.random_range(0..MACHINES);
         let member = self.rng.random_range(0..MACHINES);
@@ -70,7 +71,8 @@ impl Game {
         }
     }
 
-    /// An owner signs what the reports allow, or its administrator forces the pending removals. Returns whether it has signed.
+    /// An owner signs what the reports allow, or its administrator forces the pending removals. Returns
+    /// whether it has signed.
     fn sign_cutoffs(&mut self, owner: usize, is_forced: bool) -> bool {
         if !self.network.has(owner, owner, Role::Owner) {
             return false;
@@ -175,7 +177,8 @@ impl Game {
         self.story.push(description);
     }
 
-    /// A machine that takes itself for an owner changes a peer. A thief also removes the other owners, and voids all that it can.
+    /// A machine that takes itself for an owner changes a peer. A thief also removes the other owners, and
+    /// voids all that it can.
     fn change(&mut self, peer: usize, is_thief: bool) {
         let owners = (0..MAY_OWN).filter(|machine| self.network.has(*machine, *machine, Role::Owner));
         let Some(signer) = owners.choose(&mut self.rng) else { return };
@@ -215,7 +218,8 @@ impl Game {
         ));
     }
 
-    /// The documented way out of any split: one machine claims the register, the others consent, and the new owner adds them.
+    /// The documented way out of any split: one machine claims the register, the others consent, and the new
+    /// owner adds them.
     fn recover(&mut self) -> Result<(), String> {
         let holders: Vec<usize> =
             (0..MAY_OWN).filter(|machine| self.network.view(*machine).is_some()).collect();

@@ -1,5 +1,5 @@
-//! The promises about the transactions of removed writers. The model knows only which machine confirmed which transaction, and which
-//! removals were forced.
+//! The promises about the transactions of removed writers. The model knows only which machine confirmed which
+//! transaction, and which removals were forced.
 
 use sorcha_registers::{Role, TransactionNumber};
 
@@ -15,7 +15,8 @@ fn last_valid(network: &Network, at: usize, writer: usize) -> Option<Transaction
     network.machines[at].disk.removals.last_valid(network.view(at)?, &uri(writer))
 }
 
-/// A transaction that a remaining member has confirmed is valid there, and at the members that have the same declarations.
+/// A transaction that a remaining member has confirmed is valid there, and at the members that have the same
+/// declarations.
 fn confirmed_stays_valid(network: &Network) -> Result<(), String> {
     for confirmation @ Confirmation { writer, sequence, member, .. } in &network.model.confirmations {
         if !network.has(*member, *member, Role::Member) || !network.model.must_stay(confirmation) {

@@ -72,7 +72,8 @@ struct ForcedRemoval<'a> {
 /// Everything that the model knows of a run.
 #[derive(Default)]
 pub(super) struct Facts<'a> {
-    /// The transactions that consumers have processed for each order. A retry at another peer can create a second one.
+    /// The transactions that consumers have processed for each order. A retry at another peer can create a
+    /// second one.
     pub(super) processed_ids: BTreeMap<u64, BTreeSet<&'a str>>,
     pub(super) entries: &'a [Entry],
     pub(super) peers: BTreeMap<&'a str, PeerFacts<'a>>,
@@ -247,7 +248,8 @@ impl<'a> Facts<'a> {
         self.private_registers.contains(order.register)
     }
 
-    /// Whether the peer certainly had a role in the order's register for the whole period. In an open register, all peers have all roles.
+    /// Whether the peer certainly had a role in the order's register for the whole period. In an open
+    /// register, all peers have all roles.
     pub(super) fn had_role(&self, peer: &PeerFacts, order: &Order, role: Role, period: Period) -> bool {
         peer.was_in_network(period)
             && if self.is_private(order) {
@@ -272,8 +274,8 @@ impl<'a> Facts<'a> {
         retentions.filter(|(register, _)| *register == order.register).map(|(_, age_ms)| age_ms).min()
     }
 
-    /// Whether a retention may have removed the order by this time. An order looks older if its origin's clock was behind, or if the
-    /// clock of a peer that holds it was ahead.
+    /// Whether a retention may have removed the order by this time. An order looks older if its origin's
+    /// clock was behind, or if the clock of a peer that holds it was ahead.
     pub(super) fn may_have_expired(&self, order: &Order<'a>, by_ms: u64) -> bool {
         let life = order.life_until(by_ms).with_lead(NOTICE_MS);
         let clock_error_ms = || {

@@ -134,12 +134,14 @@ impl<'a> PeerFacts<'a> {
         self.released.during(period).any(|released| released)
     }
 
-    /// Whether the peer's disk was replaced or damaged in the period. Read errors damage only the store of an earlier release.
+    /// Whether the peer's disk was replaced or damaged in the period. Read errors damage only the store of an
+    /// earlier release.
     pub(crate) fn lost_data(&self, period: Period) -> bool {
         self.lost_write(period.to_ms, period)
     }
 
-    /// Whether the peer may have lost in the period what it had written by `written_ms`. A later copy of its disk has that data.
+    /// Whether the peer may have lost in the period what it had written by `written_ms`. A later copy of its
+    /// disk has that data.
     pub(crate) fn lost_write(&self, written_ms: u64, period: Period) -> bool {
         self.lost_writes.iter().any(|lost| period.contains(lost.to_ms) && lost.from_ms <= written_ms)
             || (self.had(Impairment::ReadErrors, period) && self.ran_release(period))

@@ -22,7 +22,8 @@ impl<'a> OrderCase<'a> {
         Self { facts, calm, order, life: order.life_until(calm.period.to_ms), members: members.collect() }
     }
 
-    /// Whether the order's last attempt stayed pending at a removed writer, and the peer holds the transaction of another attempt.
+    /// Whether the order's last attempt stayed pending at a removed writer, and the peer holds the
+    /// transaction of another attempt.
     pub(super) fn holds_other_attempt(&self, peer: &PeerFacts) -> bool {
         let Self { facts, calm, order, life, .. } = *self;
         let is_stranded_at = |origin: &PeerFacts| {
@@ -58,7 +59,8 @@ impl<'a> OrderCase<'a> {
             || self.is_void_at(peer)
     }
 
-    /// Whether the peer could hold the order, but in the period has lost what it had stored by `stored_ms`, or was not always a member.
+    /// Whether the peer could hold the order, but in the period has lost what it had stored by `stored_ms`,
+    /// or was not always a member.
     pub(super) fn may_have_lost_copy(&self, peer: &PeerFacts, stored_ms: u64, period: Period) -> bool {
         let Self { facts, order, .. } = *self;
         facts.may_hold(peer, order, period.to_ms)

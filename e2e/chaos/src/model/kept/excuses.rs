@@ -1,4 +1,5 @@
-//! All excuses of the promise "kept": why a member may lack an order, and why a consumer may miss it. The first that applies is counted.
+//! All excuses of the promise "kept": why a member may lack an order, and why a consumer may miss it. The
+//! first that applies is counted.
 
 use super::case::OrderCase;
 use crate::journal::Ack;
@@ -143,8 +144,9 @@ pub(super) fn follows_expiry(facts: &Facts, gap: &Gap, order: &Order) -> bool {
     gap.at_ms >= order.call.from_ms && facts.may_have_expired(order, gap.at_ms)
 }
 
-/// Whether the order may have expired while the peer lacked it. A peer can report a gap only for what it has held. After a loss, it
-/// must fetch the order again if its network is healthy for the second half of the retention.
+/// Whether the order may have expired while the peer lacked it. A peer can report a gap only for what it has
+/// held. After a loss, it must fetch the order again if its network is healthy for the second half of the
+/// retention.
 fn may_have_missed(case: &OrderCase, peer: &PeerFacts) -> bool {
     let OrderCase { facts, calm, order, life, .. } = *case;
     let Some(retention_ms) = facts.retention_ms(order, life.to_ms) else { return false };
@@ -157,7 +159,8 @@ fn may_have_missed(case: &OrderCase, peer: &PeerFacts) -> bool {
     !calm.found(peer.name, order) && (peer.reported_miss(life) || (had_loss && !could_fetch))
 }
 
-/// When the cursor was new: at first, and whenever all its keepers had lost their stores (docs/guides/failover.md).
+/// When the cursor was new: at first, and whenever all its keepers had lost their stores
+/// (docs/guides/failover.md).
 fn cursor_starts_ms(case: &OrderCase, consumer: &ConsumerFacts) -> Vec<u64> {
     let keepers = || case.facts.serving(consumer);
     let are_all_empty =
@@ -166,8 +169,9 @@ fn cursor_starts_ms(case: &OrderCase, consumer: &ConsumerFacts) -> Vec<u64> {
     starts_ms.filter(|&at_ms| at_ms <= case.life.to_ms && are_all_empty(at_ms)).chain([0]).collect()
 }
 
-/// Whether a cursor for all registers began with restricted rights, and the order is older than its first delivery from the order's
-/// register. A cursor holds back only what an earlier filter has selected (docs/internals/failover.md).
+/// Whether a cursor for all registers began with restricted rights, and the order is older than its first
+/// delivery from the order's register. A cursor holds back only what an earlier filter has selected
+/// (docs/internals/failover.md).
 fn precedes_first_right(case: &OrderCase, consumer: &ConsumerFacts, start_ms: u64) -> bool {
     let OrderCase { facts, order, .. } = *case;
     let follows_start = |at_ms: &&u64| **at_ms >= start_ms;

@@ -1,5 +1,6 @@
-//! The promise "kept": a stored order reaches every member and every consumer of its register, unless it has expired, was erased, became
-//! void by force, or was lost with all its holders. Each calm check judges all orders so far.
+//! The promise "kept": a stored order reaches every member and every consumer of its register, unless it has
+//! expired, was erased, became void by force, or was lost with all its holders. Each calm check judges all
+//! orders so far.
 
 mod case;
 mod excuses;
@@ -99,8 +100,8 @@ pub(super) fn count_outstanding(facts: &Facts, orders_before_ms: u64) -> usize {
     outstanding
 }
 
-/// Whether the consumer should get the order. A cursor that names one register moves to a member. A cursor for all registers gets only
-/// what its peer holds (docs/guides/failover.md).
+/// Whether the consumer should get the order. A cursor that names one register moves to a member. A cursor
+/// for all registers gets only what its peer holds (docs/guides/failover.md).
 fn is_owed(facts: &Facts, consumer: &ConsumerFacts, order: &Order, period: Period) -> bool {
     let needed = if consumer.registers.len() == 1 { 1 } else { consumer.peers.len() };
     let members = facts.serving(consumer).filter(|peer| facts.had_role(peer, order, Role::Member, period));

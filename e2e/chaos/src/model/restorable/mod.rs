@@ -1,5 +1,5 @@
-//! The promise "restorable": a backup that says "whole" restores without an error, and with all that its writer has reported as written.
-//! A drill has the same result as a recovery.
+//! The promise "restorable": a backup that says "whole" restores without an error, and with all that its
+//! writer has reported as written. A drill has the same result as a recovery.
 
 mod refusals;
 
@@ -8,7 +8,8 @@ use super::facts::{Facts, NOTICE_MS, Order, PeerFacts, Period};
 use super::verdict::{Excuse, Verdict};
 use crate::journal::{Entry, Event, Recovery, Restore, Role, RoleChange};
 
-/// A certificate lasts 30 days and is renewed after 10, so only a clock that is this far ahead can find it expired.
+/// A certificate lasts 30 days and is renewed after 10, so only a clock that is this far ahead can find it
+/// expired.
 const CERTIFICATE_REST_MS: u64 = 20 * 86_400_000;
 
 /// A run of the writer that has reported the backup as complete.
@@ -107,7 +108,8 @@ fn compare_with_drill(
     if drilled == recovered {
         verdict.pass();
     } else if !recovered.refused.is_empty() && facts.entries.iter().any(takes_role) {
-        // The drill then uses a second peer, and a recovery needs a second restore (docs/operating/restore.md).
+        // The drill then uses a second peer, and a recovery needs a second restore
+        // (docs/operating/restore.md).
         verdict.excuse("the drill may have restored a register on another member");
     } else if facts.orders.values().any(|order| is_dated_within(facts, order, period)) {
         verdict.excuse("a fast clock dated an order between the drill and the recovery");
@@ -163,7 +165,8 @@ fn excuse_order(facts: &Facts, restore: &Restore, order: &Order, ended_ms: u64) 
     }
 }
 
-/// Why a recovery may lack an order whose body is in the backup. Expiry is no reason, because the spare peer has no retention.
+/// Why a recovery may lack an order whose body is in the backup. Expiry is no reason, because the spare peer
+/// has no retention.
 fn excuse_backed_up_order(facts: &Facts, restore: &Restore, order: &Order, ended_ms: u64) -> Option<Excuse> {
     let life = order.life_until(ended_ms);
     let accepts_loss =
@@ -191,8 +194,8 @@ fn excuse_run(facts: &Facts, order: &Order, run: &WriterRun, ended_ms: u64) -> O
     }
 }
 
-/// Whether the peer may have dated the order after the end of its certificate. The backup reports that, and never copies the order
-/// again once its loss is accepted (docs/operating/backup.md).
+/// Whether the peer may have dated the order after the end of its certificate. The backup reports that, and
+/// never copies the order again once its loss is accepted (docs/operating/backup.md).
 fn may_lack_valid_signature(peer: &PeerFacts, order: &Order) -> bool {
     order.submission.peers.contains(peer.name) && peer.clock_ahead_ms(order.call) >= CERTIFICATE_REST_MS
 }

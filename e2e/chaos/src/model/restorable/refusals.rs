@@ -1,5 +1,5 @@
-//! What a peer may refuse of a whole backup (docs/operating/backup.md). The cause of a refusal excuses only the exit code. Each missing
-//! order needs an excuse of its own.
+//! What a peer may refuse of a whole backup (docs/operating/backup.md). The cause of a refusal excuses only
+//! the exit code. Each missing order needs an excuse of its own.
 
 use crate::journal::{Entry, Event, Impairment, Restore, Role, RoleChange};
 use crate::model::facts::{CalmCheck, Facts, Order, PeerFacts, Period};
@@ -14,7 +14,8 @@ pub(super) fn has_expected_refusal(facts: &Facts, restore: &Restore, ended_ms: u
     let is_expected = |cause: &String| match cause.as_str() {
         "register" | "writer" => was_role_taken(facts, so_far),
         "untrusted" => was_role_taken(facts, so_far) || was_clock_ahead(facts, so_far),
-        // Ordinary expiry is no refusal. No retention of a run changes, so only a clock that was ahead expires anything early.
+        // Ordinary expiry is no refusal. No retention of a run changes, so only a clock that was ahead
+        // expires anything early.
         "retention" => was_clock_ahead(facts, so_far),
         _ => false,
     };
@@ -58,8 +59,8 @@ pub(super) fn is_dated_within(facts: &Facts, order: &Order, period: Period) -> b
     })
 }
 
-/// Whether the order was valid at the last calm check, and no peer has lost a role since. Until then, a removal can make an order
-/// invalid, which the promise "kept" judges.
+/// Whether the order was valid at the last calm check, and no peer has lost a role since. Until then, a
+/// removal can make an order invalid, which the promise "kept" judges.
 fn is_confirmed(facts: &Facts, order: &Order, by_ms: u64) -> bool {
     facts.calm_checks.iter().rfind(|calm| calm.period.to_ms <= by_ms).is_some_and(|calm| {
         order.call.to_ms < calm.period.from_ms
@@ -68,7 +69,8 @@ fn is_confirmed(facts: &Facts, order: &Order, by_ms: u64) -> bool {
     })
 }
 
-/// Whether a member listed the order as valid. A former writer also lists its transactions that have reached no member.
+/// Whether a member listed the order as valid. A former writer also lists its transactions that have reached
+/// no member.
 fn is_delivered(facts: &Facts, calm: &CalmCheck, order: &Order) -> bool {
     facts.network(order.firm).any(|peer| {
         let is_origin = order.submission.peers.contains(peer.name);

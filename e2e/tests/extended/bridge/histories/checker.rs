@@ -1,5 +1,5 @@
-//! Compares the end of a history with what its users were promised. It reads the installations' storage, and of the bridges only what
-//! `status` shows.
+//! Compares the end of a history with what its users were promised. It reads the installations' storage, and
+//! of the bridges only what `status` shows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -55,7 +55,8 @@ pub(super) struct Promises {
 
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
-    /// Malformed submissions that are shown with the validator's error, and wait in the queue's backoff for their refusal.
+    /// Malformed submissions that are shown with the validator's error, and wait in the queue's backoff for
+    /// their refusal.
     pub(super) backing_off: usize,
     pub(super) violations: Vec<Violation>,
     /// Of the promised submissions.

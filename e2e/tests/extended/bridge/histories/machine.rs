@@ -1,4 +1,5 @@
-//! A site as its administrator handles it during a history: backups, and restores with or without the peer's disk.
+//! A site as its administrator handles it during a history: backups, and restores with or without the peer's
+//! disk.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

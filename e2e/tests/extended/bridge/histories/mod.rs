@@ -1,18 +1,21 @@
-//! Seeded histories of a home and two copies, with real peers and bridges: kills, cuts, malformed submissions, a validator that forgets or
-//! fails, an emptied Redis, restores and forks. `checker.rs` has the rules. In a second kind of history, homes are replaced and copies
-//! seal by themselves; `writers.rs` has its rules.
+//! Seeded histories of a home and two copies, with real peers and bridges: kills, cuts, malformed
+//! submissions, a validator that forgets or fails, an emptied Redis, restores and forks. `checker.rs` has the
+//! rules. In a second kind of history, homes are replaced and copies seal by themselves; `writers.rs` has its
+//! rules.
 //!
 //!     SORCHA_HISTORIES=200 SORCHA_FIRST_SEED=1 cargo test --workspace --test extended bridge::histories::seeded
 //!
-//! Each run takes new seeds otherwise. A seed fixes the steps, not the timing. Even seeds share in public, odd ones in private.
+//! Each run takes new seeds otherwise. A seed fixes the steps, not the timing. Even seeds share in public,
+//! odd ones in private.
 //!
 //! The histories leave out what no bridge can keep, and some faults:
-//! - A docket that a restore removes before the home's bridge has published it, or, with the peer's disk, before a copy has it. Its
-//!   transactions from copies must be sealed again; the home's own are lost.
-//! - A submission that has not left a copy when that loses its peer's disk, and one at the home, which goes straight to a validator that may
-//!   forget it. They must not be sealed twice.
+//! - A docket that a restore removes before the home's bridge has published it, or, with the peer's disk,
+//!   before a copy has it. Its transactions from copies must be sealed again; the home's own are lost.
+//! - A submission that has not left a copy when that loses its peer's disk, and one at the home, which goes
+//!   straight to a validator that may forget it. They must not be sealed twice.
 //! - Lost disks at two sites, and a home that loses its disk while no other peer can be reached.
-//! - Faults while an administrator resolves a fork; retention; wrong clocks; outages of the Register and Tenant Services.
+//! - Faults while an administrator resolves a fork; retention; wrong clocks; outages of the Register and
+//!   Tenant Services.
 
 mod checker;
 mod machine;
@@ -53,9 +56,11 @@ const HISTORIES_PER_NETWORK: usize = 6;
 const HEARTBEAT: Duration = Duration::from_millis(500);
 /// 60 s by default.
 const SEALED_WITHIN: Duration = Duration::from_secs(2);
-/// How long a copy that differs may say `current`: three heartbeats, and one poll of the Register Service, which is not scaled.
+/// How long a copy that differs may say `current`: three heartbeats, and one poll of the Register Service,
+/// which is not scaled.
 const STALE_MAX: Duration = HEARTBEAT.saturating_mul(3).saturating_add(Duration::from_secs(1));
-/// After a lost disk, a peer waits so long for transactions that may be lost before it delivers later ones. That is not scaled either.
+/// After a lost disk, a peer waits so long for transactions that may be lost before it delivers later ones.
+/// That is not scaled either.
 const PREDECESSOR_WAIT: Duration = Duration::from_secs(10);
 
 /// The verdicts of a run.
@@ -87,7 +92,8 @@ fn prepare_network() -> anyhow::Result<[Site; SITES]> {
     Ok(sites)
 }
 
-/// Returns the verdict, and for how long a copy that differed has said `current`. `limit`: how long the end may take to settle.
+/// Returns the verdict, and for how long a copy that differed has said `current`. `limit`: how long the end
+/// may take to settle.
 fn play_and_check(
     player: &mut Player,
     steps: &[Step],
@@ -156,7 +162,8 @@ fn write_report(sites: &[Site; SITES], id: &str, title: &str, summary: &str) -> 
     Ok(file)
 }
 
-/// Plays the seeds of a run, and returns their number and the failures. A network in which a history has failed is not used again.
+/// Plays the seeds of a run, and returns their number and the failures. A network in which a history has
+/// failed is not used again.
 fn play_seeds(
     test: &str,
     play: impl Fn(&mut [Site; SITES], u64) -> anyhow::Result<()> + Sync,
@@ -247,7 +254,8 @@ fn the_checker_finds_the_faults_of_the_released_bridge_and_a_doubled_transaction
     }
     player.play(&[Step::BackUp(HOME), Step::Seal])?;
     player.await_copies()?;
-    // The released bridge writes no docket back, goes on saying `current`, and lets a malformed submission stop all later ones.
+    // The released bridge writes no docket back, goes on saying `current`, and lets a malformed submission
+    // stop all later ones.
     player.machines[HOME].restore_installation(Age::Latest);
     let steps = [Step::SubmitMalformed(1, Defect::StandardBase64), Step::Submit(1)];
     let (verdict, _) = play_and_check(&mut player, &steps, STALE_MAX + SEALED_WITHIN)?;

@@ -1,4 +1,5 @@
-//! Plays the steps of a history on running sites, as their users and administrators would, and notes what they are promised.
+//! Plays the steps of a history on running sites, as their users and administrators would, and notes what
+//! they are promised.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -287,7 +288,8 @@ impl<'a> Player<'a> {
         self.end(Fault::ValidatorStopped)
     }
 
-    /// Follows the advice of the home's `status` until that says `current`, or misses only the validator or other peers.
+    /// Follows the advice of the home's `status` until that says `current`, or misses only the validator or
+    /// other peers.
     fn await_recovered(&mut self, may_be_cut: bool) -> anyhow::Result<()> {
         let mut followed = String::new();
         loop {
@@ -358,7 +360,8 @@ impl<'a> Player<'a> {
         saved.lines().try_for_each(|docket| self.submit_saved(&serde_json::from_str(docket)?))
     }
 
-    /// Submits the transactions of a saved docket that the home lacks, each where it came from, and waits for them.
+    /// Submits the transactions of a saved docket that the home lacks, each where it came from, and waits for
+    /// them.
     fn submit_saved(&mut self, docket: &Value) -> anyhow::Result<()> {
         let registers = &self.machines[HOME].installation.registers;
         let mut ids = Vec::new();
@@ -379,8 +382,9 @@ impl<'a> Player<'a> {
         })
     }
 
-    /// Waits until no rule is violated, and checks again after `quiet`, in which a repeated submission would be sealed. It gives up
-    /// after `limit`, and on a busy machine not before an idle one would have had twice `quiet`.
+    /// Waits until no rule is violated, and checks again after `quiet`, in which a repeated submission would
+    /// be sealed. It gives up after `limit`, and on a busy machine not before an idle one would have had
+    /// twice `quiet`.
     pub(super) fn settle(&mut self, limit: Duration, quiet: Duration) -> Verdict {
         self.note_sealed(0);
         let mut nudged_at = Instant::now();

@@ -13,7 +13,8 @@ const STEPS: usize = 36;
 pub(super) enum Step {
     Pause(Duration),
     Submit(usize),
-    /// The next action of a copy's workflow. The first comes with its blueprint, which only that copy's Redis has.
+    /// The next action of a copy's workflow. The first comes with its blueprint, which only that copy's Redis
+    /// has.
     Act(usize),
     /// A copy's last valid submission again, as .NET's clients repeat requests.
     Repeat(usize),

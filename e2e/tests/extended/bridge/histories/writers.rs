@@ -1,4 +1,5 @@
-//! Plays a history in which homes are replaced and return, copies seal by themselves, and administrators follow `status`. It checks that:
+//! Plays a history in which homes are replaced and return, copies seal by themselves, and administrators
+//! follow `status`. It checks that:
 //!
 //! - Linked sites whose dockets differ never both look healthy.
 //! - A submission that got 200 is sealed once in the history that goes on, or listed as refused, or saved.
@@ -22,7 +23,8 @@ use crate::bridge::installation::submission::{self, valid};
 use crate::bridge::site::{Sharing, Site};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long linked sites may need to notice that they differ. After a cut, peers may take ten seconds to compare a private register.
+/// How long linked sites may need to notice that they differ. After a cut, peers may take ten seconds to
+/// compare a private register.
 const UNNOTICED_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct WritersPlayer<'a> {
@@ -113,7 +115,8 @@ impl<'a> WritersPlayer<'a> {
     fn submit_directly(&mut self, site: usize) -> anyhow::Result<()> {
         let installation = &self.sites[site].installation;
         let request = valid(&self.id);
-        // If the bridge wrote a docket of the same number meanwhile, the Register Service would drop the validator's without a trace.
+        // If the bridge wrote a docket of the same number meanwhile, the Register Service would drop the
+        // validator's without a trace.
         installation.registers.server.stop();
         ensure!(installation.validator.submit_directly(&request)?.code == 200);
         installation.validator.seal_pool();
@@ -130,7 +133,8 @@ impl<'a> WritersPlayer<'a> {
             if began.elapsed_without_load() > SOON {
                 return Err(unfinished);
             }
-            // The home comes last, because its advice rests on reports of the copies, which may be out of date.
+            // The home comes last, because its advice rests on reports of the copies, which may be out of
+            // date.
             let mut order = (1..=SITES).map(|offset| (home + offset) % SITES);
             if let Some((site, command)) = order.find_map(|site| Some((site, find_command(&statuses[site])?)))
             {
@@ -140,7 +144,8 @@ impl<'a> WritersPlayer<'a> {
         }
     }
 
-    /// Waits until all sites that look healthy have the same dockets. No advice is followed meanwhile, since a repair would hide the fault.
+    /// Waits until all sites that look healthy have the same dockets. No advice is followed meanwhile, since
+    /// a repair would hide the fault.
     fn await_differences_shown(&self) -> anyhow::Result<[Value; SITES]> {
         let began = Stopwatch::start();
         loop {

@@ -1,5 +1,5 @@
-//! The steps of the Blueprint Service: it publishes a blueprint in its own Redis, seals it when an instance starts, and waits for the
-//! docket of each action.
+//! The steps of the Blueprint Service: it publishes a blueprint in its own Redis, seals it when an instance
+//! starts, and waits for the docket of each action.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -89,7 +89,8 @@ impl BlueprintService {
         })
     }
 
-    /// Submits with this service's token, and returns the id. Fails unless the answer is the validator's for an accepted transaction.
+    /// Submits with this service's token, and returns the id. Fails unless the answer is the validator's for
+    /// an accepted transaction.
     pub(crate) fn submit(&self, submission: &Value) -> anyhow::Result<String> {
         let answer = self.try_submit(submission)?;
         let body = answer.json();

@@ -1,4 +1,5 @@
-//! The internal routes of a later Register Service. They follow Sorcha's source; no real service has confirmed them.
+//! The internal routes of a later Register Service. They follow Sorcha's source; no real service has
+//! confirmed them.
 
 use std::sync::{Arc, Mutex};
 

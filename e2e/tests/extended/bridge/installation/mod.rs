@@ -1,6 +1,7 @@
 //! Stands in for a Sorcha installation: each service on its own loopback port, and a real Redis.
 //!
-//! The stand-ins refuse what the real services refuse, and keep their traps. `recorded.rs` compares them with recorded answers.
+//! The stand-ins refuse what the real services refuse, and keep their traps. `recorded.rs` compares them with
+//! recorded answers.
 
 pub(crate) mod blueprint;
 pub(crate) mod compose;
@@ -55,7 +56,8 @@ impl Installation {
         Ok(Self { tenant, registers, validator, blueprints, gateway, redis, bridge_http, bridge_grpc })
     }
 
-    /// Makes the services answer as the source of later versions of Sorcha says. Call it before creating registers.
+    /// Makes the services answer as the source of later versions of Sorcha says. Call it before creating
+    /// registers.
     pub(crate) fn upgrade(&self) {
         self.tenant.upgrade();
         self.registers.with_store(|store| store.is_later = true);

@@ -289,7 +289,8 @@ async fn initiate(State(service): Shared, Json(mut request): Json<Value>) -> Res
     Ok(Json(answer))
 }
 
-/// The second step, which uses the first up. The validator gets a genesis transaction before the record exists.
+/// The second step, which uses the first up. The validator gets a genesis transaction before the record
+/// exists.
 async fn finalize(State(service): Shared, Json(request): Json<Value>) -> Response {
     let id = text(&request["registerId"]);
     let fail = |detail| problem(StatusCode::INTERNAL_SERVER_ERROR, detail);

@@ -1,4 +1,5 @@
-//! The HTTP server of one stand-in service, with its outages and its count of requests; and a client for such servers.
+//! The HTTP server of one stand-in service, with its outages and its count of requests; and a client for such
+//! servers.
 
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};

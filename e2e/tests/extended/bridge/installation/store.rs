@@ -1,5 +1,5 @@
-//! What a Register Service stores, with its traps: nothing that is written is checked, a repeated docket is confirmed or refused
-//! depending on the storage, and the height is set to whatever was written last.
+//! What a Register Service stores, with its traps: nothing that is written is checked, a repeated docket is
+//! confirmed or refused depending on the storage, and the height is set to whatever was written last.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
@@ -53,7 +53,8 @@ impl Register {
         self.record["height"].as_u64().unwrap_or_default()
     }
 
-    /// The transactions of a docket by time. Those of one millisecond come in any order: here, against that of the docket.
+    /// The transactions of a docket by time. Those of one millisecond come in any order: here, against that
+    /// of the docket.
     pub(crate) fn transactions_of(&self, number: u64) -> Vec<&Value> {
         let ids = self.ids.get(&number).into_iter().flatten().rev();
         let mut transactions: Vec<&Value> = ids.map(|id| &self.transactions[id]).collect();

@@ -1,4 +1,5 @@
-//! Requests to the validator as Sorcha's services write them, and the transactions that the validator makes of them.
+//! Requests to the validator as Sorcha's services write them, and the transactions that the validator makes
+//! of them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

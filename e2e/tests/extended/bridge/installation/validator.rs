@@ -1,4 +1,5 @@
-//! The Validator Service: checks a submission's form at once, drops it later without a word if it is invalid, and seals the rest.
+//! The Validator Service: checks a submission's form at once, drops it later without a word if it is invalid,
+//! and seals the rest.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, Weak};
@@ -90,7 +91,8 @@ impl Validator {
         Ok(Self { server: Server::new(routes)?, service })
     }
 
-    /// Submits past the bridge, as an administrator can at port 5800. The validator seals the transaction even in a copy.
+    /// Submits past the bridge, as an administrator can at port 5800. The validator seals the transaction
+    /// even in a copy.
     pub(crate) fn submit_directly(&self, submission: &Value) -> anyhow::Result<Answer> {
         let token = self.service.tokens.administrator();
         server::send(&self.server.address, "POST", VALIDATE, Some(&token), &submission.to_string())
@@ -123,7 +125,8 @@ impl Validator {
         }
     }
 
-    /// Closes the port, and forgets what is accepted and not sealed. `server.start()` starts the validator again.
+    /// Closes the port, and forgets what is accepted and not sealed. `server.start()` starts the validator
+    /// again.
     pub(crate) fn stop(&self) {
         self.server.stop();
         let _sealing = lock(&self.service.sealing);
@@ -180,7 +183,8 @@ impl Service {
         }
     }
 
-    /// Builds a docket on the latest one, tells the bridge, and only then writes it. Returns whether the register exists.
+    /// Builds a docket on the latest one, tells the bridge, and only then writes it. Returns whether the
+    /// register exists.
     fn seal(&self, id: &str, transactions: &[Value], is_announced: bool) -> bool {
         let head = lock(&self.store).registers.get(id).map(|register| {
             let latest = register.height().checked_sub(1).and_then(|number| register.dockets.get(&number));

@@ -24,8 +24,9 @@ const FLAG: &[&str] = &["{flag}"];
 const TIMES: &[&str] =
     &["2020-01-31T12:00:00Z", "2020-01-31 12:00:00+01:00", "20200131T120000Z", "2020-01-31"];
 
-/// Command, required slots, optional slots. A slot is an option, an environment variable, or an argument (no name). `{api}` is the
-/// address of the peer, `{new}` a path that does not exist yet. Commands that change nothing come first.
+/// Command, required slots, optional slots. A slot is an option, an environment variable, or an argument (no
+/// name). `{api}` is the address of the peer, `{new}` a path that does not exist yet. Commands that change
+/// nothing come first.
 const COMMANDS: &[(&str, &[Slot], &[Slot])] = &[
     // The exception: these two cursors change with time, so they are used and deleted at once.
     ("cursors park to-park", &[("", IDS)], &[]),

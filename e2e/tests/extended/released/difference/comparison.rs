@@ -1,4 +1,5 @@
-//! Compares what a release and today's program made of the same inputs, and reports the differences that are not known.
+//! Compares what a release and today's program made of the same inputs, and reports the differences that are
+//! not known.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -16,7 +17,8 @@ const SHOWN_CHARS_MAX: usize = 160;
 /// The effect of an input that was accepted, or the refusal.
 pub(super) type Outcome = Result<Value, String>;
 
-/// The outcomes of today's program by input, for inputs that use no stored data. They are the same for every release.
+/// The outcomes of today's program by input, for inputs that use no stored data. They are the same for every
+/// release.
 pub(super) struct OutcomeCache(Mutex<BTreeMap<String, Outcome>>);
 
 impl OutcomeCache {
@@ -84,7 +86,8 @@ impl Comparison {
         Ok(())
     }
 
-    /// Fails for differences that are not known, for known ones that no input shows, and if the release accepted too few inputs.
+    /// Fails for differences that are not known, for known ones that no input shows, and if the release
+    /// accepted too few inputs.
     pub(super) fn finish(self, accepted_min: usize) -> anyhow::Result<()> {
         let Self { release, known, accepted, mut unknown } = self;
         let unseen = known.iter().filter(|(_, _, is_seen)| !is_seen);

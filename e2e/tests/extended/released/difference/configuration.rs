@@ -18,8 +18,8 @@ use super::known::Area;
 /// Values for each further key of a kind; the first key gets all of them.
 const SAMPLES: usize = 3;
 
-/// Keys of one kind, and values for them, which are written into YAML and into variables as they are. `{latin1}` is a byte that is not
-/// UTF-8.
+/// Keys of one kind, and values for them, which are written into YAML and into variables as they are.
+/// `{latin1}` is a byte that is not UTF-8.
 const SETTINGS: &[(&[&str], &[&str])] = &[
     (
         &["configVersion", "limits.linksMax", "limits.submissionsMax", "traces.oneIn"],

@@ -1,4 +1,5 @@
-//! Calls of the gRPC API, encoded and decoded with the descriptors of the release, as an application that was built then does.
+//! Calls of the gRPC API, encoded and decoded with the descriptors of the release, as an application that was
+//! built then does.
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
@@ -23,7 +24,8 @@ use super::twins::{FAILING_CURSORS, Twins};
 const COUNTS: &[&str] = &["0", "1", "64", "65", "1000", "1001", "4294967295"];
 const TRUE: &[&str] = &["true"];
 
-/// Method, required slots, optional slots. A slot is the path of a field. Calls that change nothing come first.
+/// Method, required slots, optional slots. A slot is the path of a field. Calls that change nothing come
+/// first.
 const CALLS: &[(&str, &[Slot], &[Slot])] = &[
     // The exception: these two cursors change with time, so they are used and deleted at once.
     ("ParkFailing", &[("cursor", &["to-park"]), ("ids", IDS)], &[]),
@@ -231,7 +233,8 @@ fn encode(twins: &Twins, method: &MethodDescriptor, input: &Input) -> anyhow::Re
     Ok(messages.iter().flat_map(frame).collect())
 }
 
-/// Sets a field, or adds to a list or a map. Bytes are given in hexadecimal, and the entry of a map as `KEY:VALUE`.
+/// Sets a field, or adds to a list or a map. Bytes are given in hexadecimal, and the entry of a map as
+/// `KEY:VALUE`.
 fn set(message: &mut DynamicMessage, path: &str, text: &str) -> anyhow::Result<()> {
     let (name, rest) = path.split_once('.').unwrap_or((path, ""));
     let descriptor =

@@ -1,4 +1,5 @@
-//! Every known difference between a release and today's programs, with its reason. `docs/reference/compatibility.md` lists the same.
+//! Every known difference between a release and today's programs, with its reason.
+//! `docs/reference/compatibility.md` lists the same.
 
 use std::path::Path;
 

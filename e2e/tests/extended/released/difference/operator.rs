@@ -1,4 +1,5 @@
-//! Values in manifests, and the options and environment variables of `sorcha-operator run`. The tests of the operator compare its objects.
+//! Values in manifests, and the options and environment variables of `sorcha-operator run`. The tests of the
+//! operator compare its objects.
 
 use std::path::Path;
 

@@ -27,8 +27,8 @@ const NUMBERS: &[&str] =
 const WAITS: &[&str] = &["1", "+2", "003", "5ms", "1,500ms"];
 const FLAGS: &[&str] = &["false", "no", "0", "FALSE"];
 
-/// Method and path, required slots, optional slots. A slot is a part of the path (`:id`), a header (capital first letter), the `body`, or
-/// a parameter of the query. Requests that change nothing come first.
+/// Method and path, required slots, optional slots. A slot is a part of the path (`:id`), a header (capital
+/// first letter), the `body`, or a parameter of the query. Requests that change nothing come first.
 const ROUTES: &[(&str, &[Slot], &[Slot])] = &[
     // The exception: these two cursors change with time, so they are used and deleted at once.
     ("POST /v1/cursors/to-park/failing/park", &[("id", IDS)], &[]),

@@ -1,5 +1,5 @@
-//! Two peers with one identity and copies of one store, which a release wrote before it was killed: one runs that release, one today's
-//! program.
+//! Two peers with one identity and copies of one store, which a release wrote before it was killed: one runs
+//! that release, one today's program.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -13,7 +13,8 @@ use sorcha_e2e::programs::{command_of, run};
 use sorcha_e2e::released::{Release, Released};
 use sorcha_e2e::{plain, wait};
 
-/// Fields whose values depend on the process or on the moment, in lower case and without underscores. Only their presence is compared.
+/// Fields whose values depend on the process or on the moment, in lower case and without underscores. Only
+/// their presence is compared.
 const VOLATILE: &[&str] = &[
     "agems",
     "addresses",
@@ -58,8 +59,9 @@ impl Twins {
         Ok(Self { released, today, release: programs.release, stored, ids, copied_unix_ms })
     }
 
-    /// Starts both, and waits until each has failed to dial the stopped peer: until then it lists that peer as connected.
-    /// If the release can set failing transactions aside, each twin then gets two cursors with such a transaction.
+    /// Starts both, and waits until each has failed to dial the stopped peer: until then it lists that peer
+    /// as connected. If the release can set failing transactions aside, each twin then gets two cursors with
+    /// such a transaction.
     pub(super) fn start(&self) -> anyhow::Result<[Running; 2]> {
         let running = [self.released.start()?, self.today.start()?];
         for twin in [&self.released, &self.today] {
@@ -110,7 +112,8 @@ impl Twins {
         .fold(value.to_owned(), |value, (placeholder, text)| value.replace(placeholder, text))
     }
 
-    /// Replaces what must differ between the twins: ids, times and positions that are newer than the copy. Stored ones stay.
+    /// Replaces what must differ between the twins: ids, times and positions that are newer than the copy.
+    /// Stored ones stay.
     pub(super) fn normalize(&self, value: Value) -> Value {
         // The reason of a ban is stored; any other is a message for people.
         let is_ban = value.get("who").is_some();
@@ -137,8 +140,9 @@ impl Twins {
     }
 }
 
-/// Lets the release store transactions of two origins, a large body, an outbox, a cursor, an idempotency key, a ban and, if it can, a
-/// private register, parked transactions, an application's header and a mute. Returns the headers.
+/// Lets the release store transactions of two origins, a large body, an outbox, a cursor, an idempotency key,
+/// a ban and, if it can, a private register, parked transactions, an application's header and a mute. Returns
+/// the headers.
 fn fill(peer: &Solo, programs: &Released) -> anyhow::Result<Vec<Value>> {
     let cli = |at: &Solo, args: &[&str]| {
         run(command_of(&programs.peer).args(["--api", &at.api()]).args(args))?.ok()

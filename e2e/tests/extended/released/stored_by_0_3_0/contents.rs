@@ -1,4 +1,5 @@
-//! Compares a running peer with `expected.json`. That file lists each transaction once, and refers to it by its index elsewhere.
+//! Compares a running peer with `expected.json`. That file lists each transaction once, and refers to it by
+//! its index elsewhere.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -47,7 +48,8 @@ pub(super) fn look_up<'a>(transactions: &'a Value, index: &Value) -> &'a Value {
     &transactions[index.as_u64().expect("an index") as usize]
 }
 
-/// The transactions that `rows` refers to. A row is an index, or a list of index, position and time of arrival.
+/// The transactions that `rows` refers to. A row is an index, or a list of index, position and time of
+/// arrival.
 pub(super) fn select(transactions: &Value, rows: &Value) -> Vec<Value> {
     let resolve = |row: &Value| {
         let [index, position, received] = items(row) else { return look_up(transactions, row).clone() };

@@ -1,4 +1,5 @@
-//! Four machines of `init` and `join`. The laptop was removed while the shop was off, and only the shop holds its last confirmed orders.
+//! Four machines of `init` and `join`. The laptop was removed while the shop was off, and only the shop holds
+//! its last confirmed orders.
 
 use serde_json::{Value, json};
 use sorcha_e2e::client::{SOON, await_answer, await_register, get, items, request, submit, text};

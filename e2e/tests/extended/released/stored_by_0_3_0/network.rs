@@ -22,7 +22,8 @@ const SERVING: [&str; 2] = ["stored-peers-0", "stored-peers-1"];
 /// `retention.idempotencyKeys` of the stored network.
 const KEY_RETENTION_HOURS: i64 = 8760;
 
-/// A peer that runs alone, so that no other peer can refill it. A serving peer comes with a client for each of the application's tokens.
+/// A peer that runs alone, so that no other peer can refill it. A serving peer comes with a client for each
+/// of the application's tokens.
 fn unpack(name: &str) -> anyhow::Result<(Solo, Vec<Rest>)> {
     let peer = Solo::prepare_in("sorcha.local", name)?;
     extract(ARCHIVE, peer.path())?;

@@ -1,4 +1,5 @@
-//! The backup: its writer's Deployment and certificate, the conditions `BackedUp` and `Restored`, and the roots of a restore.
+//! The backup: its writer's Deployment and certificate, the conditions `BackedUp` and `Restored`, and the
+//! roots of a restore.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A minimal fake cluster. It answers the requests of the real executor, imitates Kubernetes' controllers and records
-//! a transcript. One tick is ten seconds.
+//! A minimal fake cluster. It answers the requests of the real executor, imitates Kubernetes' controllers and
+//! records a transcript. One tick is ten seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

@@ -1,4 +1,5 @@
-//! Tests that a rollout keeps a peer of version 0.1 running while its volume has no room for the import of its store.
+//! Tests that a rollout keeps a peer of version 0.1 running while its volume has no room for the import of
+//! its store.
 
 use sorcha_operator_plan::step::Step;
 

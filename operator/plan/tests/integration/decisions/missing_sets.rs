@@ -1,4 +1,5 @@
-//! Tests that no peer is lost with a StatefulSet that was deleted by hand, or by an operator that exited between two writes.
+//! Tests that no peer is lost with a StatefulSet that was deleted by hand, or by an operator that exited
+//! between two writes.
 
 use sorcha_operator_plan::observed::{FailureReason, ObservedPool};
 use sorcha_operator_plan::step::Step;

@@ -1,4 +1,5 @@
-//! Scenario tests of the planner. Transcripts record the steps, their order, and the resulting Events and conditions.
+//! Scenario tests of the planner. Transcripts record the steps, their order, and the resulting Events and
+//! conditions.
 
 mod applications;
 mod backup;

@@ -1,4 +1,5 @@
-//! Decisions that depend on what peers report about partners. Each test edits the reports of a network at rest, and plans once.
+//! Decisions that depend on what peers report about partners. Each test edits the reports of a network at
+//! rest, and plans once.
 
 use sha2::{Digest as _, Sha256};
 use sorcha_crds::{Partner, SorchaPeerNetworkStatus};

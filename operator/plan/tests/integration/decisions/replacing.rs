@@ -143,7 +143,8 @@ fn a_revision_that_its_controller_has_not_seen_replaces_no_peer() {
     assert_eq!(cluster.status.expect("it was planned").pools[0].updated_replicas, 0);
 }
 
-/// Simulates unreachable nodes: the peers are not ready and do not answer, but their last known status is running.
+/// Simulates unreachable nodes: the peers are not ready and do not answer, but their last known status is
+/// running.
 fn cut_off(cluster: &mut Cluster, ordinals: &[u32]) {
     let now = cluster.observed.now_unix_ms;
     for (ordinal, pod) in &mut cluster.observed.pools.get_mut("peers").expect("it is there").pods {

@@ -1,5 +1,6 @@
-//! Tests of the rotation of a network's root certificate. `Announce` adds the next root to the trust bundle, `Switch` makes it sign, and
-//! `Retire` removes the previous root. The last two steps wait for every peer. `Cluster::run` counts in ticks of ten seconds.
+//! Tests of the rotation of a network's root certificate. `Announce` adds the next root to the trust bundle,
+//! `Switch` makes it sign, and `Retire` removes the previous root. The last two steps wait for every peer.
+//! `Cluster::run` counts in ticks of ten seconds.
 
 use std::collections::BTreeMap;
 
@@ -92,7 +93,8 @@ fn only_a_root_that_the_operator_created_is_rotated_by_age() {
         Some(RotationStep::Announce { request: String::new(), stale_skips: String::new() })
     );
 
-    // A root that the user provided is not rotated automatically. A finding names the annotation that rotates it.
+    // A root that the user provided is not rotated automatically. A finding names the annotation that rotates
+    // it.
     if let RootSecret::Usable(authority) = &mut cluster.observed.authority.root {
         authority.is_own = false;
     }

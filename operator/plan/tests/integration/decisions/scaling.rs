@@ -208,7 +208,8 @@ fn peers_that_never_started_hold_nothing_and_go() {
 #[test]
 fn a_network_that_stops_keeps_volumes_that_were_not_seen_lately() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3\nstorage: {retain: {onScaleDown: false}}"));
-    // The cache is stale: one claim is missing, and another still has the annotation that was removed when its peer came back.
+    // The cache is stale: one claim is missing, and another still has the annotation that was removed when
+    // its peer came back.
     cluster.observed.claims.retain(|it| it.ordinal != 2);
     cluster.observed.claims[1].is_handed_over = true;
     change(&mut cluster, "replicas: 0\nstorage: {retain: {onScaleDown: false}}");

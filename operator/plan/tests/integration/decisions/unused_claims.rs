@@ -1,4 +1,5 @@
-//! A peer that never ran goes when the manifest is taken back. A peer that may have run is waited for, and the conditions say why.
+//! A peer that never ran goes when the manifest is taken back. A peer that may have run is waited for, and
+//! the conditions say why.
 
 use std::collections::BTreeSet;
 

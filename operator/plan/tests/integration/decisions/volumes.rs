@@ -1,4 +1,5 @@
-//! Tests that volumes expand if their StorageClass allows it, and that a StatefulSet is recreated without touching its pods.
+//! Tests that volumes expand if their StorageClass allows it, and that a StatefulSet is recreated without
+//! touching its pods.
 
 use super::cluster::Cluster;
 use super::{change, manifest};

@@ -1,4 +1,5 @@
-//! Doubtful values and a change of the image are reported in the condition `Warnings` and as one Event, and the operator goes on.
+//! Doubtful values and a change of the image are reported in the condition `Warnings` and as one Event, and
+//! the operator goes on.
 
 use crate::decisions::{Cluster, change, manifest};
 

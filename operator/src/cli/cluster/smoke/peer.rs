@@ -1,5 +1,5 @@
-//! The smoke test's calls to a peer: submit a transaction, and read its body. The peer's REST API listens on loopback only, so each call
-//! forwards a port through the API server.
+//! The smoke test's calls to a peer: submit a transaction, and read its body. The peer's REST API listens on
+//! loopback only, so each call forwards a port through the API server.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
-//! The smoke test of an installed operator: creates a network, sends a transaction through it, and deletes it.
+//! The smoke test of an installed operator: creates a network, sends a transaction through it, and deletes
+//! it.
 //!
-//! It uses only the manifest, the `Ready` condition and the peers' REST API. It deletes only networks that smoke tests created.
+//! It uses only the manifest, the `Ready` condition and the peers' REST API. It deletes only networks that
+//! smoke tests created.
 
 use std::cell::{OnceCell, RefCell};
 use std::time::Duration;
@@ -68,7 +70,8 @@ struct SmokeTest<'a> {
     pods: Api<Pod>,
     options: &'a SmokeArgs,
     report: &'a dyn Fn(&str),
-    /// Set just before the network is created. It identifies the network even if the response to that request is lost.
+    /// Set just before the network is created. It identifies the network even if the response to that request
+    /// is lost.
     run_id: OnceCell<String>,
     /// What the test waits for, and the last observed state, for the message at the deadline.
     seen: RefCell<(String, String)>,
@@ -237,7 +240,8 @@ impl SmokeTest<'_> {
         Ok(())
     }
 
-    /// Deletes the network with this UID, if one is given. Then waits until no network or pod of that name is left.
+    /// Deletes the network with this UID, if one is given. Then waits until no network or pod of that name is
+    /// left.
     async fn remove(&self, uid: Option<String>) -> Result<(), Failure> {
         let name = &self.options.name;
         if uid.is_some() {

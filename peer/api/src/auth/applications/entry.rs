@@ -45,7 +45,8 @@ pub(crate) struct Application {
 }
 
 impl Application {
-    /// The permissions that probably do not allow what their writer thinks. `is_known` tells whether a private register exists.
+    /// The permissions that probably do not allow what their writer thinks. `is_known` tells whether a
+    /// private register exists.
     pub(super) fn warnings(&self, is_known: &dyn Fn(&str) -> bool) -> Vec<String> {
         let read = self.read.iter().map(|name| ("read", permitted_register_warning(name)));
         let write = self.write.iter().map(|name| ("write", permitted_register_warning(name)));
@@ -115,7 +116,8 @@ pub fn check_name(name: &str) -> Result<(), String> {
 
 /// Relative paths begin at `directory`. The error begins with the line at fault.
 ///
-/// If only some of the entry's token files are unusable, the entry counts, and their errors are added to `faults`.
+/// If only some of the entry's token files are unusable, the entry counts, and their errors are added to
+/// `faults`.
 pub(super) fn parse_entry(
     entry: &YamlNode,
     directory: &Path,

@@ -1,4 +1,5 @@
-//! Reads the fields of a group in a file of applications. Errors begin with the line at fault and show no value, which may be a token.
+//! Reads the fields of a group in a file of applications. Errors begin with the line at fault and show no
+//! value, which may be a token.
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,8 @@
-//! Reads a file of applications: `listen.applicationsFile`, or `applications.yaml` of the port for applications.
+//! Reads a file of applications: `listen.applicationsFile`, or `applications.yaml` of the port for
+//! applications.
 //!
-//! An application is a client of the API with its own token or service account, and the registers that it may read and write.
+//! An application is a client of the API with its own token or service account, and the registers that it may
+//! read and write.
 
 mod entry;
 mod fields;
@@ -129,7 +131,8 @@ pub fn check(path: &Path) -> Result<(), String> {
     ApplicationList::read(path)?.check_complete()
 }
 
-/// What is probably a mistake in a valid file. `is_known` tells whether a private register exists. Blocks the thread.
+/// What is probably a mistake in a valid file. `is_known` tells whether a private register exists. Blocks the
+/// thread.
 pub fn warnings(path: &Path, is_known: &dyn Fn(&str) -> bool) -> Result<Vec<String>, String> {
     let list = ApplicationList::read(path)?;
     if !list.has_list {

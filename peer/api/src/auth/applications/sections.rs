@@ -16,7 +16,8 @@ const FAILOVER_KEY_CHARS_MIN: usize = 32;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AccountSettings {
     pub(crate) audience: String,
-    /// An error refuses only the service accounts: applications with a token of their own do not need the keys.
+    /// An error refuses only the service accounts: applications with a token of their own do not need the
+    /// keys.
     pub(crate) keys: Result<KeySet, String>,
 }
 

@@ -1,4 +1,5 @@
-//! Finds the cursors that have parked, failing or unread transactions, and notes for how long each has not been catching up.
+//! Finds the cursors that have parked, failing or unread transactions, and notes for how long each has not
+//! been catching up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use tokio::time::{Instant, timeout};
 use crate::problems::facts::{Backlog, CursorFacts, LARGE_BACKLOG, has_private_registers};
 use crate::state::LocalApi;
 
-/// Counting a backlog may read the index of all transactions. Above this product of cursors and transactions, the backlogs are counted only
-/// once in `SAMPLE_INTERVAL`. Both are guesses.
+/// Counting a backlog may read the index of all transactions. Above this product of cursors and transactions,
+/// the backlogs are counted only once in `SAMPLE_INTERVAL`. Both are guesses.
 const CHEAP_COUNT_MAX: u64 = 100_000;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// A later check takes the result of a slower count, so that the peer does not seem stuck. Guess.

@@ -1,5 +1,5 @@
-//! Reads the `Facts` from the running peer. This happens every few seconds, so it sends nothing to other peers, and whatever is costly on a
-//! large peer is read less often or in parts.
+//! Reads the `Facts` from the running peer. This happens every few seconds, so it sends nothing to other
+//! peers, and whatever is costly on a large peer is read less often or in parts.
 
 mod cursors;
 mod load;
@@ -29,7 +29,8 @@ use crate::view;
 
 /// The oldest entries of the outbox that are examined. Guess.
 const OUTBOX_ENTRIES_MAX: usize = 256;
-/// The files of one renewal may be written one after the other, so a failed reload counts only after this time. Guess.
+/// The files of one renewal may be written one after the other, so a failed reload counts only after this
+/// time. Guess.
 const RELOAD_GRACE: Duration = Duration::from_secs(15);
 
 /// What one call of [`gather_facts`] leaves for the next.

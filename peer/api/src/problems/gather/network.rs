@@ -23,10 +23,11 @@ use crate::store_reads::read_store;
 /// With more known peers than this, they are listed only once in `SAMPLE_INTERVAL`. Both are guesses.
 const CHEAP_PEERS_MAX: usize = 256;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
-/// Peers that are reported as away; further ones appear when these have returned. Guess: more than people read.
+/// Peers that are reported as away; further ones appear when these have returned. Guess: more than people
+/// read.
 const AWAY_MAX: usize = 64;
-/// Without a roster, nothing says whether a lost peer should return, so it is reported only for this time. Guess: an administrator has
-/// seen it by then.
+/// Without a roster, nothing says whether a lost peer should return, so it is reported only for this time.
+/// Guess: an administrator has seen it by then.
 const LOST_REPORTED_MS: u64 = 7 * 86_400_000;
 
 /// The last sample.
@@ -104,7 +105,8 @@ fn compare_spelling(setting: &'static str, own: &str, other: &str, peer_uri: &st
     })
 }
 
-/// The letters and digits in lower case. Numbers stay apart, because `hall-1-12` and `hall-11-2` are two places.
+/// The letters and digits in lower case. Numbers stay apart, because `hall-1-12` and `hall-11-2` are two
+/// places.
 fn simplify_label(label: &str) -> String {
     let mut plain = String::new();
     for word in label.to_lowercase().split(|letter: char| !letter.is_alphanumeric()) {
@@ -174,8 +176,9 @@ impl<'a> Survey<'a> {
         site.into_iter().chain(zone).collect()
     }
 
-    /// Whether a known peer should have a working link to this one, and has none. In a large network, or between two peers behind NATs, a
-    /// missing link means nothing. Such a peer counts as away once the core has forgotten it.
+    /// Whether a known peer should have a working link to this one, and has none. In a large network, or
+    /// between two peers behind NATs, a missing link means nothing. Such a peer counts as away once the core
+    /// has forgotten it.
     fn is_missing(&self, peer: &PeerView) -> bool {
         let expects_link = self.rules.is_full_mesh && (peer.link.is_some() || !peer.addresses.is_empty());
         self.status.peers_linked == 0 || (expects_link && !self.rules.is_reachable(peer))

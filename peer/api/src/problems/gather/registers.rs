@@ -1,5 +1,5 @@
-//! Finds the private registers that need attention. The main loop has to decode a register for that, so each call examines only a few dozen
-//! further ones, beside those that needed attention at the last call.
+//! Finds the private registers that need attention. The main loop has to decode a register for that, so each
+//! call examines only a few dozen further ones, beside those that needed attention at the last call.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::registers::warnings;
 pub(super) struct RegisterScan {
     /// The names that this pass has yet to examine. The core limits their number.
     pending: Vec<Arc<str>>,
-    /// The registers that needed attention at the last call: the `DECODED_MAX` with the most serious conditions.
+    /// The registers that needed attention at the last call: the `DECODED_MAX` with the most serious
+    /// conditions.
     watched: Vec<Arc<str>>,
 }
 
@@ -78,7 +79,8 @@ fn examine(
     })
 }
 
-/// `known`: the names in the roster. Without a roster, and for a partner's peer, nothing says which peers exist.
+/// `known`: the names in the roster. Without a roster, and for a partner's peer, nothing says which peers
+/// exist.
 fn name_if_unknown(uri: &str, own: &str, known: &BTreeSet<&str>) -> Option<String> {
     let name = sorcha_text::peer_name(uri, own);
     (name != uri && !known.is_empty() && !known.contains(name)).then(|| name.to_owned())

@@ -8,12 +8,13 @@ use sorcha_proto::v1::{BackupFinding, BackupReport};
 
 use crate::problems::facts::Facts;
 
-/// The kinds of warnings that are no fault of the backup: an old key is no longer needed, the peer itself lacks transactions, or a lock
-/// has not ended yet.
+/// The kinds of warnings that are no fault of the backup: an old key is no longer needed, the peer itself
+/// lacks transactions, or a lock has not ended yet.
 const HARMLESS_WARNINGS: [&str; 4] = ["unused-key", BEHIND, "away", ERASURE_LOCKED];
 const BEHIND: &str = "behind";
 const ERASURE_LOCKED: &str = "erasure-locked";
-/// How long after its start a peer may take to bring its own backup up to date. Guess: it has caught up, and finished a run.
+/// How long after its start a peer may take to bring its own backup up to date. Guess: it has caught up, and
+/// finished a run.
 const FIRST_RUN_MS: u64 = 60_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Problem> {

@@ -1,4 +1,5 @@
-//! Problems with the peer's right to take part: its membership, its certificate, and the machines and the authority that issue it.
+//! Problems with the peer's right to take part: its membership, its certificate, and the machines and the
+//! authority that issue it.
 
 use std::ops::Range;
 
@@ -12,8 +13,8 @@ use crate::problems::facts::Facts;
 
 /// How long a peer that has just started may wait for its first certificate. Guess.
 const ENROLMENT_MS_MAX: u64 = 60_000;
-/// The shares of a certificate's lifetime that are left when the alerts `SorchaPeerCertificateNotRenewed` and `SorchaPeerCertificateEnds`
-/// fire.
+/// The shares of a certificate's lifetime that are left when the alerts `SorchaPeerCertificateNotRenewed` and
+/// `SorchaPeerCertificateEnds` fire.
 const LATE_PERCENT: u64 = 25;
 const URGENT_PERCENT: u64 = 5;
 /// With more of the lifetime left, a failed renewal may be no more than a restart of the operator. Guess.

@@ -19,7 +19,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     let away = network.away.iter().filter(|peer| !network.banned_by.contains(&peer.uri));
     let mut problems: Vec<Problem> = away.map(|peer| peer_away(facts, peer)).collect();
     problems.extend(network.unlinked_partners.iter().map(|partner| partner_not_linked(facts, partner)));
-    // If only one peer or partner is missing, it is probably off. If several are, this peer is probably cut off.
+    // If only one peer or partner is missing, it is probably off. If several are, this peer is probably cut
+    // off.
     if state == State::Offline && (problems.len() != 1 || facts.duplicate.is_some()) {
         problems = vec![no_links(facts)];
     } else if problems.is_empty() {

@@ -1,4 +1,5 @@
-//! Words the commands that change the members. They work on a peer's files, which they find through its configuration file.
+//! Words the commands that change the members. They work on a peer's files, which they find through its
+//! configuration file.
 
 use sorcha_problems::{Command, Program};
 
@@ -12,8 +13,8 @@ pub(super) struct MemberCommand {
 }
 
 impl MemberCommand {
-    /// A command to run on the machine of `peer`. Only the file of this peer is known, and naming it for another peer on the same machine
-    /// would change the wrong one.
+    /// A command to run on the machine of `peer`. Only the file of this peer is known, and naming it for
+    /// another peer on the same machine would change the wrong one.
     pub(super) fn on_peer(facts: &Facts, peer: Option<&str>, verb: &str) -> Self {
         let line = Command::new(Program::Other, ["sudo", "sorcha-peer", verb]);
         let name = facts.status.name.as_str();

@@ -1,7 +1,7 @@
 //! The rules that turn the facts about a peer into its problems. They do no I/O and read no clock.
 //!
-//! Other peers and the operator show these problems too. A sentence therefore names this peer, and a problem that may reveal anything about
-//! a private register is marked as private.
+//! Other peers and the operator show these problems too. A sentence therefore names this peer, and a problem
+//! that may reveal anything about a private register is marked as private.
 
 mod backups;
 mod certificates;

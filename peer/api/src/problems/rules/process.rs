@@ -1,4 +1,5 @@
-//! Problems of the peer's process and machine: a drain, a second process, the clock, the load and the configuration.
+//! Problems of the peer's process and machine: a drain, a second process, the clock, the load and the
+//! configuration.
 
 use sorcha_problems::wording::{count, sentence, span};
 use sorcha_problems::{Code, Command, Problem, Program};

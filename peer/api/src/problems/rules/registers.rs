@@ -1,4 +1,5 @@
-//! Problems of private registers. A register has at most one problem about its members, and all of these problems are private.
+//! Problems of private registers. A register has at most one problem about its members, and all of these
+//! problems are private.
 
 use sorcha_peer_node::handle::OpenNamesake;
 use sorcha_problems::wording::{count, sentence};

@@ -1,4 +1,5 @@
-//! Problems about shorter retentions that wait before they delete anything, because they are probably mistakes.
+//! Problems about shorter retentions that wait before they delete anything, because they are probably
+//! mistakes.
 
 use sorcha_problems::{Code, Command, Problem};
 

@@ -6,8 +6,9 @@ use sorcha_problems::{Code, Command, Problem, Severity};
 
 use crate::problems::facts::Facts;
 
-/// A disk is nearly full if less than a tenth is free, as in the alert `SorchaPeerDiskNearlyFull`. A tenth of a large shared disk is plenty
-/// for a small store, so the free space must also be less than the store's size, or than this. Guess.
+/// A disk is nearly full if less than a tenth is free, as in the alert `SorchaPeerDiskNearlyFull`. A tenth of
+/// a large shared disk is plenty for a small store, so the free space must also be less than the store's
+/// size, or than this. Guess.
 const AMPLE_BYTES: u64 = 1 << 30;
 
 const MAKE_ROOM: &str =
@@ -17,8 +18,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     [refuses(facts), nearly_full(facts), damaged(facts)].into_iter().flatten().collect()
 }
 
-/// A sentence that ends with a detail from the store. A detail may be about a private transaction, so a peer that has private registers
-/// only names the line of its status that has the detail.
+/// A sentence that ends with a detail from the store. A detail may be about a private transaction, so a peer
+/// that has private registers only names the line of its status that has the detail.
 fn explain(facts: &Facts, start: &str, detail: &str, line: &str) -> String {
     if facts.has_private_registers() {
         format!("{start}: see the line `{line}` of its status.")

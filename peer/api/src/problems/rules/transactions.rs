@@ -1,4 +1,5 @@
-//! Problems of transactions that have not got where they should: those in the outbox or in quarantine, and those that the peer has missed.
+//! Problems of transactions that have not got where they should: those in the outbox or in quarantine, and
+//! those that the peer has missed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +24,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     for entry in facts.outbox.iter().filter(|entry| is_late(facts, entry)) {
         oldest.entry(entry.private.as_deref()).or_insert(entry);
     }
-    // Open transactions come first. If a trust domain has both kinds, the problem about the open ones is kept, which other peers may see.
+    // Open transactions come first. If a trust domain has both kinds, the problem about the open ones is
+    // kept, which other peers may see.
     let mut quarantine: BTreeMap<(bool, &str), (&QuarantinedTransaction, u64)> = BTreeMap::new();
     for entry in &facts.quarantine {
         quarantine.entry((entry.is_private, trust_domain_of(&entry.signer))).or_insert((entry, 0)).1 += 1;
@@ -34,8 +36,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     problems
 }
 
-/// A peer without links is alone on purpose, or has a problem that says so. The same holds for the only member of a register. A
-/// backlog that is moving needs no administrator, however old it is.
+/// A peer without links is alone on purpose, or has a problem that says so. The same holds for the only
+/// member of a register. A backlog that is moving needs no administrator, however old it is.
 fn is_late(facts: &Facts, entry: &OutboxView) -> bool {
     let has_single_holder = facts.registers.iter().any(|register| {
         entry.private.as_ref() == Some(&register.name)

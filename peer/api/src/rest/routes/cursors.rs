@@ -1,4 +1,5 @@
-//! Routes for cursors: list, delete, acknowledge, take batches as one of several consumers, and handle parked transactions.
+//! Routes for cursors: list, delete, acknowledge, take batches as one of several consumers, and handle parked
+//! transactions.
 
 use std::time::Duration;
 

@@ -31,10 +31,11 @@ use crate::rest::submissions_json::{
     AcceptedSubmission, SubmissionJson, SubmissionList, SubmissionResult, SubmissionResults,
 };
 
-/// Submissions of one request that are in flight. Guess: one full signature's worth is written while the next is prepared.
+/// Submissions of one request that are in flight. Guess: one full signature's worth is written while the next
+/// is prepared.
 const WINDOW: usize = 2 * HEADERS_PER_SIGNATURE_MAX;
-/// With less room on the disk, submissions go one by one: a nearly full store may refuse one group commit and accept a smaller, later
-/// one. Guess: several of the largest requests.
+/// With less room on the disk, submissions go one by one: a nearly full store may refuse one group commit and
+/// accept a smaller, later one. Guess: several of the largest requests.
 const WINDOW_ROOM_BYTES_MIN: u64 = 32 * 1024 * 1024;
 
 type Outcome = Result<DurableSubmission, ApiError>;
@@ -102,7 +103,8 @@ fn admit(
     let register = register.unwrap_or_default();
     let key = key.unwrap_or_default();
     access.check_write(&register)?;
-    // The characters that the header `Idempotency-Key` can carry. Others are reserved for the keys that serving peers share.
+    // The characters that the header `Idempotency-Key` can carry. Others are reserved for the keys that
+    // serving peers share.
     if key.len() > KEY_CHARS_MAX || !key.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) {
         let shown = excerpt(&key);
         let message =
@@ -119,7 +121,8 @@ fn admit(
     Ok(CompleteSubmission { register, body, headers, idempotency_key: key, submitted, level, privacy })
 }
 
-/// Gives the first temporary refusal to all later submissions that were refused, so that the caller can send the whole rest again.
+/// Gives the first temporary refusal to all later submissions that were refused, so that the caller can send
+/// the whole rest again.
 fn repeat_temporary_refusal(outcomes: &mut [Outcome]) {
     let mut refusals = outcomes.iter_mut().filter_map(|outcome| outcome.as_mut().err());
     let Some(first) = refusals.find(|error| is_temporary(error)) else { return };

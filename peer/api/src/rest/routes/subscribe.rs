@@ -1,4 +1,5 @@
-//! Serves `GET /v1/subscribe`: a subscription to transactions as server-sent events. The client acknowledges with separate POST requests.
+//! Serves `GET /v1/subscribe`: a subscription to transactions as server-sent events. The client acknowledges
+//! with separate POST requests.
 //!
 //! Each event has a name and a line of JSON. A client without a cursor resumes with the id of its last event
 //! (`Last-Event-ID`), as browsers do by themselves; one with a cursor resumes after its last acknowledgement.

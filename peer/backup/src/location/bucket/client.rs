@@ -1,4 +1,5 @@
-//! The S3 requests of a backup. `object_store` finds the credentials and signs all requests, and builds those that it knows.
+//! The S3 requests of a backup. `object_store` finds the credentials and signs all requests, and builds those
+//! that it knows.
 
 use std::time::Duration;
 
@@ -47,7 +48,8 @@ impl S3Client {
         Ok(Self { store, http, prefix, region: region.to_owned(), requester_pays })
     }
 
-    /// Fetches a role's keys ahead of a request, so that an error of the token service is not taken for one of the bucket.
+    /// Fetches a role's keys ahead of a request, so that an error of the token service is not taken for one
+    /// of the bucket.
     async fn authenticate(&self) -> Result<&AmazonS3, RequestError> {
         match self.store.credentials().get_credential().await {
             Ok(_) => Ok(&self.store),
@@ -59,7 +61,8 @@ impl S3Client {
         Path::parse(format!("{}{path}", self.prefix)).map_err(RequestError::from_library)
     }
 
-    /// Returns `None` for the placeholder of a folder, and for other keys that no object of a backup can have.
+    /// Returns `None` for the placeholder of a folder, and for other keys that no object of a backup can
+    /// have.
     fn path_of(&self, key: &str) -> Option<String> {
         let path = key.strip_prefix(&self.prefix)?;
         (!key.ends_with('/') && Path::parse(key).is_ok()).then(|| path.to_owned())
@@ -183,7 +186,8 @@ impl S3Client {
             .map(drop)
     }
 
-    /// Returns `None` if the setting is absent. A server that does not know it either rejects the query or ignores it.
+    /// Returns `None` if the setting is absent. A server that does not know it either rejects the query or
+    /// ignores it.
     async fn get_setting<T: DeserializeOwned>(
         &self,
         key: &Path,
@@ -200,7 +204,8 @@ impl S3Client {
         }
     }
 
-    /// Sends a request that `object_store` lacks, and returns the body of a successful response. The empty key is the bucket itself.
+    /// Sends a request that `object_store` lacks, and returns the body of a successful response. The empty
+    /// key is the bucket itself.
     async fn send(
         &self,
         method: Method,

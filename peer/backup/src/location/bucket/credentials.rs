@@ -1,4 +1,5 @@
-//! The settings of a bucket: the variables that Amazon's tools read, from the environment or from files of those names.
+//! The settings of a bucket: the variables that Amazon's tools read, from the environment or from files of
+//! those names.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,8 @@ use sorcha_text::read_text_file;
 
 /// In a directory of credentials: further roots for the server's certificate.
 const ROOTS_FILE: &str = "ca.crt";
-/// Variables that name a source of temporary keys. Without one, `object_store` would ask the metadata address of EC2.
+/// Variables that name a source of temporary keys. Without one, `object_store` would ask the metadata address
+/// of EC2.
 const KEY_SOURCES: [&str; 4] = [
     "AWS_WEB_IDENTITY_TOKEN_FILE",
     "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
@@ -98,7 +100,8 @@ impl Credentials {
                 builder = builder.with_config(key, value);
             }
         }
-        // Buckets with object lock refuse an upload without a checksum, and some other servers refuse one with it.
+        // Buckets with object lock refuse an upload without a checksum, and some other servers refuse one
+        // with it.
         if self.values.get("AWS_CHECKSUM_ALGORITHM").is_none_or(|value| !value.eq_ignore_ascii_case("none")) {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
@@ -108,7 +111,8 @@ impl Credentials {
         Ok(builder)
     }
 
-    /// As in Amazon's tools, the general endpoint is also that of STS. A token for another server must not be sent to Amazon.
+    /// As in Amazon's tools, the general endpoint is also that of STS. A token for another server must not be
+    /// sent to Amazon.
     fn default_token_service(&self) -> Option<String> {
         let (name, value) = ["AWS_ENDPOINT_URL", "AWS_ENDPOINT"]
             .into_iter()

@@ -57,7 +57,8 @@ impl ErrorResponse {
         self.status == StatusCode::NOT_FOUND && self.code != "NoSuchBucket"
     }
 
-    /// Whether the server rejects this request in particular. Servers answer a lock, and a feature that they lack, in many ways.
+    /// Whether the server rejects this request in particular. Servers answer a lock, and a feature that they
+    /// lack, in many ways.
     pub(super) fn is_rejected(&self) -> bool {
         matches!(self.status.as_u16(), 400 | 401 | 403 | 405 | 409 | 501)
             && !self.is_transient()
@@ -121,7 +122,8 @@ pub(super) enum RequestError {
 }
 
 impl RequestError {
-    /// Finds the cause among an error's sources. The outer errors have URLs and durations, which differ with each attempt.
+    /// Finds the cause among an error's sources. The outer errors have URLs and durations, which differ with
+    /// each attempt.
     pub(super) fn from_library(error: impl Error + 'static) -> Self {
         let mut cause: &(dyn Error + 'static) = &error;
         loop {
@@ -150,7 +152,8 @@ pub(super) struct ErrorContext {
 }
 
 impl ErrorContext {
-    /// One sentence, which stays the same when the request is repeated. `right` is the right that the request needs.
+    /// One sentence, which stays the same when the request is repeated. `right` is the right that the request
+    /// needs.
     pub(super) fn explain(&self, error: &RequestError, right: &str) -> Failure {
         let Self { bucket, server, .. } = self;
         match error {

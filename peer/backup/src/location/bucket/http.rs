@@ -136,7 +136,8 @@ fn last_requested_byte(request: &HttpRequest) -> Option<usize> {
     request.headers().get(RANGE)?.to_str().ok()?.strip_prefix("bytes=0-")?.parse().ok()
 }
 
-/// A server may ignore a range and send the whole object (RFC 9110, 14.2), but `object_store` insists on a partial response.
+/// A server may ignore a range and send the whole object (RFC 9110, 14.2), but `object_store` insists on a
+/// partial response.
 fn cut_to_range(response: &mut Response<Bytes>, last: usize) {
     let length = response.body().len();
     if length == 0 {

@@ -1,4 +1,5 @@
-//! A backup in an S3 bucket. This file interprets the responses of different servers, and works around missing rights.
+//! A backup in an S3 bucket. This file interprets the responses of different servers, and works around
+//! missing rights.
 
 mod client;
 mod credentials;
@@ -22,7 +23,8 @@ use self::http::Http;
 use self::xml::{DefaultRetention, Retention};
 use super::storage::{Deletion, LockError, Refusal, Storage, Version, VersionList};
 
-/// How many versions of one object are deleted if they cannot be listed. Guess: it has several only if its upload was repeated.
+/// How many versions of one object are deleted if they cannot be listed. Guess: it has several only if its
+/// upload was repeated.
 const UNLISTED_VERSIONS_MAX: usize = 16;
 /// The id of a version that was written while versioning was off.
 const NULL_VERSION: &str = "null";

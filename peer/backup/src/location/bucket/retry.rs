@@ -1,4 +1,5 @@
-//! Retries requests: for minutes if a server is overloaded, but only briefly if its address is probably mistyped.
+//! Retries requests: for minutes if a server is overloaded, but only briefly if its address is probably
+//! mistyped.
 //!
 //! Every request can be repeated safely, because an object's name determines its content.
 
@@ -14,9 +15,11 @@ use tokio::time::{Instant, sleep};
 
 use super::error::ErrorResponse;
 
-/// For a server that throttles, fails or stalls. It is the default of `object_store`, and a signature stays valid for longer.
+/// For a server that throttles, fails or stalls. It is the default of `object_store`, and a signature stays
+/// valid for longer.
 const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(180);
-/// For a server that is down. Guess: enough for a restart, and the peer's status still shows an outage within a minute.
+/// For a server that is down. Guess: enough for a restart, and the peer's status still shows an outage within
+/// a minute.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// For an address at which no server has answered yet. Guess.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(2);

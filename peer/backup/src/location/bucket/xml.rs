@@ -17,7 +17,8 @@ fn parse_unix_ms<'de, D: Deserializer<'de>>(input: D) -> Result<u64, D::Error> {
     Ok(u64::try_from(time.as_millisecond()).unwrap_or(0))
 }
 
-/// The response to ListObjectVersions. Google Cloud Storage has other names for the ids and the markers, and no delete markers.
+/// The response to ListObjectVersions. Google Cloud Storage has other names for the ids and the markers, and
+/// no delete markers.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct VersionPage {

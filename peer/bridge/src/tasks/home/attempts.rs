@@ -1,8 +1,8 @@
-//! Tracks the attempts to get a transaction from a replica sealed by the home's validator, and decides when to retry and when to
-//! give up.
+//! Tracks the attempts to get a transaction from a replica sealed by the home's validator, and decides when
+//! to retry and when to give up.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::HashMap;
 
@@ -32,7 +32,8 @@ pub(super) struct Attempts {
 pub(super) struct AttemptTable {
     by_id: HashMap<String, Attempts>,
     last_order: u64,
-    /// The validator's count of accepted transactions when it last failed at a new one. Until that rises, it may fail for all.
+    /// The validator's count of accepted transactions when it last failed at a new one. Until that rises, it
+    /// may fail for all.
     last_new_failure_at: Option<u64>,
 }
 
@@ -56,7 +57,8 @@ impl AttemptTable {
         self.by_id.remove(id);
     }
 
-    /// Whether a transaction has to wait for its predecessor. It never waits for a later one, so two cannot wait for each other.
+    /// Whether a transaction has to wait for its predecessor. It never waits for a later one, so two cannot
+    /// wait for each other.
     pub(super) fn is_preceded(&self, id: &str, predecessor: &str) -> bool {
         self.by_id
             .get(predecessor)
@@ -72,7 +74,8 @@ impl AttemptTable {
         }
     }
 
-    /// The validator has answered 500, having accepted `accepted` transactions so far. Returns whether the transaction is at fault.
+    /// The validator has answered 500, having accepted `accepted` transactions so far. Returns whether the
+    /// transaction is at fault.
     pub(super) fn note_failure(&mut self, id: &str, accepted: u64) -> bool {
         let Some(attempts) = self.by_id.get_mut(id) else { return false };
         if attempts.first_failed_at.is_none() {

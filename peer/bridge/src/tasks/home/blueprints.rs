@@ -1,10 +1,11 @@
-//! Supplies the home's validator with the blueprints (workflow definitions) that are stored in a register. Without them, the
-//! validator would silently drop the actions of workflows that were started at a replica.
+//! Supplies the home's validator with the blueprints (workflow definitions) that are stored in a register.
+//! Without them, the validator would silently drop the actions of workflows that were started at a replica.
 //!
-//! A failure here is only a warning. It does not hold up dockets, or transactions that need no such blueprint.
+//! A failure here is only a warning. It does not hold up dockets, or transactions that need no such
+//! blueprint.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -49,8 +50,8 @@ impl BlueprintKeeper {
         }
     }
 
-    /// Adds the blueprint of a transaction that is about to be submitted, if Redis lacks it. Returns `false` if the register has the
-    /// blueprint, and Redis may not.
+    /// Adds the blueprint of a transaction that is about to be submitted, if Redis lacks it. Returns `false`
+    /// if the register has the blueprint, and Redis may not.
     pub(super) async fn ensure(&self, blueprint: &str) -> bool {
         let RegisterContext { bridge, register, .. } = &self.context;
         let id = self.context.id();

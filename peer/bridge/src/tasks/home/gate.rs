@@ -1,15 +1,16 @@
-//! Pauses a home's tasks while its database lacks dockets that it has already published, as after a restore from a backup. Until
-//! those dockets are back, no transaction goes to the validator and no docket goes to the replicas. Otherwise the register could
-//! fork.
+//! Pauses a home's tasks while its database lacks dockets that it has already published, as after a restore
+//! from a backup. Until those dockets are back, no transaction goes to the validator and no docket goes to
+//! the replicas. Otherwise the register could fork.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use crate::bridge::Bridge;
 use crate::installation::http_client::ServiceError;
 use crate::registers::shared::{Gate, PublishedHead, SharedRegister};
 
-/// Waits until the Register Service has the last published docket. It asks, because a restore may not have been noticed yet.
+/// Waits until the Register Service has the last published docket. It asks, because a restore may not have
+/// been noticed yet.
 pub(crate) async fn await_open(
     bridge: &Bridge,
     register: &SharedRegister,

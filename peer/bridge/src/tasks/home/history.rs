@@ -1,8 +1,9 @@
-//! Finds out which dockets a home has already published, by reading them from its own peer. The peer has signed them and stores
-//! them separately, so this works even after Sorcha's database was restored from an older backup.
+//! Finds out which dockets a home has already published, by reading them from its own peer. The peer has
+//! signed them and stores them separately, so this works even after Sorcha's database was restored from an
+//! older backup.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use sorcha_cli::text::now_unix_ms;
 
@@ -22,7 +23,8 @@ const WITHDRAWALS_MAX: usize = 32;
 pub(super) struct History {
     pub(super) head: PublishedHead,
     pub(super) withdrawals: Vec<Withdrawal>,
-    /// `head` includes all that the peer had received by then, by its own clock; `None` before the first search.
+    /// `head` includes all that the peer had received by then, by its own clock; `None` before the first
+    /// search.
     searched_unix_ms: Option<u64>,
 }
 
@@ -31,7 +33,8 @@ impl History {
         self.searched_unix_ms.is_some()
     }
 
-    /// Raises the head to the last docket that the peer holds. The home's own note spares reading all of them.
+    /// Raises the head to the last docket that the peer holds. The home's own note spares reading all of
+    /// them.
     pub(super) async fn search(&mut self, context: &RegisterContext) -> Result<(), PeerError> {
         let searched_unix_ms = self.searched_unix_ms;
         let since = searched_unix_ms.unwrap_or_else(|| {
@@ -39,11 +42,13 @@ impl History {
             let Some((entry, note)) = notes.head(&context.channel, context.home()) else { return 0 };
             self.head = PublishedHead { height: note.height, hash: note.hash.clone() };
             self.withdrawals.clone_from(&note.withdrawals);
-            // This installation has been a copy since, so the dockets of its earlier time as the home must not be written back.
+            // This installation has been a copy since, so the dockets of its earlier time as the home must
+            // not be written back.
             if entry.note.is_ended && notes.copied_until(context.id(), context.home()) > entry.note.unix_ms {
                 self.withdraw_after(PublishedHead::default());
             }
-            // The bridge's clock has dated the note, and may be ahead of the peer's clock, which has dated its publication.
+            // The bridge's clock has dated the note, and may be ahead of the peer's clock, which has dated
+            // its publication.
             entry.note.unix_ms.min(entry.published_unix_ms)
         });
         let mut dockets = self.read(context, since.saturating_sub(OVERLAP_MS)).await?;

@@ -1,11 +1,12 @@
-//! Publishes each new docket of a home to the peer network. Also publishes the *head note*, which tells replicas the register's
-//! height and latest hash.
+//! Publishes each new docket of a home to the peer network. Also publishes the *head note*, which tells
+//! replicas the register's height and latest hash.
 //!
-//! The publisher controls the *gate*, at which the home's other tasks wait. The gate is open only while Sorcha's database
-//! contains every docket that was published. This keeps a home that was restored from a backup from forking the register.
+//! The publisher controls the *gate*, at which the home's other tasks wait. The gate is open only while
+//! Sorcha's database contains every docket that was published. This keeps a home that was restored from a
+//! backup from forking the register.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,8 +29,8 @@ use crate::tasks::context::{RegisterContext, TaskError};
 
 /// How often the notes of replicas are looked at.
 const TICK: Duration = Duration::from_millis(250);
-/// The validator announces a docket before it writes it. The record is then polled for so long: first at the shortest interval, and later
-/// at a tenth of the time that has passed.
+/// The validator announces a docket before it writes it. The record is then polled for so long: first at the
+/// shortest interval, and later at a tenth of the time that has passed.
 const ANNOUNCED_WAIT: Duration = Duration::from_secs(5);
 const ANNOUNCED_POLL_MIN: Duration = Duration::from_millis(10);
 /// A linked peer that has not caught up after so long is not waited for.
@@ -136,8 +137,8 @@ impl Publisher {
         }
     }
 
-    /// When the last report of a replica came that has more dockets than this home knows to have published; 0: there is none. Any peer
-    /// can claim that, so it only causes a search.
+    /// When the last report of a replica came that has more dockets than this home knows to have published;
+    /// 0: there is none. Any peer can claim that, so it only causes a search.
     fn latest_claim(&self) -> u64 {
         let notes = self.context.bridge.notes.borrow();
         let reports = notes.progress(&self.context.channel, self.context.home());
@@ -262,7 +263,8 @@ impl Publisher {
         })
     }
 
-    /// Withdraws the published dockets that the register lacks. The note says so before any other docket is published under their numbers.
+    /// Withdraws the published dockets that the register lacks. The note says so before any other docket is
+    /// published under their numbers.
     async fn withdraw_lost_dockets(&mut self, record: &Register) -> Result<(), TaskError> {
         let height = self
             .fork
@@ -279,7 +281,8 @@ impl Publisher {
             .await?)
     }
 
-    /// Of a register that is shared for the first time, only the newest docket is published. Replicas ask for the others.
+    /// Of a register that is shared for the first time, only the newest docket is published. Replicas ask for
+    /// the others.
     async fn publish_dockets(&mut self, record: Register) -> Result<(), TaskError> {
         let context = self.context.clone();
         let head = self.history.head.clone();
@@ -312,7 +315,8 @@ impl Publisher {
             register.add_docket(docket.number, docket.transactions.len(), docket.is_partly_verified);
             let ids = Arc::new(docket.transaction_ids.iter().cloned().collect());
             register.gate.send_replace(Gate::Open(self.history.head.clone(), Some(ids)));
-            // A home that was a copy lists what its former home has not sealed, until that is submitted again.
+            // A home that was a copy lists what its former home has not sealed, until that is submitted
+            // again.
             let _writing = register.writing.lock().await;
             docket.transaction_ids.iter().for_each(|id| register.submissions.lock().remove(id));
         }

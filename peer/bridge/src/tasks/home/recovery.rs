@@ -1,8 +1,8 @@
-//! Writes missing dockets back to a home that was restored from a backup. They come from the home's own peer, or from the replica
-//! that the user names with `sorcha-bridge recover --from`.
+//! Writes missing dockets back to a home that was restored from a backup. They come from the home's own peer,
+//! or from the replica that the user names with `sorcha-bridge recover --from`.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,10 +19,12 @@ use crate::tasks::writer::{DocketWriter, Rejection};
 const FORK_SEARCH_MAX: u64 = 10_000;
 /// How long a replica may take for each recalled docket.
 const RECALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often the register is read while a recalled docket is awaited. Guess: as quick as the publisher otherwise notices a restore.
+/// How often the register is read while a recalled docket is awaited. Guess: as quick as the publisher
+/// otherwise notices a restore.
 const RECALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Writes the published dockets that the register lacks, as far as the peer holds them. Returns the fork if the register has others.
+/// Writes the published dockets that the register lacks, as far as the peer holds them. Returns the fork if
+/// the register has others.
 pub(super) async fn write_back(
     context: &RegisterContext,
     history: &History,
@@ -128,8 +130,8 @@ pub(super) async fn recall(context: &RegisterContext, replica: &str) -> Result<(
     Ok(())
 }
 
-/// Fails when a restore or the validator changes the register's height. The publisher must then tell the replicas, which would otherwise
-/// say `current` until the recall has timed out.
+/// Fails when a restore or the validator changes the register's height. The publisher must then tell the
+/// replicas, which would otherwise say `current` until the recall has timed out.
 async fn fail_on_other_height(
     context: &RegisterContext,
     writer: &DocketWriter,

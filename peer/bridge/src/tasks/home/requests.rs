@@ -1,7 +1,7 @@
 //! Answers a replica's request for missing dockets by publishing them again.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::convert::Infallible;
 
@@ -22,8 +22,8 @@ pub(super) async fn answer(context: &RegisterContext) -> Result<Infallible, Task
     context.await_publishing().await;
     let mut requests =
         bridge.peer.follow(channel.cursor(CURSOR), vec![channel.label(Topic::Requests)]).await?;
-    // Of the last answer: the number of its first docket, and when it was finished, by the peer's clock. It also covers
-    // requests that arrived before then.
+    // Of the last answer: the number of its first docket, and when it was finished, by the peer's clock. It
+    // also covers requests that arrived before then.
     let mut answered: Option<(u64, u64)> = None;
     // The docket at which the last answer has failed.
     let mut unreadable: Option<u64> = None;
@@ -105,7 +105,8 @@ async fn publish_again(
 ) -> Result<(), TaskError> {
     let mut dockets = context.read_dockets(*next..height, None);
     while let Some(docket) = dockets.next().await {
-        // A replica of release aae4963 takes the height in the latest message for the home's, so it must not be that of a while ago.
+        // A replica of release aae4963 takes the height in the latest message for the home's, so it must not
+        // be that of a while ago.
         let (record, published) = {
             let observed = context.register.observed.lock();
             (observed.record.clone().ok_or(TaskError::Moved)?, observed.next)

@@ -1,11 +1,12 @@
-//! Forwards transactions that were submitted at replicas to the home's validator, and retries until each is sealed or refused.
+//! Forwards transactions that were submitted at replicas to the home's validator, and retries until each is
+//! sealed or refused.
 //!
-//! The transactions arrive as leased jobs from the peer's work queue, and are forwarded in queue order. A job that waits to be
-//! sealed keeps its lease, and does not block later jobs. It is acknowledged only when its docket is published, so it survives a
-//! crash or a restore.
+//! The transactions arrive as leased jobs from the peer's work queue, and are forwarded in queue order. A job
+//! that waits to be sealed keeps its lease, and does not block later jobs. It is acknowledged only when its
+//! docket is published, so it survives a crash or a restore.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -41,7 +42,8 @@ const REASON_CHARS_MAX: usize = 1_000;
 /// What follows an attempt.
 enum Step {
     Finish(JobResult),
-    /// Until that transaction is published, which it was not at this height. The job is then done if it is its own.
+    /// Until that transaction is published, which it was not at this height. The job is then done if it is
+    /// its own.
     Await {
         transaction: String,
         is_own: bool,
@@ -118,7 +120,8 @@ impl Submitter {
             self.publish_stage(message, id, Stage::Refused, reason, "Refused").await?;
             return Ok(Step::Finish(JobResult::Done));
         }
-        // If this was published before, an earlier bridge process may have given the transaction to the validator.
+        // If this was published before, an earlier bridge process may have given the transaction to the
+        // validator.
         let is_repeated = self.publish_stage(message, id, Stage::Arrived, "", "Arrived").await?;
         let quiet = if is_repeated { bridge.config.sealed_within } else { Duration::ZERO };
         let (attempts, is_new) = self.attempts.lock().enter(id, Instant::now() + quiet);
@@ -220,11 +223,13 @@ impl Submitter {
     /// Why a submission is not given to the validator at all.
     fn objection(&self, submitted: &Submitted, replica: &str) -> Option<&'static str> {
         let RegisterContext { bridge, channel, .. } = &self.context;
-        // Two peers may claim one public register, and then read the same submissions. A replica heeds only the outcomes of its home.
+        // Two peers may claim one public register, and then read the same submissions. A replica heeds only
+        // the outcomes of its home.
         if bridge.notes.borrow().home_of(channel, replica).is_some_and(|home| home != self.context.home()) {
             return Some("it was submitted while this copy followed another home: submit it again");
         }
-        // A home that returns after it was replaced would otherwise fork the register with what has waited for it.
+        // A home that returns after it was replaced would otherwise fork the register with what has waited
+        // for it.
         let has_left = bridge.notes.borrow().has_left(channel, replica);
         if has_left && !bridge.rivals(&channel.register).is_empty() {
             return Some("this copy had left its home before the transaction arrived there: submit it again");
@@ -298,7 +303,8 @@ impl Submitter {
         Ok(self.finish(id))
     }
 
-    /// Tells the replica the stage of the submission in `message`, once for each `occasion`. Returns whether it was told before.
+    /// Tells the replica the stage of the submission in `message`, once for each `occasion`. Returns whether
+    /// it was told before.
     async fn publish_stage(
         &self,
         message: &Message,

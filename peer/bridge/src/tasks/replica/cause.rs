@@ -1,7 +1,8 @@
 //! Finds out why a copy has a docket (ledger block) that its home lacks.
 //!
-//! A docket does not say which installation has sealed it: all validators may have the same name. However, every docket that the bridge
-//! writes has come through its peer. If the peer has never received the docket, the local validator has sealed it.
+//! A docket does not say which installation has sealed it: all validators may have the same name. However,
+//! every docket that the bridge writes has come through its peer. If the peer has never received the docket,
+//! the local validator has sealed it.
 
 use crate::installation::docket::{Docket, unix_milliseconds};
 use crate::network::channel::{Channel, Topic};

@@ -1,8 +1,8 @@
-//! Keeps a replica up to date. Receives the home's dockets and passes them to `DocketWriter`. Also compares the home's latest
-//! height and hash (its *head*) with the replica's, to detect missing dockets and forks.
+//! Keeps a replica up to date. Receives the home's dockets and passes them to `DocketWriter`. Also compares
+//! the home's latest height and hash (its *head*) with the replica's, to detect missing dockets and forks.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -54,7 +54,8 @@ pub(super) struct Follower<'a> {
     /// Why the next docket of the home was refused.
     refusal: Option<String>,
     requester: DocketRequester,
-    /// The peer has reported missing messages, and no later docket would reveal that the newest is among them.
+    /// The peer has reported missing messages, and no later docket would reveal that the newest is among
+    /// them.
     has_gap: bool,
     reporter: ProgressReporter,
     /// When a new name was last tried.
@@ -93,7 +94,8 @@ impl<'a> Follower<'a> {
                 message = messages.next() => match message? {
                     Some(message) => {
                         self.handle(&message).await?;
-                        // Acknowledge nothing while dockets are parked, so that the peer delivers them again after a restart.
+                        // Acknowledge nothing while dockets are parked, so that the peer delivers them again
+                        // after a restart.
                         if !self.writer.has_parked() {
                             messages.acknowledge(message.header.position).await?;
                         }
@@ -134,7 +136,8 @@ impl<'a> Follower<'a> {
     async fn handle(&mut self, message: &Message) -> Result<(), TaskError> {
         let context = self.context;
         let header = &message.header;
-        // Any peer can compute the hashes of a docket, so only messages that the home's peer has signed are trusted.
+        // Any peer can compute the hashes of a docket, so only messages that the home's peer has signed are
+        // trusted.
         let is_from_home = header.origin == context.home();
         let is_outcome_label = header.register == context.channel.label(Topic::Outcomes);
         match serde_json::from_slice::<DocketMessage>(&message.body) {
@@ -175,7 +178,8 @@ impl<'a> Follower<'a> {
         self.context.register.observed.lock().heard_unix_ms = message.header.received_unix_ms;
         let after = number.saturating_add(1);
         let height = docket.register.height;
-        // Only a note lowers the home's height: an old docket that is published again may name a height that is already outdated.
+        // Only a note lowers the home's height: an old docket that is published again may name a height that
+        // is already outdated.
         let is_news = |known: &HomeHead| {
             known.unix_ms <= unix_ms && !(self.has_note && height.max(after) < known.height)
         };
@@ -249,7 +253,8 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// The replica as its home is told of it. A docket of the local validator is reported as a fork, which a home of 0.2.0 understands too.
+    /// The replica as its home is told of it. A docket of the local validator is reported as a fork, which a
+    /// home of 0.2.0 understands too.
     fn chain(&self) -> Chain {
         let cause = self.cause.map(|(_, cause)| cause).unwrap_or_default();
         let chain = Chain { height: self.writer.next, fork: self.fork, cause };
@@ -257,7 +262,8 @@ impl<'a> Follower<'a> {
         Chain { fork: compare(chain, home_height, None).fork(), ..chain }
     }
 
-    /// Notices when the register was changed by others: deleted, restored, or raised by a validator of its own.
+    /// Notices when the register was changed by others: deleted, restored, or raised by a validator of its
+    /// own.
     async fn check_record(&mut self) -> Result<(), TaskError> {
         let height = self.context.record().await?.map(|record| record.height);
         let is_unchanged = height == self.writer.has_record.then_some(self.writer.next)

@@ -1,4 +1,5 @@
-//! The tasks of a replica: this installation's copy of a Sorcha register (ledger) that another installation, the home, writes.
+//! The tasks of a replica: this installation's copy of a Sorcha register (ledger) that another installation,
+//! the home, writes.
 
 mod cause;
 mod follower;

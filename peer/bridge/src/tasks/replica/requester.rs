@@ -1,8 +1,8 @@
-//! Asks the home to publish dockets that a replica lacks and the peer network does not have. That happens if retention has
-//! removed them from every peer, or if they were sealed before the register was shared.
+//! Asks the home to publish dockets that a replica lacks and the peer network does not have. That happens if
+//! retention has removed them from every peer, or if they were sealed before the register was shared.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates (*seals*) the
-//! dockets. Other installations keep copies of the register, called *replicas*.
+//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
+//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,8 @@ pub(super) struct DocketRequester {
 }
 
 impl DocketRequester {
-    /// Sends a request for the dockets from `first` on, if one is due, and returns whether it did. `is_urgent`: none can be on their way.
+    /// Sends a request for the dockets from `first` on, if one is due, and returns whether it did.
+    /// `is_urgent`: none can be on their way.
     pub(super) async fn request(
         &mut self,
         context: &RegisterContext,

@@ -6,7 +6,8 @@ use super::{nat_pmp, pcp, soap, upnp};
 
 const PORT: u16 = 7450;
 
-/// Parses an answer in each format. Only an answer to this request may count, and only the router itself may be called.
+/// Parses an answer in each format. Only an answer to this request may count, and only the router itself may
+/// be called.
 pub fn routers(input: &[u8]) {
     let nonce: pcp::Nonce = [7; 12];
     if let Some(Ok(_)) = pcp::parse(input, nonce, PORT) {

@@ -20,7 +20,8 @@ const REMOTE_ADDRESS: SocketAddr =
 pub struct Gateway {
     /// Its port is not used. IPv6 routers have link-local addresses, which need the scope of the link.
     address: SocketAddr,
-    /// The address of this machine that is mapped. IPv4: the address used towards the router; IPv6: the global address.
+    /// The address of this machine that is mapped. IPv4: the address used towards the router; IPv6: the
+    /// global address.
     pub(super) own_address: IpAddr,
 }
 

@@ -1,4 +1,5 @@
-//! One port mapping on one router, made by the first protocol that the router speaks, and renewed and released by the same.
+//! One port mapping on one router, made by the first protocol that the router speaks, and renewed and
+//! released by the same.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -17,9 +18,11 @@ use crate::nat::interfaces::AddressScope;
 
 /// The port of PCP and NAT-PMP (RFC 6887 § 19.4).
 const ROUTER_PORT: u16 = 5351;
-/// Much shorter than the two hours of RFC 6886 § 3.3, since a router that restarts forgets the mapping until the next renewal.
+/// Much shorter than the two hours of RFC 6886 § 3.3, since a router that restarts forgets the mapping until
+/// the next renewal.
 const LIFETIME: Duration = Duration::from_secs(20 * 60);
-/// The wait for an answer to each attempt of a request (RFC 6886 § 3.1). Three take 1.75 s if the router does not speak the protocol.
+/// The wait for an answer to each attempt of a request (RFC 6886 § 3.1). Three take 1.75 s if the router does
+/// not speak the protocol.
 const ANSWER_TIMEOUTS: ExponentialBuilder =
     ExponentialBuilder::new().with_min_delay(Duration::from_millis(250)).with_max_times(3);
 /// External ports that are tried by UPnP, where the client has to choose.
@@ -50,7 +53,8 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// Maps a TCP port by the first protocol that works; the error lists why each failed. Only PCP can open a firewall for IPv6.
+    /// Maps a TCP port by the first protocol that works; the error lists why each failed. Only PCP can open a
+    /// firewall for IPv6.
     pub(super) async fn obtain(gateway: Gateway, port: u16, nonce: pcp::Nonce) -> Result<Self, String> {
         let methods = [Method::Pcp(nonce), Method::NatPmp, Method::Upnp(None)];
         let count = if gateway.own_address.is_ipv4() { methods.len() } else { 1 };
@@ -76,7 +80,8 @@ impl Lease {
         }
     }
 
-    /// Requests the mapping, for the first time or again. The router may grant another external address than before.
+    /// Requests the mapping, for the first time or again. The router may grant another external address than
+    /// before.
     pub(super) async fn renew(&mut self) -> Result<(), String> {
         let port = self.port;
         let (external, lifetime) = match &mut self.method {

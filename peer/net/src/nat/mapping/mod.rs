@@ -1,7 +1,8 @@
-//! Keeps a port mapping on the router by PCP, NAT-PMP or UPnP, so that other peers can dial this peer through a NAT.
+//! Keeps a port mapping on the router by PCP, NAT-PMP or UPnP, so that other peers can dial this peer through
+//! a NAT.
 //!
-//! Leases are renewed at half their lifetime and released at the end; after a crash the router removes them itself. Over IPv6 there
-//! is no NAT: a mapping opens the router's firewall, and keeps address and port.
+//! Leases are renewed at half their lifetime and released at the end; after a crash the router removes them
+//! itself. Over IPv6 there is no NAT: a mapping opens the router's firewall, and keeps address and port.
 
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -51,8 +52,8 @@ pub struct PortMapping {
     pub error: Option<String>,
 }
 
-/// Keeps this TCP port mapped on the router that `gateway` finds, until `stop`, and sends each change. Releases the port at the end, within
-/// 2 s.
+/// Keeps this TCP port mapped on the router that `gateway` finds, until `stop`, and sends each change.
+/// Releases the port at the end, within 2 s.
 pub async fn keep_mapped(
     gateway: fn() -> Option<Gateway>,
     port: u16,

@@ -1,5 +1,5 @@
-//! The nonce by which a router recognises this peer's mapping (PCP, RFC 6887 § 11.2). It is stored, because after a crash the router
-//! refuses the port to any other nonce until the mapping expires.
+//! The nonce by which a router recognises this peer's mapping (PCP, RFC 6887 § 11.2). It is stored, because
+//! after a crash the router refuses the port to any other nonce until the mapping expires.
 
 use std::path::Path;
 

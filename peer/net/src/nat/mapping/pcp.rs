@@ -1,4 +1,5 @@
-//! Encodes requests and parses answers of the Port Control Protocol (RFC 6887), as far as mapping a TCP port needs it. `lease` sends them.
+//! Encodes requests and parses answers of the Port Control Protocol (RFC 6887), as far as mapping a TCP port
+//! needs it. `lease` sends them.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -15,8 +16,8 @@ const HEADER_BYTES: usize = 24;
 /// Needed to renew or release a mapping.
 pub type Nonce = [u8; 12];
 
-/// A request for a mapping; a lifetime of 0 releases it. `external` is the previous or preferred address, or all zeros,
-/// as for a release (§ 15.1). Over IPv6 it opens the router's firewall.
+/// A request for a mapping; a lifetime of 0 releases it. `external` is the previous or preferred address, or
+/// all zeros, as for a release (§ 15.1). Over IPv6 it opens the router's firewall.
 pub(super) fn request(
     nonce: Nonce,
     client: IpAddr,

@@ -1,4 +1,5 @@
-//! HTTP requests to a router: its description, and calls of its services by SOAP (UPnP Device Architecture 1.1  § 3).
+//! HTTP requests to a router: its description, and calls of its services by SOAP (UPnP Device Architecture
+//! 1.1  § 3).
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,7 +26,8 @@ const ANSWER_BYTES_MAX: usize = 128 * 1024;
 const CONFLICT: &str = "718";
 /// "OnlyPermanentLeasesSupported".
 const ONLY_PERMANENT: &str = "725";
-/// The header name as hyper writes it, and the only spelling that some routers accept, though HTTP ignores the case.
+/// The header name as hyper writes it, and the only spelling that some routers accept, though HTTP ignores
+/// the case.
 const ACTION_HEADER: (&[u8; 12], &[u8; 12]) = (b"\r\nsoapaction", b"\r\nSOAPAction");
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -121,8 +123,8 @@ impl AsyncWrite for SoapActionSpelling {
         let corrected = [&data[..at], expected, &data[at + written.len()..]].concat();
         let sent = std::task::ready!(Pin::new(&mut self.0).poll_write(context, &corrected))?;
         if (at + 1..at + written.len()).contains(&sent) {
-            // A part of the name was sent, and the rest would not be recognised. Does not happen on a new connection,
-            // which takes the whole head.
+            // A part of the name was sent, and the rest would not be recognised. Does not happen on a new
+            // connection, which takes the whole head.
             return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
         }
         Poll::Ready(Ok(sent))

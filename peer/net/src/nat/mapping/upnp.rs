@@ -1,8 +1,8 @@
-//! Port mappings by UPnP (Internet Gateway Device: WANIPConnection 1 and 2, WANPPPConnection). The router is found by SSDP and called
-//! by SOAP.
+//! Port mappings by UPnP (Internet Gateway Device: WANIPConnection 1 and 2, WANPPPConnection). The router is
+//! found by SSDP and called by SOAP.
 //!
-//! Any machine of the network can claim to be the router. So a description is accepted only from the address that answered the search,
-//! and only that address is called.
+//! Any machine of the network can claim to be the router. So a description is accepted only from the address
+//! that answered the search, and only that address is called.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -45,12 +45,13 @@ impl UpnpService {
         Self::of_router(own_address, address, &path).await
     }
 
-    /// The first service in the description whose uplink has an address: routers with several uplinks, or with PPPoE, also describe
-    /// unused ones.
+    /// The first service in the description whose uplink has an address: routers with several uplinks, or
+    /// with PPPoE, also describe unused ones.
     async fn of_router(own_address: IpAddr, router: SocketAddr, path: &str) -> Result<Self, String> {
         let description = soap::description(router, path).await?;
         let mut error = format!("the router at {router} describes no service that maps ports");
-        // UPnP Device Architecture 1.0 § 2.1: relative URLs start from `URLBase`, which may name another port.
+        // UPnP Device Architecture 1.0 § 2.1: relative URLs start from `URLBase`, which may name another
+        // port.
         let base = element(&description, "URLBase").and_then(|base| resolve_url(base.trim(), router, path));
         let (base, base_path) = base.unwrap_or_else(|| (router, path.to_owned()));
         for (service_type, url) in control_urls(&description).into_iter().take(SERVICES_MAX) {
@@ -101,7 +102,8 @@ impl UpnpService {
     }
 }
 
-/// Address and path of the router's description: of the default gateway, or else of the first router that answers.
+/// Address and path of the router's description: of the default gateway, or else of the first router that
+/// answers.
 async fn search(own_address: IpAddr, gateway: IpAddr) -> Result<(SocketAddr, String), String> {
     let socket = UdpSocket::bind((own_address, 0)).await.map_err(|error| io_error_text(&error))?;
     let deadline = Instant::now() + SEARCH_TIMEOUT;

@@ -1,4 +1,5 @@
-//! Derives the external address and the kind of NAT from the answers of STUN servers by majority; each server has one vote.
+//! Derives the external address and the kind of NAT from the answers of STUN servers by majority; each server
+//! has one vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -21,7 +22,8 @@ pub(super) struct Observation {
     pub(super) filtering: Option<NatBehaviour>,
 }
 
-/// The NAT or firewall in front of this machine, as far as UDP shows (RFC 4787, RFC 5780); the least restrictive first.
+/// The NAT or firewall in front of this machine, as far as UDP shows (RFC 4787, RFC 5780); the least
+/// restrictive first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NatKind {
@@ -79,7 +81,8 @@ pub(super) fn nat_info(observations: &[Observation]) -> Option<NatInfo> {
     let local = majority.first()?.local.ip();
     let untranslated = one_per_server(&majority).filter(|it| it.mapped == it.local).count();
     let is_translated = untranslated * 2 <= one_per_server(&majority).count();
-    // The least strict result counts: an answer may be missing for other reasons, but one that arrived proves that the filter let it in.
+    // The least strict result counts: an answer may be missing for other reasons, but one that arrived proves
+    // that the filter let it in.
     let filtering = majority.iter().filter_map(|it| it.filtering).min();
     let mapping = if is_translated { mapping(&majority) } else { Some(NatBehaviour::EndpointIndependent) };
     let kind = match (is_translated, mapping, filtering) {
@@ -93,7 +96,8 @@ pub(super) fn nat_info(observations: &[Observation]) -> Option<NatInfo> {
     Some(NatInfo { address, local, mapping, filtering, kind })
 }
 
-/// The mapping behaviour, as tested with servers that have two addresses; otherwise from comparing what several servers saw of one socket.
+/// The mapping behaviour, as tested with servers that have two addresses; otherwise from comparing what
+/// several servers saw of one socket.
 fn mapping(majority: &[Observation]) -> Option<NatBehaviour> {
     let mut tested: Vec<NatBehaviour> = one_per_server(majority).filter_map(|it| it.mapping).collect();
     if !tested.is_empty() {
@@ -107,7 +111,8 @@ fn mapping(majority: &[Observation]) -> Option<NatBehaviour> {
     }
     let mapped = most_frequent(one_per_server(majority).map(|it| it.mapped));
     let agreeing = majority.iter().filter(|it| Some(it.mapped) == mapped).count();
-    // Only a second port of a server could show whether a mapping that depends on the address depends on the port too.
+    // Only a second port of a server could show whether a mapping that depends on the address depends on the
+    // port too.
     Some(if agreeing >= 2 {
         NatBehaviour::EndpointIndependent
     } else {
@@ -115,8 +120,8 @@ fn mapping(majority: &[Observation]) -> Option<NatBehaviour> {
     })
 }
 
-/// The first observation of each server: a name has one vote whatever the number of its addresses, and so has an address whatever the
-/// number of its names.
+/// The first observation of each server: a name has one vote whatever the number of its addresses, and so has
+/// an address whatever the number of its names.
 fn one_per_server(observations: &[Observation]) -> impl Iterator<Item = &Observation> {
     let mut servers = BTreeSet::new();
     let mut hosts = BTreeSet::new();

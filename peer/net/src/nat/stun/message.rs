@@ -12,8 +12,8 @@ use stun_rs::{MessageClass, MessageDecoder, MessageEncoder, StunMessage, StunMes
 pub(super) const MESSAGE_BYTES_MAX: usize = 548;
 /// Unknown attributes that an error names.
 const UNKNOWN_MAX: usize = 8;
-/// Attributes that authenticate the client, which this server does not need: USERNAME, MESSAGE-INTEGRITY, REALM, NONCE
-/// and MESSAGE-INTEGRITY-SHA256.
+/// Attributes that authenticate the client, which this server does not need: USERNAME, MESSAGE-INTEGRITY,
+/// REALM, NONCE and MESSAGE-INTEGRITY-SHA256.
 const AUTHENTICATION_ATTRIBUTES: [u16; 5] = [0x0006, 0x0008, 0x0014, 0x0015, 0x001C];
 /// "Unknown Attribute" (RFC 8489 § 14.8).
 pub(super) const CODE_UNKNOWN_ATTRIBUTE: u16 = 420;

@@ -1,7 +1,8 @@
-//! Finds out by STUN which address remote hosts see (RFC 8489), and which kind of NAT is on the way (RFC 5780).
+//! Finds out by STUN which address remote hosts see (RFC 8489), and which kind of NAT is on the way (RFC
+//! 5780).
 //!
-//! Servers may be slow, silent or wrong, so all are asked at once and each has one vote. The result holds for UDP; for TCP it shows
-//! only what is likely.
+//! Servers may be slow, silent or wrong, so all are asked at once and each has one vote. The result holds for
+//! UDP; for TCP it shows only what is likely.
 
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -43,7 +44,8 @@ pub const SERVERS_MAX: usize = 16;
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(12);
 /// Addresses of one server that are asked, of IPv4 and of IPv6 each.
 const ADDRESSES_MAX: usize = 4;
-/// Servers with two addresses that take part in the tests of the NAT, over IPv4 and IPv6 each: enough for a majority.
+/// Servers with two addresses that take part in the tests of the NAT, over IPv4 and IPv6 each: enough for a
+/// majority.
 const TEST_SERVERS_MAX: usize = 3;
 
 /// The result at one address of a server.
@@ -180,11 +182,13 @@ async fn resolve_server(server: &str) -> Result<Vec<SocketAddr>, String> {
     Ok([ipv4, ipv6].concat())
 }
 
-/// The STUN client of one address family. All servers are asked from one socket, so that their answers can be compared.
+/// The STUN client of one address family. All servers are asked from one socket, so that their answers can be
+/// compared.
 struct Client {
     local: IpAddr,
     socket: StunSocket,
-    /// How many servers have offered the tests of the NAT's behaviour; only the first `TEST_SERVERS_MAX` are used.
+    /// How many servers have offered the tests of the NAT's behaviour; only the first `TEST_SERVERS_MAX` are
+    /// used.
     tests: AtomicUsize,
 }
 

@@ -1,4 +1,5 @@
-//! Detects the behaviour of the NAT and firewall between this machine and a STUN server with two addresses (RFC 5780 § 4.3 and § 4.4).
+//! Detects the behaviour of the NAT and firewall between this machine and a STUN server with two addresses
+//! (RFC 5780 § 4.3 and § 4.4).
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -20,7 +21,8 @@ pub(super) struct ProbedServer {
     pub(super) rtt: Duration,
 }
 
-/// What the mapping of a port, or the filtering of packets, depends on (RFC 4787 § 4.1 and § 5); the least first.
+/// What the mapping of a port, or the filtering of packets, depends on (RFC 4787 § 4.1 and § 5); the least
+/// first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NatBehaviour {
@@ -43,11 +45,13 @@ impl NatBehaviour {
     }
 }
 
-/// The shortest pause before a request is repeated. The pause doubles, so three requests fit into seven times the first one.
+/// The shortest pause before a request is repeated. The pause doubles, so three requests fit into seven times
+/// the first one.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 
-/// Returns mapping and filtering, as far as they can be determined. `socket` has already sent a request to the server, and the caller polls
-/// its [`StunSocket::receive`] meanwhile. Filtering needs new sockets, since a firewall lets answers in from hosts that a socket has sent to.
+/// Returns mapping and filtering, as far as they can be determined. `socket` has already sent a request to
+/// the server, and the caller polls its [`StunSocket::receive`] meanwhile. Filtering needs new sockets, since
+/// a firewall lets answers in from hosts that a socket has sent to.
 pub(super) async fn detect_nat_behaviour(
     socket: &StunSocket,
     local: IpAddr,
@@ -79,7 +83,8 @@ pub(super) async fn detect_nat_behaviour(
     );
     let filtering = match (arrives_from_other, arrives_from_other_port) {
         (Some(true), _) => Some(NatBehaviour::EndpointIndependent),
-        // Silence proves filtering only if the server answers at that address when asked there (RFC 5780, erratum 7971).
+        // Silence proves filtering only if the server answers at that address when asked there (RFC 5780,
+        // erratum 7971).
         (Some(false), Some(true)) if via_other.is_some() => Some(NatBehaviour::AddressDependent),
         (Some(false), Some(false)) if via_other.is_some() && via_other_port.is_some() => {
             Some(NatBehaviour::AddressAndPortDependent)
@@ -89,7 +94,8 @@ pub(super) async fn detect_nat_behaviour(
     (mapping(mapped, via_other_ip, via_other), filtering)
 }
 
-/// Compares the mapped addresses of one socket: towards the server's first address, its other IP address, and the other port there.
+/// Compares the mapped addresses of one socket: towards the server's first address, its other IP address, and
+/// the other port there.
 fn mapping(
     first: SocketAddr,
     via_other_ip: Option<SocketAddr>,
@@ -105,7 +111,8 @@ fn mapping(
     })
 }
 
-/// Whether an answer arrives from an address that a new socket has not sent to. `None` if the server does not support the test.
+/// Whether an answer arrives from an address that a new socket has not sent to. `None` if the server does not
+/// support the test.
 async fn answer_arrives(
     local: IpAddr,
     server: SocketAddr,

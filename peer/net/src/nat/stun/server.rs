@@ -1,7 +1,8 @@
 //! A STUN server for other peers: it answers each Binding request with the address that it came from.
 //!
-//! It has one address, and announces no other (RFC 5780 § 6). It is of little use for amplification: an answer is at most 24 bytes
-//! longer than its request (60 bytes for 48 over IPv4 with all headers), answers get no answer, and each source has a rate limit.
+//! It has one address, and announces no other (RFC 5780 § 6). It is of little use for amplification: an
+//! answer is at most 24 bytes longer than its request (60 bytes for 48 over IPv4 with all headers), answers
+//! get no answer, and each source has a rate limit.
 
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
@@ -14,8 +15,8 @@ use tokio::time::{Instant, sleep};
 
 use super::message::{self, MESSAGE_BYTES_MAX};
 
-/// Between two answers to one source on average. A peer sends three requests each few minutes; guess: for a thousand peers behind one
-/// carrier's NAT.
+/// Between two answers to one source on average. A peer sends three requests each few minutes; guess: for a
+/// thousand peers behind one carrier's NAT.
 const SOURCE_INTERVAL: Duration = Duration::from_millis(100);
 const SOURCE_BURST: Duration = Duration::from_secs(5);
 /// Between two answers to any source: 1 Mbit/s with all headers.

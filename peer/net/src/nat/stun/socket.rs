@@ -1,5 +1,5 @@
-//! A UDP socket for requests to several STUN servers at once. Requests are repeated until they are answered (RFC 8489 § 6.2.1). An
-//! answer counts only with the id of its request and from the expected address.
+//! A UDP socket for requests to several STUN servers at once. Requests are repeated until they are answered
+//! (RFC 8489 § 6.2.1). An answer counts only with the id of its request and from the expected address.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -26,7 +26,8 @@ pub(super) enum RequestError {
     TimedOut,
     /// The system cannot send it.
     NotSent(io::Error),
-    /// The server answered from the address that was asked, though the request wanted another one: it does not support that.
+    /// The server answered from the address that was asked, though the request wanted another one: it does
+    /// not support that.
     WrongSource,
 }
 
@@ -78,8 +79,8 @@ impl StunSocket {
         }
     }
 
-    /// Sends a request to `server` until it is answered, with pauses that start at `retry_after` and double, up to the `deadline`. The
-    /// answer has to come from `answers_from`.
+    /// Sends a request to `server` until it is answered, with pauses that start at `retry_after` and double,
+    /// up to the `deadline`. The answer has to come from `answers_from`.
     pub(super) async fn request(
         &self,
         server: SocketAddr,

@@ -1,7 +1,8 @@
 //! Limits how many bytes a second this peer exchanges with all remote peers together.
 //!
-//! Each direction has one `ByteRate` that all connections share. A connection's `Throttle` charges it after each read or write, and sleeps
-//! before the next one if the rate is exceeded. Its `UploadGate` meanwhile keeps frames in the send queue, where urgent ones can overtake.
+//! Each direction has one `ByteRate` that all connections share. A connection's `Throttle` charges it after
+//! each read or write, and sleeps before the next one if the rate is exceeded. Its `UploadGate` meanwhile
+//! keeps frames in the send queue, where urgent ones can overtake.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,7 +15,8 @@ use parking_lot::Mutex;
 use sorcha_rate_limit::RateLimit;
 use tokio::time::Sleep;
 
-/// One read or write takes at most this much of a limit's time, so that it delays an urgent frame on another connection little. Guess.
+/// One read or write takes at most this much of a limit's time, so that it delays an urgent frame on another
+/// connection little. Guess.
 const PART_TIME: Duration = Duration::from_millis(60);
 /// Nearly one TCP segment: smaller writes would add many headers.
 const PART_BYTES_MIN: usize = 1400;
@@ -95,8 +97,8 @@ impl Throttle {
     }
 }
 
-/// Stops a link with an upload limit from passing frames to HTTP/2 faster than they are written. HTTP/2 would buffer hundreds of
-/// kilobytes, in order.
+/// Stops a link with an upload limit from passing frames to HTTP/2 faster than they are written. HTTP/2 would
+/// buffer hundreds of kilobytes, in order.
 #[derive(Debug, Default)]
 pub(crate) struct UploadGate {
     /// The gate is always open without it.

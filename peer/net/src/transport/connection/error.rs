@@ -37,7 +37,8 @@ impl ConnectionError {
         Self::untrusted(format!("its certificate is refused: {reason}"))
     }
 
-    /// Whether the text of such an error says that the remote side has refused this peer's certificate. The core keeps only the text.
+    /// Whether the text of such an error says that the remote side has refused this peer's certificate. The
+    /// core keeps only the text.
     pub fn describes_refusal_by_remote(text: &str) -> bool {
         text.contains(REFUSAL_BY_REMOTE)
     }

@@ -2,7 +2,8 @@
 
 use super::http2_frames::ControlFrameCounter;
 
-/// Checks that the count of HTTP/2 control frames does not depend on how the bytes are split; the first byte is the length of the parts.
+/// Checks that the count of HTTP/2 control frames does not depend on how the bytes are split; the first byte
+/// is the length of the parts.
 pub fn control(input: &[u8]) {
     let [size, input @ ..] = input else { return };
     for begin in [ControlFrameCounter::of_client(), ControlFrameCounter::of_server()] {

@@ -1,7 +1,8 @@
-//! Counts HTTP/2 frames that carry no request or data: settings, pings, resets, priorities, empty data. Each costs work
-//! and mostly an answer, so a flood of them is an attack (CVE-2019-9512, -9513, -9515, -9518).
+//! Counts HTTP/2 frames that carry no request or data: settings, pings, resets, priorities, empty data. Each
+//! costs work and mostly an answer, so a flood of them is an attack (CVE-2019-9512, -9513, -9515, -9518).
 //!
-//! `PeerStream` feeds the decrypted bytes that it reads to a counter, and closes the connection if the rate is too high.
+//! `PeerStream` feeds the decrypted bytes that it reads to a counter, and closes the connection if the rate
+//! is too high.
 
 /// The connection preface of a client (RFC 9113 § 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

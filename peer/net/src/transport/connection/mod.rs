@@ -1,6 +1,8 @@
-//! One TLS connection between two peers, below HTTP/2: the identity of the remote side, and the limits on its bytes.
+//! One TLS connection between two peers, below HTTP/2: the identity of the remote side, and the limits on its
+//! bytes.
 //!
-//! A [`PeerStream`] is TLS on a [`socket`], which is a TCP connection or a tunnel. Dialled and accepted connections both use it.
+//! A [`PeerStream`] is TLS on a [`socket`], which is a TCP connection or a tunnel. Dialled and accepted
+//! connections both use it.
 
 mod bandwidth;
 mod error;

@@ -1,7 +1,9 @@
-//! A TLS connection with the identity of its remote side. It can be closed from outside, and keeps the error that ended it.
+//! A TLS connection with the identity of its remote side. It can be closed from outside, and keeps the error
+//! that ended it.
 //!
-//! Dialled and accepted connections both use it, below HTTP/2. It also applies the bandwidth limits, and fails on a flood of HTTP/2 control
-//! frames. A "tunnel" carries a peer's connection in unary calls; a "relayed" connection passes through a third peer.
+//! Dialled and accepted connections both use it, below HTTP/2. It also applies the bandwidth limits, and
+//! fails on a flood of HTTP/2 control frames. A "tunnel" carries a peer's connection in unary calls; a
+//! "relayed" connection passes through a third peer.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -49,9 +51,11 @@ pub(crate) struct ConnectionInfo {
     pub(crate) remote: SocketAddr,
     /// Closes the connection.
     pub(crate) close: CancellationToken,
-    /// Calls of tunnels, and of members without a certificate, so far. They keep a connection without a link open.
+    /// Calls of tunnels, and of members without a certificate, so far. They keep a connection without a link
+    /// open.
     pub(crate) calls: Arc<AtomicU64>,
-    /// This connection's use of the rate limit of its source address; refunded once the connection proves useful.
+    /// This connection's use of the rate limit of its source address; refunded once the connection proves
+    /// useful.
     pub(crate) charge: Option<Arc<RateCharge<IpAddr>>>,
     /// Set by the first link on the connection.
     pub(crate) has_link: Arc<AtomicBool>,
@@ -75,8 +79,8 @@ pub struct PeerInfo {
     pub(crate) path: LinkPath,
     /// The transport of a link on this connection.
     pub(crate) transport: TransportKind,
-    /// Of a relayed connection: `via <name of the relay>`; of one through a gateway: `via gateway <its address>`. It is shown in
-    /// place of an address, and no ban by address matches it.
+    /// Of a relayed connection: `via <name of the relay>`; of one through a gateway:
+    /// `via gateway <its address>`. It is shown in place of an address, and no ban by address matches it.
     pub(crate) via: Option<Address>,
 }
 
@@ -120,7 +124,8 @@ pub(crate) struct PeerStream {
 pub(crate) type ConnectionPermits = (OwnedSemaphorePermit, Option<KeyedPermit<PeerId>>);
 
 impl PeerStream {
-    /// Identifies the remote side of a connection after its handshake. `charge`: to the source of an accepted connection.
+    /// Identifies the remote side of a connection after its handshake. `charge`: to the source of an accepted
+    /// connection.
     pub(crate) fn new(
         tls: TlsStream<Socket>,
         remote: SocketAddr,

@@ -1,4 +1,5 @@
-//! The byte stream below the TLS of two peers: a TCP connection, or a tunnel through calls or through a relay.
+//! The byte stream below the TLS of two peers: a TCP connection, or a tunnel through calls or through a
+//! relay.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! A timeout that follows how long successful dials take, so that a busy machine is not taken for a blocked transport.
+//! A timeout that follows how long successful dials take, so that a busy machine is not taken for a blocked
+//! transport.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,14 +17,16 @@ pub(super) struct AdaptiveTimeout {
 }
 
 impl AdaptiveTimeout {
-    /// Records how long a successful dial took. Of two concurrent calls one may be lost, which a mean tolerates.
+    /// Records how long a successful dial took. Of two concurrent calls one may be lost, which a mean
+    /// tolerates.
     pub(super) fn record(&self, time: Duration) {
         let mean = self.mean_us.load(Ordering::Relaxed);
         let time = time.as_micros() as u64;
         self.mean_us.store(if mean == 0 { time } else { (7 * mean + time) / 8 }, Ordering::Relaxed);
     }
 
-    /// The silence after which a dial fails. `connect_time` is how long its TCP connect took, which shows a long queue on the line.
+    /// The silence after which a dial fails. `connect_time` is how long its TCP connect took, which shows a
+    /// long queue on the line.
     pub(super) fn after_connect(&self, connect_time: Duration) -> Duration {
         (connect_time * TIMEOUT_FACTOR).clamp(self.get(), TIMEOUT_MAX)
     }

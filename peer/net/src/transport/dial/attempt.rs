@@ -1,7 +1,9 @@
-//! One attempt to open a link: resolves the address, connects, checks the identity of the remote peer, and starts the gRPC stream of frames.
+//! One attempt to open a link: resolves the address, connects, checks the identity of the remote peer, and
+//! starts the gRPC stream of frames.
 //!
-//! A dial tries the transports in the order that the selector gives: `Stream` (directly on TCP), `Exchange` (a tunnel of unary gRPC calls)
-//! and `Rest` (a tunnel of HTTP/1.1 calls). A "service" is a DNS SRV name that stands for several peers.
+//! A dial tries the transports in the order that the selector gives: `Stream` (directly on TCP), `Exchange`
+//! (a tunnel of unary gRPC calls) and `Rest` (a tunnel of HTTP/1.1 calls). A "service" is a DNS SRV name that
+//! stands for several peers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,7 +38,8 @@ pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// A whole dial on which bytes keep arriving. The core waits 40 s for the result.
 pub(super) const SLOW_DIAL_TIMEOUT: Duration = Duration::from_secs(35);
 
-/// A link that this side has dialled. It has to be passed to `LinkTable::run`, which reads and later removes it.
+/// A link that this side has dialled. It has to be passed to `LinkTable::run`, which reads and later removes
+/// it.
 #[must_use]
 pub(super) struct DialledLink {
     pub(super) id: LinkId,
@@ -85,7 +88,8 @@ impl Dial<'_> {
         Err(DialError::Unreachable(DialFailure { reason, fallbacks: Vec::new(), untrusted_uri }))
     }
 
-    /// The transports to try. A local address gets only the best one, because a failure there means that another machine has the address.
+    /// The transports to try. A local address gets only the best one, because a failure there means that
+    /// another machine has the address.
     pub(super) fn transports(self) -> Vec<TransportKind> {
         if self.path == LinkPath::Local {
             return self.dialer.context.config.transports.iter().copied().take(1).collect();
@@ -93,7 +97,8 @@ impl Dial<'_> {
         self.dialer.selector.candidates(self.address)
     }
 
-    /// Fails if this peer's own certificate is unusable: every remote peer would refuse it, and log the refusal.
+    /// Fails if this peer's own certificate is unusable: every remote peer would refuse it, and log the
+    /// refusal.
     pub(super) fn check_own_certificate(self) -> Result<(), DialError> {
         match self.dialer.context.tls.current().certificate_fault(jiff::Timestamp::now()) {
             Some(fault) => {
@@ -132,7 +137,8 @@ impl Dial<'_> {
             let opening =
                 progress.watch(silence_max, Box::pin(self.open_over(*transport, connection, &progress)));
             let Ok(Some(result)) = timeout_at(slow_deadline, opening).await else {
-                // The remote peer may only be busy, and more connections would not help: the next dial starts with the next transport.
+                // The remote peer may only be busy, and more connections would not help: the next dial starts
+                // with the next transport.
                 dialer.selector.record_timeout(address, *transport);
                 let error = unfinished(address, format!("timed out after {} s", start.elapsed().as_secs()));
                 return Err(add_error(first_error, *transport, error));
@@ -145,8 +151,8 @@ impl Dial<'_> {
                 }
                 Err(error) => error,
             };
-            // The certificate may be that of a proxy that ends TLS: inside a tunnel the remote peer shows its own. Other errors are the
-            // same with each transport.
+            // The certificate may be that of a proxy that ends TLS: inside a tunnel the remote peer shows its
+            // own. Other errors are the same with each transport.
             let may_differ = matches!(error, DialError::Unfinished(_) | DialError::Untrusted(_));
             first_error = Some(add_error(first_error, *transport, error));
             if !may_differ {
@@ -228,7 +234,8 @@ impl Dial<'_> {
             let dialled = dialled.parse().expect("an address is ASCII");
             request.metadata_mut().insert(settings::DIALLED_ADDRESS_HEADER, dialled);
         }
-        // In TLS 1.3 a remote peer that refuses this certificate says so after the handshake, so the error appears here.
+        // In TLS 1.3 a remote peer that refuses this certificate says so after the handshake, so the error
+        // appears here.
         let answer = client.stream(request).await.map_err(|status| failed(call_error_text(&status)))?;
         let id = ScopeGuard::into_inner(cleanup);
         let _ = link.channel.set(channel);

@@ -1,4 +1,5 @@
-//! What all dials share: the choice of transport for each address, the timeout, the limit on concurrent dials, the proxy and the local port.
+//! What all dials share: the choice of transport for each address, the timeout, the limit on concurrent
+//! dials, the proxy and the local port.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -55,7 +56,8 @@ impl Dialer {
         self.context.config.proxy.as_ref().filter(|proxy| proxy.is_for(address.as_str()))
     }
 
-    /// Connects to an address, through the proxy if it needs one. Returns the remote address as far as it is known here.
+    /// Connects to an address, through the proxy if it needs one. Returns the remote address as far as it is
+    /// known here.
     pub(super) async fn connect(&self, address: &Address) -> Result<(TcpStream, SocketAddr), DialError> {
         tcp::connect(self.proxy_for(address), address.as_str()).await.map_err(DialError::unreachable)
     }

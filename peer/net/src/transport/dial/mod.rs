@@ -1,4 +1,5 @@
-//! The dialling side: opens links to other peers, and replaces them when a better transport works or a certificate is renewed.
+//! The dialling side: opens links to other peers, and replaces them when a better transport works or a
+//! certificate is renewed.
 //!
 //! | module | job |
 //! |---|---|
@@ -58,7 +59,8 @@ pub(super) async fn dial_address(
     }
 }
 
-/// Opens a link to `peer` through the remote peer of the link `relay` and reads it until it ends, or tells the driver why that failed.
+/// Opens a link to `peer` through the remote peer of the link `relay` and reads it until it ends, or tells
+/// the driver why that failed.
 pub(super) async fn dial_through_relay(dialer: Arc<Dialer>, op: OpId, relay: LinkId, peer: PeerId) {
     let dialled = tokio::select! {
         biased;
@@ -72,7 +74,8 @@ pub(super) async fn dial_through_relay(dialer: Arc<Dialer>, op: OpId, relay: Lin
     }
 }
 
-/// Opens a link through two NATs, or tells the driver why that failed. The client of TLS reads the link until it ends.
+/// Opens a link through two NATs, or tells the driver why that failed. The client of TLS reads the link until
+/// it ends.
 pub(super) async fn punch_through_nats(
     dialer: Arc<Dialer>,
     punch: Punch,

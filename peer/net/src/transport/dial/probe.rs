@@ -1,5 +1,5 @@
-//! Connects to an address without starting a peer, and reports which peer answers there and how far its clock is off. The preflight checks
-//! of `sorcha-peer` use it.
+//! Connects to an address without starting a peer, and reports which peer answers there and how far its clock
+//! is off. The preflight checks of `sorcha-peer` use it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +64,8 @@ async fn probe_address(
         let connection = (socket::from_tcp(tcp), remote);
         let connected = handshake(client, name, connection, CancellationToken::new()).await;
         let (stream, info) = connected.map_err(|error| error.to_string())?;
-        // In TLS 1.3 the remote peer refuses this certificate only after the handshake, so a request has to follow.
+        // In TLS 1.3 the remote peer refuses this certificate only after the handshake, so a request has to
+        // follow.
         let date = remote_date(stream).await.map_err(|error| match info.connection.error.get() {
             Some(error) => error.to_string(),
             None => {

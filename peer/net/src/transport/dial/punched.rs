@@ -1,7 +1,8 @@
-//! Opens a link by hole punching: a simultaneous open through the NATs of two peers, at the time that the core has agreed on.
+//! Opens a link by hole punching: a simultaneous open through the NATs of two peers, at the time that the
+//! core has agreed on.
 //!
-//! Both sides connect, so the core also says which side is the client of TLS. That side goes on as after a dial. The other side passes
-//! the connection to its listener.
+//! Both sides connect, so the core also says which side is the client of TLS. That side goes on as after a
+//! dial. The other side passes the connection to its listener.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,8 +24,8 @@ use crate::error_text::io_error_text;
 use crate::transport::progress::Progress;
 use crate::transport::tcp::ReadAhead;
 
-/// After a renewal, each link closes at a random moment of this time. All peers may get new certificates at once, and closing all
-/// their links together would split the network. Guess: a new link takes a second.
+/// After a renewal, each link closes at a random moment of this time. All peers may get new certificates at
+/// once, and closing all their links together would split the network. Guess: a new link takes a second.
 const RENEWAL_SPREAD: Duration = Duration::from_secs(10);
 
 /// A punched connection on which this side is the server.
@@ -67,8 +68,8 @@ pub(super) async fn open_link(
     opened.ok_or_else(|| unfinished(&address, format!("no answer within {} s", within.as_secs())))?.map(Some)
 }
 
-/// Reads a punched link until it ends. Closes it when one of its ends has a new certificate, because a replacement between the same two
-/// ports cannot open earlier.
+/// Reads a punched link until it ends. Closes it when one of its ends has a new certificate, because a
+/// replacement between the same two ports cannot open earlier.
 pub(super) async fn run_link(dialer: &Dialer, dialled: DialledLink) {
     let DialledLink { id, link, opened, address, incoming, .. } = dialled;
     let watched = Arc::clone(&link);

@@ -1,11 +1,14 @@
-//! Runs the links that this side has dialled, and replaces a link by a new one in two cases: a better transport works again (promotion,
-//! such as from a tunnel of calls to a gRPC stream), or either peer has a new certificate.
+//! Runs the links that this side has dialled, and replaces a link by a new one in two cases: a better
+//! transport works again (promotion, such as from a tunnel of calls to a gRPC stream), or either peer has a
+//! new certificate.
 //!
-//! The new link opens first; the core (the protocol's state machine) closes the old one when the new one has exchanged hellos. The side
-//! that dialled opens the replacement, because the other side may be unable to dial. It learns of a new certificate of the remote peer from
-//! the core: the record of a peer carries its certificate.
+//! The new link opens first; the core (the protocol's state machine) closes the old one when the new one has
+//! exchanged hellos. The side that dialled opens the replacement, because the other side may be unable to
+//! dial. It learns of a new certificate of the remote peer from the core: the record of a peer carries its
+//! certificate.
 //!
-//! Two tasks wait beside each link, and most never dial. They box the future of a dial, so that it takes memory only while it runs.
+//! Two tasks wait beside each link, and most never dial. They box the future of a dial, so that it takes
+//! memory only while it runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,17 +31,19 @@ use crate::transport::connection::ConnectionError;
 use crate::transport::link::{Link, LinkEnd};
 use crate::transport::progress::Progress;
 
-/// The replacement dials are spread over this time multiplied by the number of links. All peers of a network may get new certificates at
-/// once, and each has some hundred links. Guess: a handshake costs a millisecond at both ends.
+/// The replacement dials are spread over this time multiplied by the number of links. All peers of a network
+/// may get new certificates at once, and each has some hundred links. Guess: a handshake costs a millisecond
+/// at both ends.
 const SPREAD_PER_LINK: Duration = Duration::from_millis(50);
 /// The shortest time over which the dials are spread.
 const SPREAD_MIN: Duration = Duration::from_secs(1);
 /// After a failed dial that time doubles, up to this.
 const SPREAD_MAX: Duration = Duration::from_secs(60);
-/// The core closes the old link two seconds after the hello on the new one. If the old link is still open after this time, the replacement
-/// has failed.
+/// The core closes the old link two seconds after the hello on the new one. If the old link is still open
+/// after this time, the replacement has failed.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Divisor of `links.climbAfter` for the wait before the best transport's second chance: about a second, in which hellos are exchanged.
+/// Divisor of `links.climbAfter` for the wait before the best transport's second chance: about a second, in
+/// which hellos are exchanged.
 const SECOND_CHANCE_DIVISOR: u32 = 32;
 
 /// Reads a link in the background until it ends, and replaces it meanwhile if that becomes necessary.
@@ -59,7 +64,8 @@ pub(super) fn run_link(dialer: &Arc<Dialer>, dialled: DialledLink) {
     });
 }
 
-/// From a link on a worse transport: tries the best one again soon, and then the better ones from time to time, until one opens a link.
+/// From a link on a worse transport: tries the best one again soon, and then the better ones from time to
+/// time, until one opens a link.
 async fn promote(dialer: Arc<Dialer>, address: Address, peer: PeerId, from: TransportKind) {
     if dialer.selector.better_than(from).is_empty()
         || Box::pin(retry_best_transport(&dialer, &address, peer)).await
@@ -138,10 +144,11 @@ async fn is_connection_stable(dialer: &Arc<Dialer>, address: &Address) -> Result
     Ok(is_stable)
 }
 
-/// Once the link is outdated: dials until the core closes the link, which aborts this. `at`: the address that was dialled and the one
-/// it resolved to, since a name may lead to several peers.
+/// Once the link is outdated: dials until the core closes the link, which aborts this. `at`: the address that
+/// was dialled and the one it resolved to, since a name may lead to several peers.
 async fn replace_outdated(dialer: Arc<Dialer>, link: Arc<Link>, at: [Address; 2], peer: PeerId) {
-    // A certificate that was loaded during the handshake sent no notification to this link, so the digests are compared first.
+    // A certificate that was loaded during the handshake sent no notification to this link, so the digests
+    // are compared first.
     if link.own_certificate_sha256 == dialer.context.tls.current().certificate_sha256 {
         link.outdated.notified().await;
     }

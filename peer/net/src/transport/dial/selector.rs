@@ -1,8 +1,9 @@
 //! Chooses the transports (stream, unary calls, HTTP/1.1) to dial an address with.
 //!
-//! Each address has a circuit breaker (Nygard, "Release It!"): after a failure dials start with a worse transport, and the better one is
-//! tried again after a wait. The wait grows with the number of such addresses, so that retries cost the same however many there are, and
-//! doubles each time that links of the better transport break soon after they open. A link is "promoted" when a link on a better transport
+//! Each address has a circuit breaker (Nygard, "Release It!"): after a failure dials start with a worse
+//! transport, and the better one is tried again after a wait. The wait grows with the number of such
+//! addresses, so that retries cost the same however many there are, and doubles each time that links of the
+//! better transport break soon after they open. A link is "promoted" when a link on a better transport
 //! replaces it.
 
 use std::collections::HashMap;
@@ -19,7 +20,8 @@ use crate::transport::config::Timeouts;
 
 /// Addresses with a fallback. Beyond it expired ones are removed, then all.
 const ADDRESSES_MAX: usize = 4_096;
-/// The longest wait before a better transport is tried again, as a multiple of `links.climbAfter`: 15 min by default.
+/// The longest wait before a better transport is tried again, as a multiple of `links.climbAfter`: 15 min by
+/// default.
 const WAIT_FACTOR_MAX: u32 = 20;
 /// A wait is shorter by up to this share, so that links that broke together are not promoted together. Guess.
 const JITTER: f64 = 0.125;
@@ -31,7 +33,8 @@ struct Fallback {
     until: Instant,
     /// How often links of a better transport broke soon after they opened.
     early_breaks: u32,
-    /// Whether the best transport was tried once more since the fallback began: see [`TransportSelector::take_second_chance`].
+    /// Whether the best transport was tried once more since the fallback began: see
+    /// [`TransportSelector::take_second_chance`].
     is_confirmed: bool,
 }
 
@@ -57,8 +60,8 @@ impl TransportSelector {
         Self { fallbacks: Mutex::default(), transports, timeouts, shortened: Notify::new() }
     }
 
-    /// The transports to try, in this order: from the fallback to the worst, then the better ones. The better ones are needed where the
-    /// remote peer accepts only streams, and an outage caused the fallback.
+    /// The transports to try, in this order: from the fallback to the worst, then the better ones. The better
+    /// ones are needed where the remote peer accepts only streams, and an outage caused the fallback.
     pub(crate) fn candidates(&self, address: &Address) -> Vec<TransportKind> {
         let fallbacks = self.fallbacks.lock();
         let fallback = fallbacks.get(address).filter(|it| Instant::now() < it.until).map(|it| it.transport);
@@ -76,8 +79,8 @@ impl TransportSelector {
         self.transports.iter().copied().find(|worse| *worse > transport)
     }
 
-    /// Returns the best transport, once for each fallback, unless its links broke early. It may have failed only because the remote peer
-    /// was down or cut off, and came back just in time for a worse one.
+    /// Returns the best transport, once for each fallback, unless its links broke early. It may have failed
+    /// only because the remote peer was down or cut off, and came back just in time for a worse one.
     pub(super) fn take_second_chance(&self, address: &Address) -> Option<TransportKind> {
         let mut fallbacks = self.fallbacks.lock();
         let fallback = fallbacks.get_mut(address).filter(|it| !it.is_confirmed && it.early_breaks == 0)?;
@@ -99,8 +102,8 @@ impl TransportSelector {
         }
     }
 
-    /// A link to this address was promoted. What blocked the better transport may be gone for other addresses too, so they try it
-    /// soon, spread over a quarter of the usual wait.
+    /// A link to this address was promoted. What blocked the better transport may be gone for other addresses
+    /// too, so they try it soon, spread over a quarter of the usual wait.
     pub(super) fn record_promotion(&self, address: &Address) {
         let now = Instant::now();
         let mut fallbacks = self.fallbacks.lock();
@@ -117,14 +120,15 @@ impl TransportSelector {
             return self.fall_back(address, transport, false);
         }
         let mut fallbacks = self.fallbacks.lock();
-        // During the fallback the worse transports were tried before this one, and refused. After it, the link has to prove
-        // stable before the entry is removed.
+        // During the fallback the worse transports were tried before this one, and refused. After it, the
+        // link has to prove stable before the entry is removed.
         if fallbacks.get(address).is_some_and(|fallback| Instant::now() < fallback.until) {
             fallbacks.remove(address);
         }
     }
 
-    /// Records a dial that timed out. Dials then start with the next worse transport for a while; after the worst, with the best again.
+    /// Records a dial that timed out. Dials then start with the next worse transport for a while; after the
+    /// worst, with the best again.
     pub(super) fn record_timeout(&self, address: &Address, transport: TransportKind) {
         match self.next_worse(transport) {
             Some(worse) => self.fall_back(address, worse, false),
@@ -132,8 +136,8 @@ impl TransportSelector {
         }
     }
 
-    /// Records the end of a link: an early break causes a fallback, and a stable link on the best transport ends it. `is_broken`: neither
-    /// side had closed the link.
+    /// Records the end of a link: an early break causes a fallback, and a stable link on the best transport
+    /// ends it. `is_broken`: neither side had closed the link.
     pub(crate) fn record_link_end(
         &self,
         address: &Address,

@@ -1,4 +1,5 @@
-//! Counts bytes of all links for the metrics. The driver cannot count them, because a packed frame gets its size in its connection's task.
+//! Counts bytes of all links for the metrics. The driver cannot count them, because a packed frame gets its
+//! size in its connection's task.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

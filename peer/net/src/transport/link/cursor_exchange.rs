@@ -1,4 +1,5 @@
-//! Passes on what the keepers of cursors send each other (failover.proto). These frames bypass the protocol's state machine.
+//! Passes on what the keepers of cursors send each other (failover.proto). These frames bypass the protocol's
+//! state machine.
 
 use parking_lot::Mutex;
 use sorcha_peer_core::types::PeerId;
@@ -17,7 +18,8 @@ impl CursorInbox {
         *self.0.lock() = Some((keepers, messages));
     }
 
-    /// Returns whether the sender is a keeper. A message for which there is no room is dropped, and its sender repeats it.
+    /// Returns whether the sender is a keeper. A message for which there is no room is dropped, and its
+    /// sender repeats it.
     pub(super) fn receive(&self, from: PeerId, message: v1::CursorExchange) -> bool {
         let inbox = self.0.lock();
         let messages = inbox.as_ref().filter(|(keepers, _)| keepers.contains(&from));

@@ -1,4 +1,5 @@
-//! Carries requests for the sequence numbers that retention has removed, and their answers. These frames bypass the protocol's state machine.
+//! Carries requests for the sequence numbers that retention has removed, and their answers. These frames
+//! bypass the protocol's state machine.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,8 +1,9 @@
 //! Limits what the messages of one remote peer may cost this peer.
 //!
-//! Invalid messages count towards a ban elsewhere. But a valid query also costs its receiver more than its sender, and so does a
-//! transaction that is sent again and again. So each message has a cost in units, and each link a rate limit. Beyond the limit the link's
-//! reader sleeps before it continues; no peer is banned for that.
+//! Invalid messages count towards a ban elsewhere. But a valid query also costs its receiver more than its
+//! sender, and so does a transaction that is sent again and again. So each message has a cost in units, and
+//! each link a rate limit. Beyond the limit the link's reader sleeps before it continues; no peer is banned
+//! for that.
 
 use std::time::{Duration, Instant};
 
@@ -11,9 +12,9 @@ use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::SYNC_LISTS_MAX;
 use sorcha_rate_limit::RateLimit;
 
-/// Cost units a second. One unit is a transaction that the remote peer lacks and asks for; the other costs are relative to it.
-/// Guess: more than a peer that catches up can store. `cargo xtask bench attacks` measures the effect on an attacker,
-/// `bench outbox` that on a peer that reconnects.
+/// Cost units a second. One unit is a transaction that the remote peer lacks and asks for; the other costs
+/// are relative to it. Guess: more than a peer that catches up can store. `cargo xtask bench attacks`
+/// measures the effect on an attacker, `bench outbox` that on a peer that reconnects.
 const UNITS_PER_SECOND: u32 = 60_000;
 /// Guess: more than a peer that reconnects asks for at once.
 const BURST: Duration = Duration::from_secs(3);
@@ -39,8 +40,8 @@ const RELAY_REQUEST_COST: usize = 600;
 const TRAVERSAL_COST: usize = 100;
 /// A transaction beyond [`REPEATS_MAX`]: allows 100 a second.
 const REPEAT_COST: usize = 600;
-/// How often one transaction may arrive on one link. Twice is normal, after a missing certificate or a late answer. Guess: four times
-/// is not.
+/// How often one transaction may arrive on one link. Twice is normal, after a missing certificate or a late
+/// answer. Guess: four times is not.
 const REPEATS_MAX: u8 = 3;
 /// Transactions whose arrivals are counted, 4 bytes each (guess).
 const ARRIVAL_COUNTERS: usize = 1024;
@@ -79,8 +80,8 @@ fn time_of(units: usize) -> Duration {
 #[derive(Debug)]
 pub(super) struct MessageCostLimit {
     rate: RateLimit,
-    /// For the transactions that a reconciliation asks for. The lists of ids in the same reconciliation cost nearly as much, so one limit
-    /// for both would halve the rate of a peer that catches up.
+    /// For the transactions that a reconciliation asks for. The lists of ids in the same reconciliation cost
+    /// nearly as much, so one limit for both would halve the rate of a peer that catches up.
     wanted: RateLimit,
     arrivals: ArrivalCounters,
 }
@@ -125,7 +126,8 @@ impl MessageCostLimit {
     }
 }
 
-/// How often each of the last transactions arrived: 24 bits of its id and a count, at an index that the id gives.
+/// How often each of the last transactions arrived: 24 bits of its id and a count, at an index that the id
+/// gives.
 #[derive(Debug, Default)]
 struct ArrivalCounters(Vec<([u8; 3], u8)>);
 

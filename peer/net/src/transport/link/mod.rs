@@ -1,7 +1,8 @@
 //! Open links. A link is a gRPC stream of frames to one remote peer, on a connection of its own.
 //!
-//! [`Link`] is the state of one link, and sends frames through its [`send_queue`]. [`LinkTable`] holds all links and reads their frames,
-//! as fast as [`message_cost`] allows. [`reports`] handles the frames that bypass the protocol's state machine.
+//! [`Link`] is the state of one link, and sends frames through its [`send_queue`]. [`LinkTable`] holds all
+//! links and reads their frames, as fast as [`message_cost`] allows. [`reports`] handles the frames that
+//! bypass the protocol's state machine.
 
 mod byte_counters;
 mod cursor_exchange;

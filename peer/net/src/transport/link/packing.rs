@@ -1,4 +1,5 @@
-//! Decides which frames of a slow link are packed, and packs them when they leave the send queue (docs/internals/encoding.md).
+//! Decides which frames of a slow link are packed, and packs them when they leave the send queue
+//! (docs/internals/encoding.md).
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,16 +19,18 @@ use sorcha_rate_limit::RateLimit;
 
 use super::send_queue::{SendQueue, UnpackedFrame};
 
-/// The budget allows one part in this many of a processor. Guess: enough for thousands of transactions a second.
+/// The budget allows one part in this many of a processor. Guess: enough for thousands of transactions a
+/// second.
 const PROCESSOR_SHARE: u32 = 10;
 /// The period over which that share is averaged (guess).
 const BUDGET_PERIOD: Duration = Duration::from_secs(2);
-/// While work waits this long for the processor, packing new pushes would lower the throughput, so its time counts
-/// `SHORTAGE_FACTOR` times. Guesses: that still leaves enough for the sales of a busy till.
+/// While work waits this long for the processor, packing new pushes would lower the throughput, so its time
+/// counts `SHORTAGE_FACTOR` times. Guesses: that still leaves enough for the sales of a busy till.
 const SHORTAGE_WAIT_MIN: Duration = Duration::from_micros(500);
 const SHORTAGE_FACTOR: u32 = 10;
 
-/// Limits the time that all links together spend on packing new pushes and chunks, which a peer may send to many links at once.
+/// Limits the time that all links together spend on packing new pushes and chunks, which a peer may send to
+/// many links at once.
 #[derive(Debug)]
 pub(crate) struct PackingBudget {
     time: Mutex<RateLimit>,

@@ -1,6 +1,7 @@
-//! Carries report requests and their answers (report.proto) over links. A report describes a peer's state, so that any peer can show the
-//! whole network. These frames bypass the protocol's state machine. They are optional: they are sent only if the remote peer's Hello, the
-//! first frame of a link, lists them as extensions.
+//! Carries report requests and their answers (report.proto) over links. A report describes a peer's state, so
+//! that any peer can show the whole network. These frames bypass the protocol's state machine. They are
+//! optional: they are sent only if the remote peer's Hello, the first frame of a link, lists them as
+//! extensions.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

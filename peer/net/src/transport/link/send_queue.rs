@@ -1,9 +1,11 @@
-//! The frames that a link has still to send: a queue for each priority class (`SendPriority`), the most urgent first, bounded in bytes.
+//! The frames that a link has still to send: a queue for each priority class (`SendPriority`), the most
+//! urgent first, bounded in bytes.
 //!
-//! A push that is queued while the previous one still waits joins that one's frame, so that nothing waits for a group to fill.
+//! A push that is queued while the previous one still waits joins that one's frame, so that nothing waits for
+//! a group to fill.
 //!
-//! Frames that are to be packed wait in the core's form. The reader gets them only after the driver's turn has ended, so that it never
-//! packs half a burst.
+//! Frames that are to be packed wait in the core's form. The reader gets them only after the driver's turn
+//! has ended, so that it never packs half a burst.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,8 +21,8 @@ use sorcha_peer_wire::{BodyBytes, GROUP_BYTES_MAX, OpenGroup, frame_len, frame_t
 use sorcha_proto::v1;
 use tokio::sync::Notify;
 
-/// Bytes queued of one class. Beyond it the link is closed as too slow; reconciliation brings the missing transactions
-/// later. Guess: seconds of traffic on a slow line.
+/// Bytes queued of one class. Beyond it the link is closed as too slow; reconciliation brings the missing
+/// transactions later. Guess: seconds of traffic on a slow line.
 pub(super) const fn bytes_max(class: SendPriority) -> usize {
     match class {
         SendPriority::Control | SendPriority::Announce => 1024 * 1024,
@@ -30,11 +32,12 @@ pub(super) const fn bytes_max(class: SendPriority) -> usize {
 
 /// Memory of a queued frame beside its encoded bytes, so that many small frames count with what they take.
 const FRAME_OVERHEAD_BYTES: usize = size_of::<(QueuedFrame, usize)>();
-/// An empty queue keeps room for this many frames of each class, and frees what a burst has added. Guess: two usual groups of pushes.
+/// An empty queue keeps room for this many frames of each class, and frees what a burst has added. Guess: two
+/// usual groups of pushes.
 const IDLE_CAPACITY_FRAMES: usize = 128;
 
-/// Bytes queued on all links. Beyond it, a link with more than `LINK_BYTES_MIN` queued is closed as too slow when
-/// another frame is sent on it, so that links that keep up stay open. Guess: fits a small pod.
+/// Bytes queued on all links. Beyond it, a link with more than `LINK_BYTES_MIN` queued is closed as too slow
+/// when another frame is sent on it, so that links that keep up stay open. Guess: fits a small pod.
 pub(super) const TOTAL_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes that each link may have queued whatever the others have: a few frames of the largest size.
 pub(super) const LINK_BYTES_MIN: usize = 128 * 1024;
@@ -92,7 +95,8 @@ struct ClassQueue {
 }
 
 impl ClassQueue {
-    /// Adds a push to the last frame, if that takes it. Returns by how many encoded bytes the frame has grown.
+    /// Adds a push to the last frame, if that takes it. Returns by how many encoded bytes the frame has
+    /// grown.
     fn join_last(&mut self, push: &Frame) -> Option<usize> {
         let (QueuedFrame::Encoded(last), counted) = self.frames.back_mut()? else { return None };
         let bytes = self.open_group.as_mut()?.append(last, push)?;
@@ -118,7 +122,8 @@ impl SendQueue {
         self.state.lock().is_grouping = true;
     }
 
-    /// Queues a frame of `bytes` encoded bytes; drops it if the queue is finished. The error says which bound is exceeded.
+    /// Queues a frame of `bytes` encoded bytes; drops it if the queue is finished. The error says which bound
+    /// is exceeded.
     pub(super) fn push(&self, class: SendPriority, frame: v1::Frame, bytes: usize) -> Result<(), String> {
         self.add_frame(self.state.lock(), class, (QueuedFrame::Encoded(frame), bytes), None)
     }
@@ -139,7 +144,8 @@ impl SendQueue {
         self.add_frame(state, class, (QueuedFrame::Encoded(encoded), bytes), open_group).map(|()| bytes)
     }
 
-    /// As [`Self::push`], for a frame that the reader is to pack. The frame is held back until [`Self::end_turn`].
+    /// As [`Self::push`], for a frame that the reader is to pack. The frame is held back until
+    /// [`Self::end_turn`].
     pub(super) fn push_unpacked(&self, class: SendPriority, frame: &Frame) -> Result<(), String> {
         let body = BodyBytes::of_message(&frame.message);
         let bytes = frame_len(frame) - body.carried + body.plain;
@@ -241,7 +247,8 @@ impl SendQueue {
         Poll::Ready(None)
     }
 
-    /// Removes the first frame of a class if it is unpacked and `take` accepts it. Only the reader calls this.
+    /// Removes the first frame of a class if it is unpacked and `take` accepts it. Only the reader calls
+    /// this.
     pub(super) fn pop_unpacked_if(
         &self,
         class: SendPriority,

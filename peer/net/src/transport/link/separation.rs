@@ -1,7 +1,8 @@
 //! Keeps large frames of a slow link in separate HTTP/2 frames.
 //!
-//! gRPC joins all frames that are ready into one HTTP/2 frame, and the receiver gets none of them before it has the last. A whole window
-//! would then be acknowledged at once, and the line would be idle for a round trip after each.
+//! gRPC joins all frames that are ready into one HTTP/2 frame, and the receiver gets none of them before it
+//! has the last. A whole window would then be acknowledged at once, and the line would be idle for a round
+//! trip after each.
 
 use std::task::Poll;
 
@@ -12,7 +13,8 @@ use sorcha_proto::v1;
 /// Smaller frames join the previous one. Guess: a separate frame costs 31 bytes of HTTP/2 and TLS.
 const LARGE_FRAME_BYTES: usize = 512;
 
-/// While `is_slow` is true, yields once before each large frame that directly follows another frame. gRPC then passes on what it has.
+/// While `is_slow` is true, yields once before each large frame that directly follows another frame. gRPC
+/// then passes on what it has.
 pub(super) fn separate_large_frames(
     mut frames: impl Stream<Item = v1::Frame> + Unpin,
     is_slow: impl Fn() -> bool,

@@ -27,8 +27,8 @@ use super::separation::separate_large_frames;
 use crate::transport::connection::PeerInfo;
 use crate::transport::relay::LinkRelay;
 
-/// From the orderly close of a link until its connection is cut, whatever is still queued. Guess: two round trips on the worst line,
-/// and a reserve.
+/// From the orderly close of a link until its connection is cut, whatever is still queued. Guess: two round
+/// trips on the worst line, and a reserve.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// From when the last frame leaves the queue until TCP has it. Guess: HTTP/2 and TLS write at once.
@@ -121,8 +121,8 @@ impl Link {
         }
     }
 
-    /// Queues a frame and returns the encoded bytes that it adds, or 0 if it will be packed. If the queue is full, closes the link as too
-    /// slow.
+    /// Queues a frame and returns the encoded bytes that it adds, or 0 if it will be packed. If the queue is
+    /// full, closes the link as too slow.
     pub(crate) fn send(self: &Arc<Self>, class: SendPriority, frame: &Frame) -> Option<usize> {
         if let Message::Hello(hello) = &frame.message {
             self.packing.note_own_hello(hello);
@@ -174,7 +174,8 @@ impl Link {
         self.send_rate.lock().bytes_per_second(Instant::now())
     }
 
-    /// Adds the frames that the transport itself reads to the extensions of a Hello; leaves other frames as they are.
+    /// Adds the frames that the transport itself reads to the extensions of a Hello; leaves other frames as
+    /// they are.
     fn offer_extensions(&self, frame: &mut v1::Frame) {
         if let Some(Body::Hello(hello)) = &mut frame.body {
             hello.extensions.extend(Extension::list(&[

@@ -1,8 +1,8 @@
 //! The table of all open links, and the task that reads each of them.
 //!
-//! A link is a gRPC stream of frames to one remote peer. Received frames go as `Input`s to the driver, the task that runs the core (the
-//! protocol's state machine). Frames about reports and cursors, and those of connections that are relayed over the link, are handled within the
-//! transport.
+//! A link is a gRPC stream of frames to one remote peer. Received frames go as `Input`s to the driver, the
+//! task that runs the core (the protocol's state machine). Frames about reports and cursors, and those of
+//! connections that are relayed over the link, are handled within the transport.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -107,8 +107,9 @@ impl LinkTable {
         open.rfind(|link| link.info.peer.id == *peer && link.reads_cursors.load(Ordering::Relaxed)).cloned()
     }
 
-    /// The next direct link after `last` that this side has dialled, in round-robin order. Local and punched links are left out: a dial-back over
-    /// a local link would confirm an address that only this LAN can reach.
+    /// The next direct link after `last` that this side has dialled, in round-robin order. Local and punched
+    /// links are left out: a dial-back over a local link would confirm an address that only this LAN can
+    /// reach.
     pub(crate) fn next_dialled(&self, last: LinkId) -> Option<(LinkId, Arc<Link>)> {
         let by_id = self.by_id.lock();
         let after = by_id.range((Bound::Excluded(last), Bound::Unbounded));
@@ -118,7 +119,8 @@ impl LinkTable {
             .map(|(id, link)| (*id, Arc::clone(link)))
     }
 
-    /// The direct links that this side has dialled, each with the remote peer and the channel for further calls.
+    /// The direct links that this side has dialled, each with the remote peer and the channel for further
+    /// calls.
     pub(crate) fn dialled(&self) -> Vec<(LinkId, PeerInfo, Channel)> {
         let by_id = self.by_id.lock();
         let dialled = by_id.iter().filter_map(|(id, link)| Some((*id, link, link.direct_channel()?.clone())));
@@ -144,8 +146,8 @@ impl LinkTable {
         }
     }
 
-    /// Adds a link on a connection on which this side showed the certificate with this digest. `None` if there are too many. The
-    /// caller must then call [`LinkTable::run`] or [`LinkTable::remove`].
+    /// Adds a link on a connection on which this side showed the certificate with this digest. `None` if
+    /// there are too many. The caller must then call [`LinkTable::run`] or [`LinkTable::remove`].
     pub(crate) fn add(
         &self,
         info: PeerInfo,
@@ -206,7 +208,8 @@ impl LinkTable {
         let _ = self.inputs.send(Input::LinkDown { link: id, reason }).await;
         self.removed.notify_waiters();
         link.read_ended.cancel();
-        // The listening side may still have the end of its stream to send; the dialling side closes when it has read that.
+        // The listening side may still have the end of its stream to send; the dialling side closes when it
+        // has read that.
         if opened == LinkOrigin::Accepted {
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, connection.close.cancelled()).await;
         }
@@ -214,8 +217,8 @@ impl LinkTable {
         end
     }
 
-    /// Sends frames to the driver, one at a time, so that a busy driver holds back the socket. Reading pauses while the remote peer exceeds
-    /// its `MessageCostLimit`.
+    /// Sends frames to the driver, one at a time, so that a busy driver holds back the socket. Reading pauses
+    /// while the remote peer exceeds its `MessageCostLimit`.
     async fn read(&self, id: LinkId, link: &Link, mut incoming: Streaming<v1::Frame>) -> (LinkEnd, String) {
         let closed = |reason: &str| (LinkEnd::Closed, reason.to_owned());
         let mut costs = MessageCostLimit::new(Instant::now());
@@ -274,8 +277,8 @@ impl LinkTable {
         (LinkEnd::Closed, format!("received an invalid frame: {error}"))
     }
 
-    /// Sends a frame of `bytes` encoded bytes to the driver, and a group or a packed frame as the pushes that it stands for. The first of
-    /// those counts with all bytes. The remote peer's Hello sets `base`.
+    /// Sends a frame of `bytes` encoded bytes to the driver, and a group or a packed frame as the pushes that
+    /// it stands for. The first of those counts with all bytes. The remote peer's Hello sets `base`.
     async fn pass_on(
         &self,
         id: LinkId,
@@ -349,7 +352,8 @@ impl LinkTable {
     }
 }
 
-/// Whether a status comes from this side's decoder, for a message that is too long or not protobuf. It has no code of its own.
+/// Whether a status comes from this side's decoder, for a message that is too long or not protobuf. It has no
+/// code of its own.
 fn is_decode_error(status: &Status) -> bool {
     let text = status.message();
     ["message length too large", "decode", "invalid compression flag"].iter().any(|part| text.contains(part))

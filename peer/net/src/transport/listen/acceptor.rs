@@ -1,14 +1,16 @@
-//! Accepts connections on the peer port, TCP, tunnelled, relayed or punched, and does their TLS handshakes within limits.
+//! Accepts connections on the peer port, TCP, tunnelled, relayed or punched, and does their TLS handshakes
+//! within limits.
 //!
-//! A tunnelled connection arrives in unary calls, a relayed one through a third peer, and a punched one by a simultaneous open through
-//! NATs. After the handshake a connection goes to the server.
+//! A tunnelled connection arrives in unary calls, a relayed one through a third peer, and a punched one by a
+//! simultaneous open through NATs. After the handshake a connection goes to the server.
 //!
-//! Unless it is relayed, punched or from loopback, a connection is charged to its source address as "unproven", and refunded once
-//! it shows a peer's certificate or carries a call of an open tunnel; a source with too many unproven connections is refused.
+//! Unless it is relayed, punched or from loopback, a connection is charged to its source address as
+//! "unproven", and refunded once it shows a peer's certificate or carries a call of an open tunnel; a source
+//! with too many unproven connections is refused.
 //!
-//! The address of a gateway (`listen.gateways`) stands for many callers, so it is neither banned nor refused: what exceeds its limits waits
-//! in an overflow queue, whose handshakes start at a fixed rate. A flood through a gateway thus takes no more from other addresses than any
-//! one source does.
+//! The address of a gateway (`listen.gateways`) stands for many callers, so it is neither banned nor refused:
+//! what exceeds its limits waits in an overflow queue, whose handshakes start at a fixed rate. A flood
+//! through a gateway thus takes no more from other addresses than any one source does.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -46,36 +48,40 @@ const QUEUE_MAX: usize = 1024;
 const QUEUE_PER_SOURCE_MAX: usize = 128;
 /// Handshakes at a time: 200 a second at a round trip of 300 ms. More would only make each take longer.
 const HANDSHAKES_MAX: usize = 64;
-/// Relayed connections without a finished handshake. They have their own queue, so that they evict no direct ones. Guess.
+/// Relayed connections without a finished handshake. They have their own queue, so that they evict no direct
+/// ones. Guess.
 const RELAYED_QUEUE_MAX: usize = 128;
 const RELAYED_HANDSHAKES_MAX: usize = 16;
-/// Connections of gateways beyond the limits of their addresses that have not finished their handshakes. Guess: as `QUEUE_MAX`.
+/// Connections of gateways beyond the limits of their addresses that have not finished their handshakes.
+/// Guess: as `QUEUE_MAX`.
 const OVERFLOW_QUEUE_MAX: usize = 1024;
-/// Each permit of that queue starts one handshake in `OVERFLOW_PERMIT_TIME`, however long the handshake takes: 200 a second (guess: a
-/// tenth of a processor).
+/// Each permit of that queue starts one handshake in `OVERFLOW_PERMIT_TIME`, however long the handshake
+/// takes: 200 a second (guess: a tenth of a processor).
 const OVERFLOW_PERMITS: usize = 10;
 const OVERFLOW_PERMIT_TIME: Duration = Duration::from_millis(50);
-/// The end of a pod's name inside its cluster. A caller that has dialled such a name has passed no gateway, even if the gateway's pods
-/// share its network.
+/// The end of a pod's name inside its cluster. A caller that has dialled such a name has passed no gateway,
+/// even if the gateway's pods share its network.
 const CLUSTER_NAME_SUFFIX: &str = ".svc";
 /// A slower handshake continues without its permit. Guess: a round trip around the world and a lost segment.
 const PERMIT_TIME_MAX: Duration = Duration::from_secs(1);
 /// Connections of one peer (guess): a link, its replacement, a few REST calls.
 const CONNECTIONS_PER_PEER_MAX: usize = 8;
-/// Rate limit: a peer may open one more connection in this time. Guess: allows a peer whose connections a middlebox cuts every second.
+/// Rate limit: a peer may open one more connection in this time. Guess: allows a peer whose connections a
+/// middlebox cuts every second.
 const CONNECTION_INTERVAL: Duration = Duration::from_millis(100);
 const CONNECTION_BURST: u32 = 64;
-/// Rate limit: a source may open one more unproven connection in this time (guess: a thousandth of a processor). The burst exceeds the
-/// connections at a time, since each counts as unproven until it is refunded.
+/// Rate limit: a source may open one more unproven connection in this time (guess: a thousandth of a
+/// processor). The burst exceeds the connections at a time, since each counts as unproven until it is
+/// refunded.
 const UNPROVEN_INTERVAL: Duration = Duration::from_millis(50);
 const UNPROVEN_BURST: u32 = 200;
-/// Connections without a certificate: for tunnels whose TLS a proxy ends, and for members without a valid one. Guess: a hundred such
-/// peers.
+/// Connections without a certificate: for tunnels whose TLS a proxy ends, and for members without a valid
+/// one. Guess: a hundred such peers.
 const ANONYMOUS_MAX: usize = 256;
 /// Connections beside those of links: REST calls, and links that are refused.
 pub(super) const CONNECTIONS_SPARE: usize = 64;
-/// How long a connection of the Kubernetes operator stays open without a link: longer than its longest call, and than it reuses a
-/// connection.
+/// How long a connection of the Kubernetes operator stays open without a link: longer than its longest call,
+/// and than it reuses a connection.
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(300);
 /// After a failed accept, such as for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -350,8 +356,9 @@ impl Acceptor {
     }
 }
 
-/// Closes an idle connection that carries no link. Only calls of tunnels, and of members without a certificate, count as use. The first
-/// must come within `first_wait`; after that the connection is closed when none came for `unused` plus the length of a tunnel's poll.
+/// Closes an idle connection that carries no link. Only calls of tunnels, and of members without a
+/// certificate, count as use. The first must come within `first_wait`; after that the connection is closed
+/// when none came for `unused` plus the length of a tunnel's poll.
 async fn close_when_unused(connection: &ConnectionInfo, first_wait: Duration, unused: Duration) {
     let mut last = 0;
     let mut wait = first_wait;

@@ -1,4 +1,5 @@
-//! Decides which calls a connection to the peer port may make, by its certificate and by the transport that carries it.
+//! Decides which calls a connection to the peer port may make, by its certificate and by the transport that
+//! carries it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,9 +33,9 @@ impl Authorizer {
     }
 }
 
-/// A peer on a TCP connection may make every call, except those of a disabled transport. A tunnel may not carry the calls of another
-/// tunnel, and a relayed connection carries only a link. Without a certificate only tunnel calls over HTTP/1.1 and `MEMBER_CALLS` are
-/// allowed.
+/// A peer on a TCP connection may make every call, except those of a disabled transport. A tunnel may not
+/// carry the calls of another tunnel, and a relayed connection carries only a link. Without a certificate
+/// only tunnel calls over HTTP/1.1 and `MEMBER_CALLS` are allowed.
 pub(super) async fn authorize(
     State(authorizer): State<Arc<Authorizer>>,
     mut request: axum::extract::Request,

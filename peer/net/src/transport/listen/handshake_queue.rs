@@ -1,7 +1,9 @@
-//! Connections whose TLS handshake is not done. The newest is served first; the oldest is dropped when the queue is full.
+//! Connections whose TLS handshake is not done. The newest is served first; the oldest is dropped when the
+//! queue is full.
 //!
-//! A handshake costs a hundred times what accepting a connection does. Served in the order of arrival, an overloaded peer
-//! would only reach clients that have timed out already (adaptive LIFO: Maurer, "Fail at Scale", ACM Queue 13(8), 2015).
+//! A handshake costs a hundred times what accepting a connection does. Served in the order of arrival, an
+//! overloaded peer would only reach clients that have timed out already (adaptive LIFO: Maurer, "Fail at
+//! Scale", ACM Queue 13(8), 2015).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,7 +66,8 @@ impl HandshakeQueue {
         let mut state = self.state.lock();
         while let Some(next) = state.waiting.pop() {
             if !next.is_closed() {
-                // If the receiver has just gone, the permit is dropped and comes back here: not under the lock.
+                // If the receiver has just gone, the permit is dropped and comes back here: not under the
+                // lock.
                 drop(state);
                 drop(next.send(HandshakePermit(Arc::clone(self))));
                 return;

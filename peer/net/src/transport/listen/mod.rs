@@ -1,7 +1,7 @@
 //! The listening side: accepts connections on the peer port, and serves their calls.
 //!
-//! A connection passes the [`acceptor`], which does its TLS handshake in the order of the [`handshake_queue`]. Each of its calls passes
-//! [`authorize`] and is answered by the [`server`].
+//! A connection passes the [`acceptor`], which does its TLS handshake in the order of the
+//! [`handshake_queue`]. Each of its calls passes [`authorize`] and is answered by the [`server`].
 
 mod acceptor;
 mod authorize;
@@ -55,7 +55,8 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    /// Serves links and `rest` on the connections of `socket` and on punched ones, and links on those that come through relays.
+    /// Serves links and `rest` on the connections of `socket` and on punched ones, and links on those that
+    /// come through relays.
     pub(super) fn start(
         context: Arc<TransportContext>,
         socket: TcpListener,

@@ -1,8 +1,9 @@
 //! Serves gRPC (`PeerLink`) and REST on the accepted connections of the peer port.
 //!
-//! `PeerLink.Stream` opens a link, the stream of frames between two peers. `PeerLink.Exchange` and `POST /v1/exchange` are the calls of a
-//! tunnel, which carries a whole connection where streams are blocked. `PeerLink.DialBack` tests whether the caller can be dialled.
-//! `authorize` decides which connection may make which call.
+//! `PeerLink.Stream` opens a link, the stream of frames between two peers. `PeerLink.Exchange` and
+//! `POST /v1/exchange` are the calls of a tunnel, which carries a whole connection where streams are blocked.
+//! `PeerLink.DialBack` tests whether the caller can be dialled. `authorize` decides which connection may make
+//! which call.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -40,8 +41,8 @@ use crate::unread_body::discard_unread_body;
 
 /// Connections that are accepted and not yet served.
 pub(crate) const CONNECTIONS_WAITING_MAX: usize = 64;
-/// Bytes of a refused request that are read, so that its sender gets the refusal. Guess: ten times the largest call; more is an upload
-/// to the wrong port.
+/// Bytes of a refused request that are read, so that its sender gets the refusal. Guess: ten times the
+/// largest call; more is an upload to the wrong port.
 const DISCARDED_BYTES_MAX: u64 = 10 * CALL_BYTES_MAX as u64;
 
 /// Serves until the transport stops and all connections have ended.
@@ -56,7 +57,8 @@ pub(super) async fn serve(
 ) {
     let (accepted, connections) = mpsc::channel(CONNECTIONS_WAITING_MAX);
     let (incoming, tunnels) = mpsc::channel(CONNECTIONS_WAITING_MAX);
-    // `accepted` outlives the listener. Once it is dropped the server takes no more calls, and tunnels need calls to close their links.
+    // `accepted` outlives the listener. Once it is dropped the server takes no more calls, and tunnels need
+    // calls to close their links.
     let accepting = spawn_essential(
         "acceptor",
         accept(Arc::clone(&context), listener, banned_networks, tunnels, relayed, punched, accepted.clone()),
@@ -107,7 +109,8 @@ async fn exchange(
     let Ok(request) = ExchangeRequest::decode(body) else {
         return http_refusal(&Status::invalid_argument("the body is not an ExchangeRequest"));
     };
-    // A proxy may open a connection for each call: a call of an open tunnel does not count against the rate limit of its source address.
+    // A proxy may open a connection for each call: a call of an open tunnel does not count against the rate
+    // limit of its source address.
     if let Some(charge) = connection.charge
         && tunnels.has_session(&request.session)
     {

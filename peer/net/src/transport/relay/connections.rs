@@ -1,11 +1,12 @@
 //! The relayed connections on one link: what each has still to send, and where its received bytes go.
 //!
-//! The link takes frames from here when it has room. Until then a connection keeps its bytes in one buffer of at most a window, so
-//! neither many small frames nor a link that does not read can take more memory.
+//! The link takes frames from here when it has room. Until then a connection keeps its bytes in one buffer of
+//! at most a window, so neither many small frames nor a link that does not read can take more memory.
 //!
-//! A relayed connection is a byte stream between two peers that a third peer forwards over its links to both. Flow control is by credit:
-//! the receiver reports how many bytes it has read, and the sender stays within a window beyond that. Both peers must have offered the
-//! `relay` frame in their Hello, the first frame of a link.
+//! A relayed connection is a byte stream between two peers that a third peer forwards over its links to both.
+//! Flow control is by credit: the receiver reports how many bytes it has read, and the sender stays within a
+//! window beyond that. Both peers must have offered the `relay` frame in their Hello, the first frame of a
+//! link.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -27,7 +28,8 @@ use crate::limits::KeyedPermit;
 use crate::transport::connection::PeerInfo;
 use crate::transport::tunnel::{Segment, SegmentBuffer, WINDOW_BYTES};
 
-/// Connections on one link that one side has opened; further ones are refused. Guess: a peer is a member of a few private registers.
+/// Connections on one link that one side has opened; further ones are refused. Guess: a peer is a member of a
+/// few private registers.
 const CONNECTIONS_PER_SIDE_MAX: usize = 64;
 /// Refusals that wait to be sent. Further ones are dropped, and their dials time out.
 const REFUSALS_MAX: usize = 64;
@@ -54,7 +56,8 @@ impl ConnectionId {
     }
 }
 
-/// What a forwarded connection takes of the relay's limits: of all connections, and of those from one peer to another.
+/// What a forwarded connection takes of the relay's limits: of all connections, and of those from one peer to
+/// another.
 pub(super) type ForwardPermits = (OwnedSemaphorePermit, KeyedPermit<(PeerId, PeerId)>);
 
 /// Where the received bytes of a connection go.
@@ -86,7 +89,8 @@ struct Connection {
     destination: Destination,
     /// The most bytes that `data` may hold.
     window_bytes: usize,
-    /// Of a forwarded connection with a wide window: it needs one of these permits while `data` exceeds the usual window.
+    /// Of a forwarded connection with a wide window: it needs one of these permits while `data` exceeds the
+    /// usual window.
     wide_buffers: Option<Arc<Semaphore>>,
     wide_buffer: Option<OwnedSemaphorePermit>,
     /// The fields from here on are still to be sent, in this order.
@@ -206,8 +210,8 @@ impl LinkRelay {
         self.is_offered() && self.is_hello_sent.load(Ordering::Acquire)
     }
 
-    /// The next frame to send. Without one, `waker` is woken when there may be one. Has one caller. `data_bytes_max` makes
-    /// the frames of a slow link smaller.
+    /// The next frame to send. Without one, `waker` is woken when there may be one. Has one caller.
+    /// `data_bytes_max` makes the frames of a slow link smaller.
     pub(crate) fn pop(&self, waker: &Waker, data_bytes_max: Option<usize>) -> Option<v1::Frame> {
         self.sender.register(waker);
         if !self.is_ready() {
@@ -263,7 +267,8 @@ impl Leg {
         Self { link: Arc::clone(link), id }
     }
 
-    /// Adds the connection to its link. `opening` is its first step, if this side opens it. The error says why it is refused.
+    /// Adds the connection to its link. `opening` is its first step, if this side opens it. The error says
+    /// why it is refused.
     pub(super) fn add(&self, opening: Option<Step>, destination: Destination) -> Result<(), &'static str> {
         let mut state = self.link.state.lock();
         if state.has_ended {
@@ -322,7 +327,8 @@ impl Leg {
         queued == Some(Ok(()))
     }
 
-    /// Lets the connection queue as much as the remote side has offered. `wide_buffers` limits that for forwarded connections.
+    /// Lets the connection queue as much as the remote side has offered. `wide_buffers` limits that for
+    /// forwarded connections.
     pub(super) fn widen_window(&self, bytes: usize, wide_buffers: Option<Arc<Semaphore>>) {
         self.update(|connection| {
             connection.window_bytes = connection.window_bytes.max(bytes);
@@ -345,7 +351,8 @@ impl Leg {
         self.update(|connection| connection.close = Some(reason.to_owned()));
     }
 
-    /// Ends the connection on this link and at its destination, because one of its ends has ignored flow control.
+    /// Ends the connection on this link and at its destination, because one of its ends has ignored flow
+    /// control.
     pub(super) fn abort_for_exceeded_credit(&self) {
         self.abort(CREDIT_EXCEEDED);
     }

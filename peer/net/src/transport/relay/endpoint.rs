@@ -1,5 +1,6 @@
-//! This peer's end of a relayed connection, a byte stream that a third peer forwards. A task sends what is written to the stream over the
-//! link to that relay. It also sends credit, the count of bytes read here, which lets the other end send more.
+//! This peer's end of a relayed connection, a byte stream that a third peer forwards. A task sends what is
+//! written to the stream over the link to that relay. It also sends credit, the count of bytes read here,
+//! which lets the other end send more.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use crate::transport::tunnel::{SegmentBuffer, TunnelStream, WINDOW_BYTES, relaye
 /// Credit is sent after this many bytes were read, so that the sender gets it before its window is used up.
 const CREDIT_STEP_BYTES: u64 = WINDOW_BYTES as u64 / 4;
 
-/// Asks the remote peer of a link to forward a connection to `peer`. If it refuses, reading the stream fails with its reason.
+/// Asks the remote peer of a link to forward a connection to `peer`. If it refuses, reading the stream fails
+/// with its reason.
 pub(crate) fn connect_through(
     link: &Arc<LinkRelay>,
     peer: PeerId,
@@ -38,7 +40,8 @@ pub(super) fn open_endpoint(
     Ok((stream, buffer))
 }
 
-/// The buffer keeps written bytes until credit acknowledges them, so its writer waits when the window is used up.
+/// The buffer keeps written bytes until credit acknowledges them, so its writer waits when the window is used
+/// up.
 async fn send_data_and_credit(buffer: SegmentBuffer, leg: Leg) {
     let mut sent = 0;
     let mut credited = 0;

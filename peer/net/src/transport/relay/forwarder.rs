@@ -1,9 +1,9 @@
-//! Handles received relay frames: forwards connections between two links within limits, and passes those that end at this peer to
-//! the listener. It never waits, so no connection holds up a link.
+//! Handles received relay frames: forwards connections between two links within limits, and passes those that
+//! end at this peer to the listener. It never waits, so no connection holds up a link.
 //!
-//! A relay is a peer that forwards a byte stream between two peers that it is linked to. The caller sends it `Connect`, and the relay sends
-//! `Incoming` to the target. After that `Data`, `Credit` (flow control) and `Close` pass through. A `Leg` is the connection on one of the
-//! two links.
+//! A relay is a peer that forwards a byte stream between two peers that it is linked to. The caller sends it
+//! `Connect`, and the relay sends `Incoming` to the target. After that `Data`, `Credit` (flow control) and
+//! `Close` pass through. A `Leg` is the connection on one of the two links.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,13 +20,15 @@ use crate::error_text::printable;
 use crate::limits::KeyedSemaphore;
 use crate::transport::tunnel::{IncomingTunnel, Segment};
 
-/// Connections that this peer forwards at a time; further ones are refused. Enough for all pairs of the largest holder set (the members of
-/// a private register) that is linked fully. Each buffers at most a window in each direction.
+/// Connections that this peer forwards at a time; further ones are refused. Enough for all pairs of the
+/// largest holder set (the members of a private register) that is linked fully. Each buffers at most a window
+/// in each direction.
 const FORWARDED_MAX: usize = 256;
-/// Forwarded connections from one peer to another, so that one caller cannot take all connections of a link. Guess: a link, and some that
-/// are ending.
+/// Forwarded connections from one peer to another, so that one caller cannot take all connections of a link.
+/// Guess: a link, and some that are ending.
 const FORWARDED_PER_PAIR_MAX: usize = 4;
-/// Directions of forwarded connections that buffer more than the usual window at a time. Guess: as much memory as the send queues.
+/// Directions of forwarded connections that buffer more than the usual window at a time. Guess: as much
+/// memory as the send queues.
 const WIDE_BUFFERS_MAX: usize = 64;
 
 /// What a peer forwards for other peers.
@@ -66,7 +68,8 @@ impl Forwarder {
         }
     }
 
-    /// Handles a frame that came on `link`. `find_link` returns the link on which a connection to a peer continues.
+    /// Handles a frame that came on `link`. `find_link` returns the link on which a connection to a peer
+    /// continues.
     pub(crate) fn receive(
         &self,
         link: &Arc<LinkRelay>,

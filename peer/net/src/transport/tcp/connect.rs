@@ -1,8 +1,8 @@
-//! Connects to `host:port` by TCP: to all addresses of the name in parallel (Happy Eyeballs, RFC 8305), through a proxy
-//! if there is one.
+//! Connects to `host:port` by TCP: to all addresses of the name in parallel (Happy Eyeballs, RFC 8305),
+//! through a proxy if there is one.
 //!
-//! Own code, because the connector of hyper-util tries the addresses of one family one after the other, and reports the
-//! error of only one.
+//! Own code, because the connector of hyper-util tries the addresses of one family one after the other, and
+//! reports the error of only one.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -30,8 +30,8 @@ const ERRORS_SHOWN_MAX: usize = 4;
 /// A proxy may try several addresses itself.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connects to `host:port`. Returns the remote address, or behind a proxy the target if that is an IP address, otherwise the proxy's
-/// address.
+/// Connects to `host:port`. Returns the remote address, or behind a proxy the target if that is an IP
+/// address, otherwise the proxy's address.
 pub async fn connect(proxy: Option<&Proxy>, address: &str) -> Result<(TcpStream, SocketAddr), String> {
     let Some(proxy) = proxy else { return connect_directly(address).await };
     let failed = |error: &str| format!("connect to {address} through the proxy {}: {error}", proxy.address);
@@ -112,8 +112,8 @@ async fn connect_to_address(
     }
 }
 
-/// Alternates IPv6 and IPv4, starting with the family that the system prefers; within each the system's order (RFC 8305
-/// § 4).
+/// Alternates IPv6 and IPv4, starting with the family that the system prefers; within each the system's order
+/// (RFC 8305 § 4).
 fn interleave_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let first_is_ipv4 = addresses.first().is_some_and(SocketAddr::is_ipv4);
     let (first, second): (Vec<_>, Vec<_>) =

@@ -2,7 +2,8 @@
 
 use super::http_proxy::{authentication_schemes, status_line};
 
-/// Parses the headers of a proxy's answer, and checks that the parts that error messages quote have no control characters.
+/// Parses the headers of a proxy's answer, and checks that the parts that error messages quote have no
+/// control characters.
 pub fn proxy(input: &[u8]) {
     if let Some(status) = status_line(input) {
         assert!(!status.chars().any(char::is_control), "{status:?}");

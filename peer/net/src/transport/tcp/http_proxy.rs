@@ -1,4 +1,5 @@
-//! Connections through an HTTP proxy: the method CONNECT (RFC 9110 § 9.3.6) with basic authentication (RFC 7617).
+//! Connections through an HTTP proxy: the method CONNECT (RFC 9110 § 9.3.6) with basic authentication (RFC
+//! 7617).
 
 use std::io;
 use std::path::Path;
@@ -14,7 +15,8 @@ use crate::error_text::{io_error_text, printable};
 
 /// Headers of the proxy's answer; proxies that set cookies and add explanations send less than 4 KiB.
 const HEADERS_BYTES_MAX: usize = 16 * 1024;
-/// Authentication schemes that a message names, and the length of each; IANA's register has 14, of 16 characters at most.
+/// Authentication schemes that a message names, and the length of each; IANA's register has 14, of 16
+/// characters at most.
 const SCHEMES_MAX: usize = 8;
 const SCHEME_CHARS_MAX: usize = 20;
 /// Of a user name or a password.

@@ -1,4 +1,5 @@
-//! Opens outgoing TCP connections, directly, through an HTTP proxy, or through two NATs, and reads TCP connections.
+//! Opens outgoing TCP connections, directly, through an HTTP proxy, or through two NATs, and reads TCP
+//! connections.
 
 mod connect;
 #[cfg(feature = "fuzzing")]

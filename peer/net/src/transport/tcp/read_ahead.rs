@@ -1,4 +1,5 @@
-//! A TCP connection that reads ahead while much data arrives. rustls reads 4 KiB at a time, which costs a system call each.
+//! A TCP connection that reads ahead while much data arrives. rustls reads 4 KiB at a time, which costs a
+//! system call each.
 //!
 //! The buffer exists only while it holds data, because a peer has hundreds of idle links.
 

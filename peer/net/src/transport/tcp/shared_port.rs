@@ -1,8 +1,8 @@
 //! The local port that outgoing links share.
 //!
-//! If several remote peers see one public port for it, the NAT maps TCP independently of the destination (RFC 5382 § 4.1), and a
-//! simultaneous open from this port will be seen there too. It is not the peer port, because `SO_REUSEPORT` on that port would let a second
-//! peer listen there without an error.
+//! If several remote peers see one public port for it, the NAT maps TCP independently of the destination (RFC
+//! 5382 § 4.1), and a simultaneous open from this port will be seen there too. It is not the peer port,
+//! because `SO_REUSEPORT` on that port would let a second peer listen there without an error.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,13 +11,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use parking_lot::Mutex;
 use tokio::net::TcpSocket;
 
-/// Addresses that are dialled from one port; then another port takes its place. Guess: the default of `limits.linksMax`.
+/// Addresses that are dialled from one port; then another port takes its place. Guess: the default of
+/// `limits.linksMax`.
 const DESTINATIONS_MAX: usize = 1024;
 
 /// Gives outgoing connections the same local port, until an address is dialled a second time.
 ///
-/// A second connection between the same two ports cannot open while the first exists. Even after the first has closed here, the remote host
-/// or a NAT may still remember it. The second connection therefore gets a new port, which later connections share.
+/// A second connection between the same two ports cannot open while the first exists. Even after the first
+/// has closed here, the remote host or a NAT may still remember it. The second connection therefore gets a
+/// new port, which later connections share.
 #[derive(Debug, Default)]
 pub(crate) struct SharedPort(Mutex<PortInUse>);
 
@@ -52,7 +54,8 @@ impl SharedPort {
 /// Binds a socket to an address that further connections and a listener may bind too.
 pub(super) fn bind_reusable(local: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if local.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // `SO_REUSEPORT` alone compares the owners of the sockets, and Linux may count a closing connection as root's.
+    // `SO_REUSEPORT` alone compares the owners of the sockets, and Linux may count a closing connection as
+    // root's.
     socket.set_reuseaddr(true)?;
     socket.set_reuseport(true)?;
     socket.bind(local)?;

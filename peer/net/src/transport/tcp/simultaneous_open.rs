@@ -1,6 +1,8 @@
-//! Opens a TCP connection through two NATs: both sides connect to each other at the same time (RFC 9293 § 3.5, RFC 5128 § 3.4).
+//! Opens a TCP connection through two NATs: both sides connect to each other at the same time (RFC 9293 §
+//! 3.5, RFC 5128 § 3.4).
 //!
-//! A side's SYN opens its own NAT for the SYN of the remote side. Unless the two SYNs cross, one of them arrives early:
+//! A side's SYN opens its own NAT for the SYN of the remote side. Unless the two SYNs cross, one of them
+//! arrives early:
 //!
 //! | the remote NAT | the connection opens because |
 //! |---|---|
@@ -25,11 +27,12 @@ use super::shared_port::bind_reusable;
 
 /// From the first SYN until the attempt fails. Linux repeats an unanswered SYN at most once a second.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pauses between a reset and the next connect. They are few, because another peer has chosen the address. Guess: the first covers
-/// an error in the timing, and the last a busy remote peer.
+/// The pauses between a reset and the next connect. They are few, because another peer has chosen the
+/// address. Guess: the first covers an error in the timing, and the last a busy remote peer.
 const RETRY_PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(400), Duration::from_millis(1500)];
-/// Accepted connections that no attempt has claimed; a further one closes the oldest. Guess: more than the attempts at a time.
+/// Accepted connections that no attempt has claimed; a further one closes the oldest. Guess: more than the
+/// attempts at a time.
 const UNCLAIMED_MAX: usize = 16;
 
 /// Makes simultaneous opens. A port listens only while an attempt uses it.
@@ -56,7 +59,8 @@ impl SimultaneousOpener {
         };
         let tcp = timeout(delay + OPEN_TIMEOUT, opening).await??;
         tcp.set_nodelay(true)?;
-        // After a plain close on a dead path, the kernel would keep the connection for minutes, and refuse a new one between these ports.
+        // After a plain close on a dead path, the kernel would keep the connection for minutes, and refuse a
+        // new one between these ports.
         tcp.set_zero_linger()?;
         Ok(tcp)
     }
@@ -87,7 +91,8 @@ async fn connect_with_retries(local: SocketAddr, remote: SocketAddr, delay: Dura
     None
 }
 
-/// The listener of all attempts from one port. With a listener for each, Linux would give a connection to any of them.
+/// The listener of all attempts from one port. With a listener for each, Linux would give a connection to any
+/// of them.
 #[derive(Debug)]
 struct SharedListener {
     socket: TcpListener,

@@ -1,4 +1,5 @@
-//! A shop's orders in JSON, as in the benchmark of slow lines. Ids are random, and some of the 5,000 articles sell more often.
+//! A shop's orders in JSON, as in the benchmark of slow lines. Ids are random, and some of the 5,000 articles
+//! sell more often.
 
 use jiff::Timestamp;
 use sorcha_peer_core::tree;

@@ -101,8 +101,8 @@ impl PackingLink {
         (0..count).flat_map(|_| self.sign_together(1, items)).collect()
     }
 
-    /// Sends frames in one turn of the driver, and returns the size of each frame on the wire. Checks that they arrive unchanged and in
-    /// order, and that both sides count the real bytes.
+    /// Sends frames in one turn of the driver, and returns the size of each frame on the wire. Checks that
+    /// they arrive unchanged and in order, and that both sides count the real bytes.
     async fn transfer(&mut self, class: SendPriority, frames: &[Frame]) -> Vec<usize> {
         let transport = &self.shop.transport;
         let before = transport.traffic(self.id).sent;

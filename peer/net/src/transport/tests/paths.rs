@@ -16,7 +16,8 @@ fn id_of(name: &str) -> PeerId {
     PeerId::of_uri(&format!("spiffe://example.org/net/{name}"))
 }
 
-/// Starts a peer that dials `office` from its shared port. Also returns the address at which `office` sees the peer.
+/// Starts a peer that dials `office` from its shared port. Also returns the address at which `office` sees
+/// the peer.
 async fn start_shop(authority: &TestAuthority, name: &str, office: &mut Peer) -> (Peer, SocketAddr) {
     let config = TransportConfig { shares_port: true, ..TransportConfig::on_loopback() };
     let tls = authority.tls("net", name, Timestamp::now(), &[]);
@@ -27,7 +28,8 @@ async fn start_shop(authority: &TestAuthority, name: &str, office: &mut Peer) ->
     (shop, seen_at)
 }
 
-/// Has paris, the client, and rome punch towards each other. Each expects the peer with the given name. Also returns their introducer.
+/// Has paris, the client, and rome punch towards each other. Each expects the peer with the given name. Also
+/// returns their introducer.
 async fn punch(authority: &TestAuthority, paris_expects: &str, rome_expects: &str) -> [Peer; 3] {
     let mut office = authority.peer("office").await;
     let (paris, paris_at) = start_shop(authority, "paris", &mut office).await;

@@ -1,7 +1,8 @@
-//! Sends the calls of a tunnel: unary gRPC over HTTP/2, or POST over HTTP/1.1. Both reconnect when a connection breaks.
+//! Sends the calls of a tunnel: unary gRPC over HTTP/2, or POST over HTTP/1.1. Both reconnect when a
+//! connection breaks.
 //!
-//! A tunnel carries a byte stream between two peers in single calls, where long-lived streams are blocked. `client` decides what to send,
-//! and retries.
+//! A tunnel carries a byte stream between two peers in single calls, where long-lived streams are blocked.
+//! `client` decides what to send, and retries.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -87,7 +88,8 @@ pub(crate) struct HttpCalls {
     connector: Connector,
     host: String,
     progress: Arc<Progress>,
-    /// For calls that send, and for polls, the latest last. They are kept apart because TCP learns the rate of each direction separately.
+    /// For calls that send, and for polls, the latest last. They are kept apart because TCP learns the rate
+    /// of each direction separately.
     idle: [Mutex<Vec<HttpConnection>>; 2],
 }
 

@@ -1,8 +1,9 @@
-//! The dialling side of a tunnel, which carries a byte stream in single calls where long-lived streams are blocked. One task sends the
-//! written bytes; a second task long-polls for the bytes of the other side.
+//! The dialling side of a tunnel, which carries a byte stream in single calls where long-lived streams are
+//! blocked. One task sends the written bytes; a second task long-polls for the bytes of the other side.
 //!
-//! While much data moves, each task has several calls in progress (pipelining), so that the line is not idle for a round trip after each.
-//! If one of them fails, the task returns to single calls from the first missing byte, and repeats each with backoff until it is answered.
+//! While much data moves, each task has several calls in progress (pipelining), so that the line is not idle
+//! for a round trip after each. If one of them fails, the task returns to single calls from the first missing
+//! byte, and repeats each with backoff until it is answered.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,9 +24,11 @@ use super::throughput::WINDOW_BYTES_MIN;
 
 /// Silence after which a call fails, in addition to the time for which the server may hold it back.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The client cannot see how far an upload has come, so a call also gets the time that its bytes take at this rate: 24 kbit/s.
+/// The client cannot see how far an upload has come, so a call also gets the time that its bytes take at this
+/// rate: 24 kbit/s.
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 3_000;
-/// While a long answer arrives, an empty call after this time keeps the session open. The server closes it after 30 s without a call.
+/// While a long answer arrives, an empty call after this time keeps the session open. The server closes it
+/// after 30 s without a call.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(24);
 /// The tunnel fails when no call was answered for this long.
 const UNANSWERED_TIMEOUT: Duration = Duration::from_secs(20);
@@ -89,7 +92,8 @@ impl<C: Calls> TunnelClient<C> {
         }
     }
 
-    /// Sends with several calls at a time. Returns when one call is enough again, when a call fails, or before the last segment.
+    /// Sends with several calls at a time. Returns when one call is enough again, when a call fails, or
+    /// before the last segment.
     async fn send_pipelined(&self) {
         let mut calls = FuturesUnordered::new();
         let mut sent = self.buffer.acknowledged();
@@ -176,7 +180,8 @@ impl<C: Calls> TunnelClient<C> {
         }
     }
 
-    /// Polls with several calls at a time. Returns when one call is enough again, when a call fails, or when nothing more can arrive.
+    /// Polls with several calls at a time. Returns when one call is enough again, when a call fails, or when
+    /// nothing more can arrive.
     async fn poll_pipelined(&self, poll_time: Duration) {
         let mut polls = FuturesUnordered::new();
         // Answers that have overtaken earlier ones, or for which the reader has no room yet.

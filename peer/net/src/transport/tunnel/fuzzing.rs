@@ -1,4 +1,5 @@
-//! Fuzz target for one end of a tunnel, a byte stream whose segments travel in requests (calls) that may be lost, repeated, cut or forged.
+//! Fuzz target for one end of a tunnel, a byte stream whose segments travel in requests (calls) that may be
+//! lost, repeated, cut or forged.
 
 use std::pin::Pin;
 use std::task::{Context, Waker};
@@ -11,8 +12,8 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use super::protocol::SEGMENT_BYTES_MAX;
 use super::stream::{Segment, WINDOW_BYTES, tunnel_end};
 
-/// Feeds the requests in `input`, each after its length (2 bytes, big-endian), into one tunnel. Checks that no more bytes are read than
-/// were received, and that unread bytes stay within the window.
+/// Feeds the requests in `input`, each after its length (2 bytes, big-endian), into one tunnel. Checks that
+/// no more bytes are read than were received, and that unread bytes stay within the window.
 pub fn carried(input: &[u8]) {
     let (mut stream, buffer) = tunnel_end(TransportKind::Rest);
     let mut context = Context::from_waker(Waker::noop());

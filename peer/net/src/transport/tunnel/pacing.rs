@@ -16,7 +16,8 @@ pub(super) struct CallPacing {
     pub(super) download: Throughput,
     /// `calls_max` of the server's last answer.
     pub(super) granted_calls: usize,
-    /// When a pipelined call last failed, and the limit from then on. A proxy may allow only a few connections.
+    /// When a pipelined call last failed, and the limit from then on. A proxy may allow only a few
+    /// connections.
     reduced: Option<(Instant, usize)>,
     shortest_call: Option<Duration>,
 }
@@ -38,12 +39,14 @@ impl CallPacing {
         self.reduced.map_or(CALLS_MAX, recovered).min(self.granted_calls).clamp(1, CALLS_MAX)
     }
 
-    /// Calls at a time in each direction. The busier direction decides, because the other one carries the link's acknowledgements.
+    /// Calls at a time in each direction. The busier direction decides, because the other one carries the
+    /// link's acknowledgements.
     pub(super) fn calls(&self) -> usize {
         self.upload.useful_calls().max(self.download.useful_calls()).min(self.calls_max())
     }
 
-    /// Spreads the calls over a round trip. Otherwise a few small writes would use them all, and the next write would wait a round trip.
+    /// Spreads the calls over a round trip. Otherwise a few small writes would use them all, and the next
+    /// write would wait a round trip.
     pub(super) fn spacing(&self) -> Duration {
         let spacing = self.shortest_call.unwrap_or_default() / self.calls() as u32;
         // Timers count whole milliseconds, and would slow down a tunnel on a LAN.

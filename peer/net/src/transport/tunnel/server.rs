@@ -1,6 +1,7 @@
-//! The listening side of tunnels, which carry a byte stream in single calls where long-lived streams are blocked. It finds the tunnel of
-//! each call by the session id that the client chose, takes the call's bytes, and answers a long poll with the bytes to send back. A new
-//! tunnel goes to the listener as an incoming connection.
+//! The listening side of tunnels, which carry a byte stream in single calls where long-lived streams are
+//! blocked. It finds the tunnel of each call by the session id that the client chose, takes the call's bytes,
+//! and answers a long poll with the bytes to send back. A new tunnel goes to the listener as an incoming
+//! connection.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -25,7 +26,8 @@ use super::throughput::Throughput;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a session is checked for its end.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Connections that all tunnels over HTTP/1.1 share for pipelined calls: three quarters of those that may be without a certificate.
+/// Connections that all tunnels over HTTP/1.1 share for pipelined calls: three quarters of those that may be
+/// without a certificate.
 const REST_CONNECTIONS_MAX: usize = 192;
 
 /// A new tunnel, and the address that its first call came from.
@@ -42,7 +44,8 @@ struct Session {
     last_call: Mutex<Instant>,
     /// Number of the byte after the last response.
     sent: AtomicU64,
-    /// The same for the last poll that was not pipelined. A pipelined poll that confirms less is older, and the client has given it up.
+    /// The same for the last poll that was not pipelined. A pipelined poll that confirms less is older, and
+    /// the client has given it up.
     pipeline_start: AtomicU64,
     /// When the last response left. Polls queue for this lock, and the one that holds it gets the next bytes.
     last_response: tokio::sync::Mutex<Instant>,

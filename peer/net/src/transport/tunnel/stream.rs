@@ -1,10 +1,11 @@
 //! One end of a tunnel: a byte stream whose segments travel in calls that may be lost, repeated or cut.
 //!
-//! The bytes of both directions are numbered. Written bytes are kept until the other end acknowledges them, so a segment can
-//! be sent any number of times and is received once.
+//! The bytes of both directions are numbered. Written bytes are kept until the other end acknowledges them,
+//! so a segment can be sent any number of times and is received once.
 //!
-//! An end has two handles: TLS reads and writes the `TunnelStream` like a socket, and the code that makes or answers the calls moves
-//! segments through the `SegmentBuffer`. Connections that a third peer relays use the same types.
+//! An end has two handles: TLS reads and writes the `TunnelStream` like a socket, and the code that makes or
+//! answers the calls moves segments through the `SegmentBuffer`. Connections that a third peer relays use the
+//! same types.
 
 use std::collections::VecDeque;
 use std::io;
@@ -23,8 +24,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::protocol::SEGMENT_BYTES_MAX;
 
-/// Most bytes of one direction that may be unacknowledged or unread, until the window is widened. For relayed connections it is part of
-/// the protocol (link.proto).
+/// Most bytes of one direction that may be unacknowledged or unread, until the window is widened. For relayed
+/// connections it is part of the protocol (link.proto).
 pub(crate) const WINDOW_BYTES: usize = 256 * 1024;
 
 /// Smaller writes do not end a segment. Guess: the headers of their call would take a notable share.
@@ -139,7 +140,8 @@ impl SegmentBuffer {
         }
     }
 
-    /// Takes the new bytes of a segment as far as they fit; nothing after a gap. Returns how many bytes were received in all.
+    /// Takes the new bytes of a segment as far as they fit; nothing after a gap. Returns how many bytes were
+    /// received in all.
     pub(crate) fn receive(&self, segment: &Segment) -> u64 {
         let mut state = self.0.state.lock();
         let known = state.received.saturating_sub(segment.offset);
@@ -163,7 +165,8 @@ impl SegmentBuffer {
         received
     }
 
-    /// Takes a whole segment, as soon as the bytes before it have arrived and there is room. Returns early if the tunnel fails.
+    /// Takes a whole segment, as soon as the bytes before it have arrived and there is room. Returns early if
+    /// the tunnel fails.
     pub(super) async fn receive_in_order(&self, segment: &Segment) {
         while self.receive(segment) < segment.end() && !self.has_failed() {
             self.wait_until(|state| state.received >= segment.offset || state.error.is_some()).await;
@@ -171,7 +174,8 @@ impl SegmentBuffer {
         }
     }
 
-    /// A segment of about `wanted` bytes that ends with a write. Each write is a TLS record, and the receiver cannot use half a record.
+    /// A segment of about `wanted` bytes that ends with a write. Each write is a TLS record, and the receiver
+    /// cannot use half a record.
     pub(super) fn aligned_segment(&self, from: u64, wanted: usize) -> Segment {
         let state = self.0.state.lock();
         let first = state.boundaries.partition_point(|end| *end <= from);
@@ -185,8 +189,9 @@ impl SegmentBuffer {
         self.segment(from, bytes.min(SEGMENT_BYTES_MAX))
     }
 
-    /// Waits for the aligned segment from `from` on. `size` gives its wanted size from the count of unacknowledged bytes. A smaller one
-    /// collects more bytes until `spacing` has passed since the `previous` one.
+    /// Waits for the aligned segment from `from` on. `size` gives its wanted size from the count of
+    /// unacknowledged bytes. A smaller one collects more bytes until `spacing` has passed since the
+    /// `previous` one.
     pub(super) async fn next_segment(
         &self,
         from: u64,
@@ -199,7 +204,8 @@ impl SegmentBuffer {
         let wanted = size(unacknowledged);
         let not_before = previous + spacing;
         if Instant::now() < not_before {
-            // Even a full one waits a little: HTTP/2 interleaves calls that start together, so that they also end together.
+            // Even a full one waits a little: HTTP/2 interleaves calls that start together, so that they also
+            // end together.
             sleep_until(previous + spacing / 4).await;
             let _not_full = timeout_at(not_before, self.wait_for_data(from + wanted as u64 - 1)).await;
         }
@@ -297,7 +303,8 @@ impl SegmentBuffer {
     }
 }
 
-/// Removes the first bytes. An empty buffer is freed, so that an idle tunnel does not keep the memory of a backlog.
+/// Removes the first bytes. An empty buffer is freed, so that an idle tunnel does not keep the memory of a
+/// backlog.
 fn discard(buffer: &mut BytesMut, bytes: usize) {
     buffer.advance(bytes);
     if buffer.is_empty() {

@@ -103,7 +103,8 @@ async fn open(conditions: Conditions, is_upload: bool) -> (Arc<Line>, [TunnelStr
     (line, if is_upload { [client, server] } else { [server, client] })
 }
 
-/// Sends bursts, of which at most `window` are unacknowledged. Returns the longest time in which none arrived.
+/// Sends bursts, of which at most `window` are unacknowledged. Returns the longest time in which none
+/// arrived.
 async fn transfer([sender, receiver]: &mut [TunnelStream; 2], bursts: usize, window: usize) -> Duration {
     let window = Semaphore::new(window);
     let (mut acknowledgements, mut writer) = tokio::io::split(sender);

@@ -1,7 +1,7 @@
 //! Sizes the calls of one direction of a tunnel by how many bytes have recently arrived.
 //!
-//! The receiver can use no byte of a call before it has the whole call. So a slow line needs small calls, and a fast line with a long
-//! round trip needs many large ones at a time.
+//! The receiver can use no byte of a call before it has the whole call. So a slow line needs small calls, and
+//! a fast line with a long round trip needs many large ones at a time.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use super::protocol::SEGMENT_BYTES_MAX;
 
 /// How long bytes count as recent. Guess: several of the longest round trips.
 const HORIZON: Duration = Duration::from_secs(3);
-/// The bytes in flight as a multiple of the recent ones. Measured: with 1, a tunnel takes 20 s to reach 10 Mbit/s at 600 ms.
+/// The bytes in flight as a multiple of the recent ones. Measured: with 1, a tunnel takes 20 s to reach 10
+/// Mbit/s at 600 ms.
 const GROWTH: usize = 4;
 /// 0.5 s at 32 kbit/s. Guess: in smaller segments, the headers of the calls would take a notable share.
 const SEGMENT_BYTES_MIN: usize = 2 * 1024;
@@ -53,7 +54,8 @@ impl Throughput {
         (GROWTH * self.recent_bytes()).max(WINDOW_BYTES_MIN) as u64
     }
 
-    /// The size of a full segment with one call at a time. With all recent bytes, each call would be larger than the last at any rate.
+    /// The size of a full segment with one call at a time. With all recent bytes, each call would be larger
+    /// than the last at any rate.
     pub(super) fn single_segment_bytes(&self) -> usize {
         (self.recent_bytes() * 2 / 3).clamp(WINDOW_BYTES_MIN, SEGMENT_BYTES_MAX)
     }

@@ -21,15 +21,16 @@ const STREAMS_MAX: usize = 16_384;
 pub(super) struct UnmatchedRanges(BTreeSet<ExpiredRange>);
 
 impl UnmatchedRanges {
-    /// Adds the ranges of other peers, and returns all missed numbers. The run `(0, 0)` stands for at least one transaction whose number is
-    /// unknown. May read the store's index.
+    /// Adds the ranges of other peers, and returns all missed numbers. The run `(0, 0)` stands for at least
+    /// one transaction whose number is unknown. May read the store's index.
     pub(super) fn compare(
         &mut self,
         new: Vec<ExpiredRange>,
         store: &Store,
         periods: &Periods,
     ) -> BTreeMap<Stream, Vec<Run>> {
-        // Read first, so that a transaction that expires meanwhile is among the own ranges. The floor rises before all are removed.
+        // Read first, so that a transaction that expires meanwhile is among the own ranges. The floor rises
+        // before all are removed.
         let mut oldest_held = store.kept_from();
         oldest_held.insert(None, store.stats().oldest.unwrap_or(WallTime::from_unix_ms(u64::MAX)));
         let own = OwnRanges::read(store);
@@ -129,7 +130,8 @@ impl OwnRanges {
             .lacks(range.numbers)
     }
 
-    /// False if the time of a range without numbers lies after the own ranges of its register, or at a gap between them.
+    /// False if the time of a range without numbers lies after the own ranges of its register, or at a gap
+    /// between them.
     fn may_cover_time(&self, range: &ExpiredRange) -> bool {
         let reaches = |own: &ExpiredRange| own.published >= range.published;
         let ranges = self.of_series(range.stream.origin, range.stream.series);
@@ -142,7 +144,8 @@ impl OwnRanges {
         next.published == range.published || previous.is_none_or(|it| it.numbers.1 + 1 == next.numbers.0)
     }
 
-    /// The first number in the stream of these ranges that is known to be published after `since`. A range dates only its last number.
+    /// The first number in the stream of these ranges that is known to be published after `since`. A range
+    /// dates only its last number.
     fn first_expected(&self, ranges: &[ExpiredRange], since: WallTime) -> u64 {
         let stream = ranges[0].stream;
         // The incarnation is the time of the origin's start.

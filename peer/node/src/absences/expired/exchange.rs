@@ -1,4 +1,5 @@
-//! Asks linked peers what their retention has removed, and answers their requests. Only members exchange the ranges of a private register.
+//! Asks linked peers what their retention has removed, and answers their requests. Only members exchange the
+//! ranges of a private register.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -24,8 +25,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest time between two requests on a link.
 const REPEAT_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
-/// The times of the first and the next request on each link. A link is asked again whenever its first request has doubled in age, because
-/// the remote peer's retention may run later than this peer's.
+/// The times of the first and the next request on each link. A link is asked again whenever its first request
+/// has doubled in age, because the remote peer's retention may run later than this peer's.
 #[derive(Default)]
 pub(super) struct RequestSchedule(BTreeMap<LinkId, (Instant, Instant)>);
 

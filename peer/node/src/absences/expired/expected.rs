@@ -1,5 +1,6 @@
-//! Since when this peer expects the transactions of each series, kept in `expected.json` in the state directory. Other peers remember
-//! expired transactions for long. This peer must not warn of those from before it joined, nor again after the restart that ends a warning.
+//! Since when this peer expects the transactions of each series, kept in `expected.json` in the state
+//! directory. Other peers remember expired transactions for long. This peer must not warn of those from
+//! before it joined, nor again after the restart that ends a warning.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,8 @@ use tokio::task::spawn_blocking;
 const EXPECTED_FILE: &str = "expected.json";
 /// Beyond this, the series that the peer no longer follows are forgotten.
 const SERIES_MAX: usize = 16_384;
-/// Marks a series that the peer no longer follows. If it follows the series again, it expects transactions from then on.
+/// Marks a series that the peer no longer follows. If it follows the series again, it expects transactions
+/// from then on.
 const NEVER: u64 = u64::MAX;
 
 /// The times of publication in which an absent transaction counts as missed.
@@ -60,7 +62,8 @@ pub(super) struct ExpectedTimes {
 }
 
 impl ExpectedTimes {
-    /// Begins anew if the file is missing or damaged, or the store has been replaced. `head`: the store's last position at the start.
+    /// Begins anew if the file is missing or damaged, or the store has been replaced. `head`: the store's
+    /// last position at the start.
     pub(super) fn load(directory: Option<&Path>, head: u64) -> Self {
         let path = directory.map(|directory| directory.join(EXPECTED_FILE));
         let text = path.as_deref().and_then(|path| files::read_optional(path).ok()).unwrap_or_default();
@@ -69,7 +72,8 @@ impl ExpectedTimes {
         Self { path, times: times.unwrap_or_else(|| SavedTimes::new(0)), warned: Periods::new(), saved }
     }
 
-    /// Begins anew if the store has dropped transactions without keeping their numbers, because those would count as missed.
+    /// Begins anew if the store has dropped transactions without keeping their numbers, because those would
+    /// count as missed.
     pub(super) fn note_store(&mut self, head: u64, last_unnumbered: u64) {
         if last_unnumbered != self.times.last_unnumbered {
             self.times = SavedTimes::new(last_unnumbered);
@@ -110,7 +114,8 @@ impl ExpectedTimes {
         self.warned.clone_from(periods);
     }
 
-    /// Writes the file if it has changed. The next call repeats a write that has failed, as it does on a full disk.
+    /// Writes the file if it has changed. The next call repeats a write that has failed, as it does on a full
+    /// disk.
     pub(super) async fn save(&mut self) {
         let mut next = self.times.clone();
         for (series, period) in &self.warned {

@@ -1,5 +1,6 @@
-//! Finds the missed transactions that leave no gap in this peer's log, such as the last ones of an origin. Peers tell each other which
-//! sequence numbers their retention has removed. They cannot prove it, so the result is only counted for a warning.
+//! Finds the missed transactions that leave no gap in this peer's log, such as the last ones of an origin.
+//! Peers tell each other which sequence numbers their retention has removed. They cannot prove it, so the
+//! result is only counted for a warning.
 
 mod comparison;
 mod exchange;
@@ -27,8 +28,8 @@ use crate::handle::{Command, NodeHandle, Stopped};
 /// As often as retention runs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs until it is aborted, and sends no requests while no register has a retention. `start` is the store's last position before this
-/// run. `open_age` is the age from which retention may remove open transactions.
+/// Runs until it is aborted, and sends no requests while no register has a retention. `start` is the store's
+/// last position before this run. `open_age` is the age from which retention may remove open transactions.
 pub async fn compare_expired(node: NodeHandle, transport: Transport, start: u64, open_age: Option<Duration>) {
     let _stopped =
         try_join(answer_requests(&node, &transport), find_missed(&node, &transport, start, open_age)).await;

@@ -8,8 +8,9 @@ use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_store::Store;
 use sorcha_proto::v1;
 
-/// Removed transactions with consecutive numbers. Stores do not index the numbers within an open register, so of such a series peers tell
-/// only when its last removed transaction was published. The incarnation and the numbers are then 0.
+/// Removed transactions with consecutive numbers. Stores do not index the numbers within an open register, so
+/// of such a series peers tell only when its last removed transaction was published. The incarnation and the
+/// numbers are then 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ExpiredRange {
     pub(super) stream: Stream,

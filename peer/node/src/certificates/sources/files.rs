@@ -1,4 +1,5 @@
-//! The source that every peer has: the files in `tls.directory` and the file `denied`, written by a person or another program.
+//! The source that every peer has: the files in `tls.directory` and the file `denied`, written by a person or
+//! another program.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -18,7 +18,8 @@ pub struct CertificateSourceError(pub String);
 
 /// A source of this peer's certificate, key and roots. A peer that starts calls the methods in this order.
 pub(crate) trait CertificateSource: std::fmt::Debug + Send + Sync {
-    /// Ends once the directory has a usable certificate; the peer waits a few seconds for that. `None`: there is nothing to wait for.
+    /// Ends once the directory has a usable certificate; the peer waits a few seconds for that. `None`: there
+    /// is nothing to wait for.
     fn request_first_certificate(&self) -> Option<SourceFuture<'_>> {
         None
     }

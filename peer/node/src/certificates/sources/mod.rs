@@ -1,5 +1,5 @@
-//! Where a peer's certificate comes from. A peer always reads its certificate, key and roots from `tls.directory`, and a source keeps them
-//! current:
+//! Where a peer's certificate comes from. A peer always reads its certificate, key and roots from
+//! `tls.directory`, and a source keeps them current:
 //!
 //! | source | gets the certificate from |
 //! |---|---|
@@ -7,7 +7,8 @@
 //! | `enrolment` | the operator |
 //! | `roster` | the roster of a network without an operator |
 //!
-//! To add a source, implement `CertificateSource` of `interface.rs`, and select it in [`CertificateSources::open`].
+//! To add a source, implement `CertificateSource` of `interface.rs`, and select it in
+//! [`CertificateSources::open`].
 
 pub mod enrolment;
 mod files;

@@ -17,7 +17,8 @@ use crate::members::{MembersError, SharedRoster, WRITE_RETRY_DELAY};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Other peers get a changed roster before this one applies it, because new roots may end the links to them.
 const APPLY_DELAY: Duration = Duration::from_millis(500);
-/// Between two loads of the same roster, by the wall clock: a certificate may become valid as time passes, or when the clock is set.
+/// Between two loads of the same roster, by the wall clock: a certificate may become valid as time passes, or
+/// when the clock is set.
 const LOAD_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 
 #[derive(Debug)]
@@ -32,7 +33,8 @@ impl From<MembersError> for CertificateSourceError {
 impl CertificateSource for RosterSource {
     fn prepare_directory(&self) -> Result<(), CertificateSourceError> {
         match self.0.files().write_tls(&self.0.current(), Timestamp::now()) {
-            // The peer must start to free up space. It uses the earlier files, while `apply_changes` warns and retries.
+            // The peer must start to free up space. It uses the earlier files, while `apply_changes` warns
+            // and retries.
             Err(error)
                 if matches!(error.io_kind(), Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)) =>
             {
@@ -51,7 +53,8 @@ impl CertificateSource for RosterSource {
     }
 }
 
-/// Writes the certificate and the roots for `tls`, at each change and whenever another certificate has become valid.
+/// Writes the certificate and the roots for `tls`, at each change and whenever another certificate has become
+/// valid.
 async fn apply_changes(shared: &SharedRoster, tls: Arc<TlsState>) {
     let mut changes = shared.subscribe();
     let mut has_failed = false;

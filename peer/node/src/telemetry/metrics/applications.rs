@@ -1,4 +1,5 @@
-//! Metrics of applications and of their port. The label `application` has only names that the configuration lists.
+//! Metrics of applications and of their port. The label `application` has only names that the configuration
+//! lists.
 
 use std::collections::BTreeSet;
 
@@ -189,7 +190,8 @@ impl ApplicationMetrics {
         self.deliveries.with_label_values(&[application]).inc_by(count);
     }
 
-    /// A cursor is stored as `application/cursor` if it belongs to the port, and as `application:cursor` if to the local API.
+    /// A cursor is stored as `application/cursor` if it belongs to the port, and as `application:cursor` if
+    /// to the local API.
     pub(super) fn update_lags(&self, cursors: &[CursorLag]) {
         // The lock also keeps two scrapes from adding to the same sums.
         let listed = self.listed.lock();

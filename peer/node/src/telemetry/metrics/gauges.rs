@@ -30,7 +30,8 @@ pub struct Snapshot<'a> {
     pub status: Option<&'a StatusView>,
     /// For how long the oldest transaction has been in the outbox; zero where it is empty.
     pub outbox_age: Duration,
-    /// Whether the configuration gives the peer's address. Otherwise `reach` says what the peer has found out.
+    /// Whether the configuration gives the peer's address. Otherwise `reach` says what the peer has found
+    /// out.
     pub has_configured_address: bool,
     /// Whether other peers can dial this one.
     pub reach: Reachability,

@@ -1,7 +1,7 @@
 //! Metrics for Prometheus, from events of the core and copies of the state of driver and store.
 //!
-//! Names follow Prometheus' conventions: base units, and `_total` for counters. Labels have few values: fixed ones, applications or their
-//! cursors, but never another peer, a register or a transaction.
+//! Names follow Prometheus' conventions: base units, and `_total` for counters. Labels have few values: fixed
+//! ones, applications or their cursors, but never another peer, a register or a transaction.
 
 mod applications;
 mod gauges;
@@ -24,10 +24,12 @@ use self::gauges::Gauges;
 pub use self::gauges::Snapshot;
 use crate::telemetry::activity::ActivityTotals;
 
-/// Buckets in seconds. 90 % of the peers are to have a transaction within 0.1 to 1 s; the rest is for repair and days offline.
+/// Buckets in seconds. 90 % of the peers are to have a transaction within 0.1 to 1 s; the rest is for repair
+/// and days offline.
 const AGE_SECONDS: [f64; 14] =
     [0.01, 0.025, 0.05, 0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0, 3600.0, 86400.0];
-/// Buckets in hops: 0 for a transaction that was fetched or reconciled, 1 or 2 for one that was pushed through the grid of peers.
+/// Buckets in hops: 0 for a transaction that was fetched or reconciled, 1 or 2 for one that was pushed
+/// through the grid of peers.
 const HOPS: [f64; 6] = [0.0, 1.0, 2.0, 3.0, 5.0, 8.0];
 
 /// Label values in the order of [`SendPriority`].
@@ -340,7 +342,8 @@ impl Metrics {
         count_bodies(&self.inner.bodies_received, counts.bodies_received);
     }
 
-    /// Sets the applications of the port for applications. Each has its series from now on, and removed ones lose theirs.
+    /// Sets the applications of the port for applications. Each has its series from now on, and removed ones
+    /// lose theirs.
     pub fn set_applications(&self, names: BTreeSet<String>) {
         self.inner.applications.set_listed(names);
     }

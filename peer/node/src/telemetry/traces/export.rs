@@ -1,6 +1,7 @@
 //! Exports a batch of spans as OTLP over HTTP in JSON (opentelemetry.io/docs/specs/otlp, 1.x).
 //!
-//! The exporter of opentelemetry-otlp is not used because it logs the number of rejected spans instead of returning it.
+//! The exporter of opentelemetry-otlp is not used because it logs the number of rejected spans instead of
+//! returning it.
 
 use std::time::{Duration, SystemTime};
 
@@ -35,7 +36,8 @@ pub(super) struct Rejected {
     pub(super) reason: String,
 }
 
-/// Sends a batch, and repeats the request where that may help. The error says why the collector has accepted no span.
+/// Sends a batch, and repeats the request where that may help. The error says why the collector has accepted
+/// no span.
 pub(super) async fn export(
     collector: &str,
     body: &Bytes,
@@ -105,7 +107,8 @@ async fn post(collector: &str, body: &Bytes) -> Result<Rejected, Failure> {
     })
 }
 
-/// Reads `partial_success` of an ExportTraceServiceResponse. An answer without it, or without JSON, accepts all spans.
+/// Reads `partial_success` of an ExportTraceServiceResponse. An answer without it, or without JSON, accepts
+/// all spans.
 fn parse_rejected(answer: &str) -> Rejected {
     let answer: Value = serde_json::from_str(answer).unwrap_or_default();
     let partial = &answer["partialSuccess"];
@@ -140,7 +143,8 @@ mod tests {
 
     use super::*;
 
-    /// Exports a batch to a collector with these answers. Returns the result and the pauses between requests, in real time and without load.
+    /// Exports a batch to a collector with these answers. Returns the result and the pauses between requests,
+    /// in real time and without load.
     async fn export_to(answers: &[&str]) -> (Result<Rejected, String>, Vec<(Duration, Duration)>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let collector = listener.local_addr().unwrap().to_string();

@@ -1,8 +1,9 @@
-//! Exports to an OpenTelemetry collector how transactions spread: one trace for each sampled transaction, with a span for each peer that
-//! stores it.
+//! Exports to an OpenTelemetry collector how transactions spread: one trace for each sampled transaction,
+//! with a span for each peer that stores it.
 //!
-//! The ids of traces and spans follow from the transaction, so that the spans of different peers form one trace without any coordination. The
-//! peer never waits for the collector: spans that it does not accept in time are dropped and counted.
+//! The ids of traces and spans follow from the transaction, so that the spans of different peers form one
+//! trace without any coordination. The peer never waits for the collector: spans that it does not accept in
+//! time are dropped and counted.
 //!
 //! Transactions of private registers are never traced: the collector is no member.
 

@@ -1,7 +1,8 @@
 //! The span of a transaction's arrival, in the JSON of OTLP. Pure.
 //!
-//! The trace id is the first half of the transaction id. A span lasts from the publication, by the clock of the origin, until the transaction is
-//! durable here. Its parent is the span of the peer that sent the transaction.
+//! The trace id is the first half of the transaction id. A span lasts from the publication, by the clock of
+//! the origin, until the transaction is durable here. Its parent is the span of the peer that sent the
+//! transaction.
 
 use serde_json::{Value, json};
 use sorcha_peer_core::envelope::Header;

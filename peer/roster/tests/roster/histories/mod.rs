@@ -1,7 +1,9 @@
-//! Seeded histories of admissions, removals, invitations, lost disks, restored backups, reinstalls, promotions, absences, wrong clocks and
-//! stolen issuers. After each step a model checks the roster; at the end all members must agree.
+//! Seeded histories of admissions, removals, invitations, lost disks, restored backups, reinstalls,
+//! promotions, absences, wrong clocks and stolen issuers. After each step a model checks the roster; at the
+//! end all members must agree.
 //!
-//! `SORCHA_HISTORIES` sets their number, and `SORCHA_FIRST_SEED` the first seed. A seed fixes the steps; the roots are new in each run.
+//! `SORCHA_HISTORIES` sets their number, and `SORCHA_FIRST_SEED` the first seed. A seed fixes the steps; the
+//! roots are new in each run.
 
 mod model;
 mod world;

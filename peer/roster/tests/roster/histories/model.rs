@@ -1,4 +1,5 @@
-//! What a roster has to say, judged from who knew what when. The model has no lists, generations or signatures.
+//! What a roster has to say, judged from who knew what when. The model has no lists, generations or
+//! signatures.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +12,8 @@ pub(super) type EventId = usize;
 /// Index of a root.
 pub(super) type RootId = usize;
 
-/// The events that a machine knows. It must know those in `sure`, and may know those in `possible`: an issuer may repeat the removal by a
-/// removed issuer, which then travels without a member that vouches for it.
+/// The events that a machine knows. It must know those in `sure`, and may know those in `possible`: an issuer
+/// may repeat the removal by a removed issuer, which then travels without a member that vouches for it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Knowledge {
     pub(super) sure: BTreeSet<EventId>,

@@ -1,4 +1,5 @@
-//! Machines with real rosters and issuers, and what people, thieves and accidents do to them. Each step is also told to the model.
+//! Machines with real rosters and issuers, and what people, thieves and accidents do to them. Each step is
+//! also told to the model.
 
 use std::collections::BTreeSet;
 

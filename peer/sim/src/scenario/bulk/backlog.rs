@@ -1,6 +1,8 @@
-//! Shops behind NATs return over slow lines, and exchange a backlog with their office while they keep selling.
+//! Shops behind NATs return over slow lines, and exchange a backlog with their office while they keep
+//! selling.
 //!
-//! The simulated network neither groups nor compresses frames. `cargo xtask bench line` measures the real bytes.
+//! The simulated network neither groups nor compresses frames. `cargo xtask bench line` measures the real
+//! bytes.
 
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
@@ -42,11 +44,13 @@ pub struct Backlog {
     pub up_kbit: Vec<u64>,
     /// The same from the office to the shop.
     pub down_kbit: Vec<u64>,
-    /// Each shop shares a private register with the office. Otherwise the backlog and the new orders are in two open registers.
+    /// Each shop shares a private register with the office. Otherwise the backlog and the new orders are in
+    /// two open registers.
     pub private: bool,
     /// The backlog is submitted while the line is up.
     pub online: bool,
-    /// The subscribers have seen a transaction of the first shop before, so they know where its backlog begins.
+    /// The subscribers have seen a transaction of the first shop before, so they know where its backlog
+    /// begins.
     pub has_sold_before: bool,
     /// The shops restart before their lines return.
     pub restarts: bool,

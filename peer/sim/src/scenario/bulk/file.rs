@@ -17,7 +17,8 @@ use crate::scenario::files::{self, BadInput, default, within};
 pub struct BulkFile {
     /// The name of the scenario.
     pub name: String,
-    /// Number of 1 KiB transactions that one peer must catch up on; 0: instead, all peers fetch large bodies from one.
+    /// Number of 1 KiB transactions that one peer must catch up on; 0: instead, all peers fetch large bodies
+    /// from one.
     #[serde(default)]
     pub away: usize,
     /// If set, `others` shops exchange a backlog with an office, each over its own line.

@@ -1,4 +1,5 @@
-//! Bulk transfer scenarios: how fast a peer catches up after an absence, and how large bodies delay other traffic on a slow uplink.
+//! Bulk transfer scenarios: how fast a peer catches up after an absence, and how large bodies delay other
+//! traffic on a slow uplink.
 //!
 //! Both also measure concurrent live traffic, which must not be starved.
 

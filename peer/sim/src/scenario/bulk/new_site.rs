@@ -1,5 +1,5 @@
-//! A scenario in which a new site (a group of nearby peers) joins a network that already holds transactions. It measures how many
-//! copies of those transactions are sent into the site. Ideally there is only one.
+//! A scenario in which a new site (a group of nearby peers) joins a network that already holds transactions.
+//! It measures how many copies of those transactions are sent into the site. Ideally there is only one.
 
 use sorcha_peer_core::KnownRecords;
 
@@ -14,7 +14,8 @@ const BODY_BYTES: usize = 1024;
 /// Between the starts of two new peers, as of pods that are scheduled together.
 const START_SPACING: Micros = 100 * MS;
 
-/// The peers of the last region start empty, and know only one address in the first region and one in their own.
+/// The peers of the last region start empty, and know only one address in the first region and one in their
+/// own.
 #[derive(Debug, Clone)]
 pub struct NewSite {
     /// In all regions.

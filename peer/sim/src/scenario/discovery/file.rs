@@ -84,7 +84,8 @@ pub struct Bars {
     pub missing: Option<usize>,
     /// Newcomers that do not know every honest peer, or lack a transaction.
     pub eclipsed: Option<usize>,
-    /// Lower limit for eclipsed newcomers, in scenarios where an eclipse is unavoidable; it shows that the metric detects one.
+    /// Lower limit for eclipsed newcomers, in scenarios where an eclipse is unavoidable; it shows that the
+    /// metric detects one.
     pub eclipsed_least: Option<usize>,
     pub dials_per_peer: Option<f64>,
     /// Bytes sent per peer.

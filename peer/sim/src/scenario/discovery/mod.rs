@@ -1,5 +1,5 @@
-//! Discovery scenarios: measure how fast peers learn of each other and forget dead ones, with many peers starting together, under churn,
-//! and when malicious peers try to eclipse (isolate) newcomers.
+//! Discovery scenarios: measure how fast peers learn of each other and forget dead ones, with many peers
+//! starting together, under churn, and when malicious peers try to eclipse (isolate) newcomers.
 
 pub mod file;
 pub mod report;

@@ -59,7 +59,8 @@ pub struct DiscoveryReport {
     pub refused: usize,
     /// Number of missing deliveries, counted as pairs of a transaction and a live peer that had joined.
     pub missing: usize,
-    /// Newcomers that, at the end, lack a transaction or do not know every honest peer that was there before them.
+    /// Newcomers that, at the end, lack a transaction or do not know every honest peer that was there before
+    /// them.
     pub eclipsed: usize,
     /// Fewest links that a newcomer has to honest peers.
     pub honest_links_min: usize,

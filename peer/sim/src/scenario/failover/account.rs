@@ -1,7 +1,9 @@
-//! The checker's record of one cursor name: what its subscribers have asked for, and what has become of each transaction.
+//! The checker's record of one cursor name: what its subscribers have asked for, and what has become of each
+//! transaction.
 //!
-//! Transactions are named by their index, which is their order of publication. A cursor's *life* lasts until it is deleted or moved.
-//! Within one life it has several identities if keepers have created it independently.
+//! Transactions are named by their index, which is their order of publication. A cursor's *life* lasts until
+//! it is deleted or moved. Within one life it has several identities if keepers have created it
+//! independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +40,8 @@ pub(super) struct IdentityRecord {
     pub(super) start: Demand,
 }
 
-/// A client's wish for transactions. It binds the keepers as long as one of the disks exists that have stored it.
+/// A client's wish for transactions. It binds the keepers as long as one of the disks exists that have stored
+/// it.
 #[derive(Debug, Default)]
 pub(super) struct Demand {
     /// The first transaction; `None`: the demand is not in force yet.
@@ -57,7 +60,8 @@ impl Demand {
 pub(super) struct FilterGap {
     pub(super) life: u64,
     pub(super) registers: RegisterSet,
-    /// The first transaction that it does not cover; `None` while a keeper may still serve under the other filter.
+    /// The first transaction that it does not cover; `None` while a keeper may still serve under the other
+    /// filter.
     pub(super) end: Option<usize>,
 }
 
@@ -66,7 +70,8 @@ pub(super) struct Account {
     pub(super) identities: BTreeMap<CursorIdentity, IdentityRecord>,
     pub(super) filters: BTreeMap<(Tenure, RegisterSet), Demand>,
     pub(super) filter_gaps: Vec<FilterGap>,
-    /// What a person has done with failing transactions. A moved cursor keeps its parked list, so these outlast a life.
+    /// What a person has done with failing transactions. A moved cursor keeps its parked list, so these
+    /// outlast a life.
     pub(super) dropped: BTreeSet<usize>,
     pub(super) retried: BTreeSet<usize>,
     /// The transactions whose erasure a subscriber has got.
@@ -83,7 +88,8 @@ impl Account {
         of_life.map(|((_, registers), demand)| (*registers, demand))
     }
 
-    /// All keepers have stored this claim, so none serves under an earlier filter. `next` is the next transaction to be published.
+    /// All keepers have stored this claim, so none serves under an earlier filter. `next` is the next
+    /// transaction to be published.
     pub(super) fn note_agreement(&mut self, tenure: Tenure, registers: RegisterSet, next: usize) {
         if let Some(demand) = self.filters.get_mut(&(tenure, registers)) {
             demand.from.get_or_insert(next);
@@ -100,8 +106,8 @@ impl Account {
         self.filters_of(life).any(|(registers, _)| !registers.contains(&transaction.header().register))
     }
 
-    /// Whether the cursor owes its subscribers nothing more for a transaction. `is_usable`: a disk still exists, and may know
-    /// of the transaction's register.
+    /// Whether the cursor owes its subscribers nothing more for a transaction. `is_usable`: a disk still
+    /// exists, and may know of the transaction's register.
     pub(super) fn is_closed(
         &self,
         identity: CursorIdentity,

@@ -1,5 +1,5 @@
-//! What people do to cursors while the faults last. They handle failing and parked transactions, move and delete cursors, erase
-//! transactions, and change what the workers read.
+//! What people do to cursors while the faults last. They handle failing and parked transactions, move and
+//! delete cursors, erase transactions, and change what the workers read.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -20,7 +20,8 @@ use super::worker::Worker;
 
 /// More than the time for which a cursor holds transactions back.
 const LONG_TIME_MS: u64 = 25 * 3_600_000;
-/// Transactions of alternating registers. In any order of arrival, they make more runs than a cursor holds back.
+/// Transactions of alternating registers. In any order of arrival, they make more runs than a cursor holds
+/// back.
 const BURST: usize = 2_700;
 const BURST_ORIGIN: usize = 10;
 

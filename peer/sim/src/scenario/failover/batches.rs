@@ -1,4 +1,5 @@
-//! Runs a worker that takes batches. It reports its results as counts or for each event, and sometimes fails, crashes or outlasts its lease.
+//! Runs a worker that takes batches. It reports its results as counts or for each event, and sometimes fails,
+//! crashes or outlasts its lease.
 
 use std::rc::Rc;
 use std::time::Duration;

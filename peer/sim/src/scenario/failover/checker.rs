@@ -1,5 +1,6 @@
-//! The checker of the failover simulation. It records what the simulated consumers (workers) and administrators did with each
-//! transaction, and checks the stored cursors, the deliveries and the frames against that record.
+//! The checker of the failover simulation. It records what the simulated consumers (workers) and
+//! administrators did with each transaction, and checks the stored cursors, the deliveries and the frames
+//! against that record.
 //!
 //! It shares no merging, numbering or routing logic with the code under test.
 
@@ -26,7 +27,8 @@ use crate::queue::Micros;
 
 /// A crash may repeat what was acknowledged so long before it.
 const CRASH_REPEATS: Micros = SECOND;
-/// Two claims so close in time were made before either keeper could learn of the other: two writes and a message.
+/// Two claims so close in time were made before either keeper could learn of the other: two writes and a
+/// message.
 const CLAIMS_CROSS: Micros = 20 * MS;
 /// A worker may find no server between two crashes that both lie within this time.
 const CRASHES_IN_A_ROW: Micros = 12 * SECOND;
@@ -270,7 +272,8 @@ impl Checker {
         }
     }
 
-    /// A disk has applied a write to what was `old_cursor` and `old_replica`. If all other keepers vanished now, it must skip nothing.
+    /// A disk has applied a write to what was `old_cursor` and `old_replica`. If all other keepers vanished
+    /// now, it must skip nothing.
     pub(super) fn check_write(
         &mut self,
         disk: &Disk,
@@ -304,8 +307,9 @@ impl Checker {
         }
     }
 
-    /// A client creates or moves a cursor on this disk. The cursor does not want what retention has removed there. Nor does it want what
-    /// the disk never had, if that is older than all that it holds, and either older than a removed transaction or long overdue.
+    /// A client creates or moves a cursor on this disk. The cursor does not want what retention has removed
+    /// there. Nor does it want what the disk never had, if that is older than all that it holds, and either
+    /// older than a removed transaction or long overdue.
     pub(super) fn note_start(&mut self, disk: &Disk, name: &str, identity: CursorIdentity, now: WallTime) {
         let removed = disk.log.within((1, disk.log.head)).iter().take_while(|entry| !entry.is_held());
         let overdue = WallTime::from_unix_ms(now.as_unix_ms() - PUBLISHED_AHEAD_MS_MAX);
@@ -345,7 +349,8 @@ impl Checker {
             !fails_over(name) || disk.replica(name).is_some_and(|replica| replica.filter.is_some());
         let Some(filter) = cursor.filter.as_ref().filter(|_| has_filter) else { return };
         let demand = account.filters.entry((tenure, RegisterSet::decode(filter))).or_default();
-        // A keeper with a new disk can repeat a claim, which does not revive the demand that was lost with the old disks.
+        // A keeper with a new disk can repeat a claim, which does not revive the demand that was lost with
+        // the old disks.
         if demand.disks.is_subset(&self.lost_disks) {
             demand.from = None;
             demand.disks.clear();
@@ -357,7 +362,8 @@ impl Checker {
         demand.disks.insert(disk.id);
     }
 
-    /// Whether a keeper with this replica may pass a transaction now. If only a filter allows that, the end of the history decides.
+    /// Whether a keeper with this replica may pass a transaction now. If only a filter allows that, the end
+    /// of the history decides.
     fn admit_passing(
         &mut self,
         name: &str,
@@ -491,7 +497,8 @@ impl Checker {
         }
     }
 
-    /// What a cursor that is served from this disk still owes its subscribers, with the property that demands it.
+    /// What a cursor that is served from this disk still owes its subscribers, with the property that demands
+    /// it.
     pub(super) fn find_outstanding(&self, disk: &Disk, name: &str) -> Option<(&'static str, String)> {
         let (identity, _) = disk.tenure(name).expect("the server has the cursor");
         let account = &self.accounts[name];

@@ -1,5 +1,6 @@
-//! Starts and stops the peers of the failover simulation, delivers transactions and erasures to each of them in a different order, and
-//! runs their retention. These peers are called *keepers*, because each keeps a copy of the subscribers' progress.
+//! Starts and stops the peers of the failover simulation, delivers transactions and erasures to each of them
+//! in a different order, and runs their retention. These peers are called *keepers*, because each keeps a
+//! copy of the subscribers' progress.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ use crate::queue::Micros;
 
 /// How long a peer that stops waits for its hand-over.
 const HAND_OVER_MAX: Micros = 2 * SECOND;
-/// How long each step of a recovery may take: more than a feed waits for a missing number during reconciliation.
+/// How long each step of a recovery may take: more than a feed waits for a missing number during
+/// reconciliation.
 pub(super) const RECOVERY_MAX: Micros = 180 * SECOND;
 
 pub(super) struct Cluster {
@@ -91,7 +93,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all running keepers serve and have had a second to say so, as a rollout waits for its pods.
+    /// Waits until all running keepers serve and have had a second to say so, as a rollout waits for its
+    /// pods.
     pub(super) async fn await_serving(&self) {
         let environment = &self.environment;
         let until = environment.now() + RECOVERY_MAX;
@@ -104,7 +107,8 @@ impl Cluster {
         environment.executor.sleep(SECOND).await;
     }
 
-    /// The server of a cursor, if all its keepers have stored that claim. The checker is told of such an agreement.
+    /// The server of a cursor, if all its keepers have stored that claim. The checker is told of such an
+    /// agreement.
     pub(super) fn find_agreed_server(&self, name: &str) -> Option<Rc<Process>> {
         let server = self.server(name)?;
         let tenure = server.disk.borrow().tenure(name)?;
@@ -127,7 +131,8 @@ impl Cluster {
     }
 }
 
-/// Most transactions arrive at once, some seconds later, and a few only by reconciliation or after the faults have ended.
+/// Most transactions arrive at once, some seconds later, and a few only by reconciliation or after the faults
+/// have ended.
 async fn maintain_log(process: Rc<Process>) {
     let environment = &process.environment;
     let mut seen = 0;

@@ -1,5 +1,5 @@
-//! Chooses the keeper for a worker's next request, as the client libraries do: it follows redirects, takes a cursor over from a keeper that
-//! it cannot reach, and leaves a keeper that is alone.
+//! Chooses the keeper for a worker's next request, as the client libraries do: it follows redirects, takes a
+//! cursor over from a keeper that it cannot reach, and leaves a keeper that is alone.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -12,9 +12,11 @@ use super::mix::{LOCAL_KEEPER, Safeguard};
 use super::process::Process;
 use crate::queue::Micros;
 
-/// After so long with nothing but redirects and unreachable keepers, a worker that is sent to a keeper again sends `takeOver=true` once.
+/// After so long with nothing but redirects and unreachable keepers, a worker that is sent to a keeper again
+/// sends `takeOver=true` once.
 const TAKE_OVER_AFTER: Micros = 4 * SECOND;
-/// The pause of a worker whose cursor other workers are using, at an unreachable keeper or with another filter.
+/// The pause of a worker whose cursor other workers are using, at an unreachable keeper or with another
+/// filter.
 const STANDBY_PAUSE: Micros = SECOND;
 /// The time between two searches for a linked keeper.
 const SEARCH_PAUSE: Micros = 2 * SECOND;

@@ -1,5 +1,5 @@
-//! The disk of one peer in the failover simulation: its log, its erasures and its cursors (the subscribers' progress). Changes are
-//! applied the same way as in the real store, `peer/store`.
+//! The disk of one peer in the failover simulation: its log, its erasures and its cursors (the subscribers'
+//! progress). Changes are applied the same way as in the real store, `peer/store`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,7 +67,8 @@ impl Disk {
         }
     }
 
-    /// `None`: the cursor does not exist. A local cursor does not count its deletions, so its time of creation stands for its life.
+    /// `None`: the cursor does not exist. A local cursor does not count its deletions, so its time of
+    /// creation stands for its life.
     pub(super) fn tenure(&self, name: &str) -> Option<Tenure> {
         let local = CursorIdentity { life: self.cursors.get(name)?.created_at, started_unix_ms: 0 };
         let shared = self.replicas.get(name).filter(|_| fails_over(name));

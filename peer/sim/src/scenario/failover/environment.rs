@@ -1,5 +1,5 @@
-//! The state that all parts of one failover run (a *history*) share: the clock, the random generator, the checker, and the
-//! network between the peers.
+//! The state that all parts of one failover run (a *history*) share: the clock, the random generator, the
+//! checker, and the network between the peers.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeSet, VecDeque};

@@ -1,4 +1,5 @@
-//! An async executor with a virtual clock, so that each simulated actor can be written as a sequence of steps.
+//! An async executor with a virtual clock, so that each simulated actor can be written as a sequence of
+//! steps.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;

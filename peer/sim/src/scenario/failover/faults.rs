@@ -56,7 +56,8 @@ async fn restart(cluster: &Cluster, victim: usize, may_crash: bool) {
     cluster.start(victim);
 }
 
-/// Removes a keeper with its disk, unless fewer than two members of the private register would stay, or adds one.
+/// Removes a keeper with its disk, unless fewer than two members of the private register would stay, or adds
+/// one.
 async fn scale(cluster: &Cluster, victim: usize) {
     let environment = &cluster.environment;
     let stays = |keeper: &&Rc<Process>| keeper.index != victim && environment.mix.is_member(keeper.index);

@@ -1,5 +1,5 @@
-//! Executes one run of the failover simulation, called a *history*. It applies load and faults, then ends all faults, and finally
-//! checks the resulting state.
+//! Executes one run of the failover simulation, called a *history*. It applies load and faults, then ends all
+//! faults, and finally checks the resulting state.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -21,7 +21,8 @@ use super::stream::subscribe;
 use super::worker::Worker;
 use crate::queue::Micros;
 
-/// The exchange is quiet when it has sent no update for so long: longer than a late message takes, or a worker's lease.
+/// The exchange is quiet when it has sent no update for so long: longer than a late message takes, or a
+/// worker's lease.
 const QUIET: Micros = 5 * SECOND;
 const ORIGINS: usize = 2;
 

@@ -1,4 +1,5 @@
-//! Cuts keepers off from all other peers while workers can still reach them, and checks that the workers go on.
+//! Cuts keepers off from all other peers while workers can still reach them, and checks that the workers go
+//! on.
 
 use std::rc::Rc;
 
@@ -48,7 +49,8 @@ fn cut_off(environment: &Environment, keeper: usize) {
     environment.cuts.borrow_mut().extend(directions);
 }
 
-/// Publishes a transaction, and waits until each cursor that fails over has processed it and the condition holds.
+/// Publishes a transaction, and waits until each cursor that fails over has processed it and the condition
+/// holds.
 async fn is_processed_in_time(
     environment: &Environment,
     origin: &mut Origin,

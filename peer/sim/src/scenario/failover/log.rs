@@ -1,4 +1,5 @@
-//! The log of transactions at one keeper. It answers reads as `peer/store` does, and remembers for the checker what retention has removed.
+//! The log of transactions at one keeper. It answers reads as `peer/store` does, and remembers for the
+//! checker what retention has removed.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,5 +1,5 @@
-//! The parameters of one failover run, derived from its seed: the peers that take part (the *keepers*), the load, and the kinds
-//! of faults.
+//! The parameters of one failover run, derived from its seed: the peers that take part (the *keepers*), the
+//! load, and the kinds of faults.
 
 use rand::Rng;
 
@@ -11,7 +11,8 @@ use crate::random;
 /// The keeper whose local API has the cursor that does not fail over.
 pub(super) const LOCAL_KEEPER: usize = 0;
 
-/// Something that the simulated surroundings can withhold from the product, to show that the checker notices the consequences.
+/// Something that the simulated surroundings can withhold from the product, to show that the checker notices
+/// the consequences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Safeguard {
     /// Disks, and so messages, keep the earlier filters of a cursor.
@@ -43,7 +44,8 @@ pub(super) struct CursorMix {
     pub(super) names_registers: bool,
 }
 
-/// Whether the filter of the first cursor changes, and which limit of holding transactions back it then reaches.
+/// Whether the filter of the first cursor changes, and which limit of holding transactions back it then
+/// reaches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FilterChanges {
     Never,
@@ -214,7 +216,8 @@ impl Mix {
     pub(super) fn is_lossless(&self) -> bool {
         let keeps_enough = match self.retention {
             Retention::Unlimited => true,
-            // A partial keeper numbers transactions differently, and a new start may lie before what was removed.
+            // A partial keeper numbers transactions differently, and a new start may lie before what was
+            // removed.
             Retention::BehindCursors => self.partial.is_none() && !self.has_moves && !self.has_deletions,
             Retention::Ages(_) => false,
         };

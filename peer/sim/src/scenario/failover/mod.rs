@@ -1,11 +1,12 @@
-//! Simulates subscribers that fail over between peers under random faults, and checks that no transaction is skipped
-//! (docs/internals/simulator.md).
+//! Simulates subscribers that fail over between peers under random faults, and checks that no transaction is
+//! skipped (docs/internals/simulator.md).
 //!
-//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a *replica*), so that the
-//! subscriber can fail over between them.
+//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a
+//! *replica*), so that the subscriber can fail over between them.
 //!
-//! Each keeper runs the real `CursorService` and the real message encoding. `process` carries out the service's effects on a model of the
-//! store (`disk`, `log`). The rest of the peer protocol does not run: `cluster` models the arrival of transactions.
+//! Each keeper runs the real `CursorService` and the real message encoding. `process` carries out the
+//! service's effects on a model of the store (`disk`, `log`). The rest of the peer protocol does not run:
+//! `cluster` models the arrival of transactions.
 
 mod account;
 mod administrator;

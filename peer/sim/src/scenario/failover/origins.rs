@@ -1,4 +1,5 @@
-//! Generates the transactions of a failover run, with the sequence numbers that their publishing peers (*origins*) would assign.
+//! Generates the transactions of a failover run, with the sequence numbers that their publishing peers
+//! (*origins*) would assign.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -1,5 +1,6 @@
-//! One run of a keeper, from its start until it stops or crashes. It passes inputs to the real [`CursorService`] and carries out the
-//! outputs, with the delays and faults of a disk. It decides nothing about cursors.
+//! One run of a keeper, from its start until it stops or crashes. It passes inputs to the real
+//! [`CursorService`] and carries out the outputs, with the delays and faults of a disk. It decides nothing
+//! about cursors.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -270,7 +271,8 @@ impl Process {
         Ok(applies)
     }
 
-    /// Tells the checker if a client creates or moves a cursor here, which is when this keeper makes its first claim.
+    /// Tells the checker if a client creates or moves a cursor here, which is when this keeper makes its
+    /// first claim.
     fn note_start(&self, name: &str, write: &CursorWrite) {
         let (CursorWrite::Change(change), disk) = (write, self.disk.borrow()) else { return };
         let identity = change.update.identity;

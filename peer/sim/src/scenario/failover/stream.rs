@@ -73,7 +73,8 @@ impl OpenStream<'_> {
             }
             connection.connect().await.filter(|_| !environment.worker_fault(0.01)).ok_or(None)?;
             self.acknowledge(&handled).await?;
-            // A keeper that is not a member serves only while it finds no member. Its subscribers have to connect again to reach one.
+            // A keeper that is not a member serves only while it finds no member. Its subscribers have to
+            // connect again to reach one.
             let tries_members = !environment.mix.is_member(process.index) && environment.is_healed.get();
             if worker.registers_at(process.index) != self.source.registers
                 || tries_members

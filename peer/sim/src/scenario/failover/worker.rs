@@ -1,5 +1,5 @@
-//! A subscriber's program in the failover simulation: what it asks for, and what it does with an event. `batches` and `stream` bring it
-//! the events.
+//! A subscriber's program in the failover simulation: what it asks for, and what it does with an event.
+//! `batches` and `stream` bring it the events.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -59,7 +59,8 @@ impl Worker {
         Subscription { filter, start, takes_over, members, wants_erasures: true }
     }
 
-    /// Returns whether the handler has succeeded. Only workers that can park a transaction keep failing at one.
+    /// Returns whether the handler has succeeded. Only workers that can park a transaction keep failing at
+    /// one.
     pub(super) fn handle(&self, source: &Source, event: &Event) -> bool {
         let mut checker = self.cluster.environment.checker();
         let is_poison = matches!(event, Event::Transaction { stored, .. } if checker.find(&stored.envelope.id()).is_poison.get());

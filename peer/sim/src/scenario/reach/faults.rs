@@ -1,5 +1,5 @@
-//! The faults of the `reach` scenario, which measures how fast transactions spread. Frames can be lost, and peers can be dead,
-//! behind a NAT, dishonest, or unaware of some other peers.
+//! The faults of the `reach` scenario, which measures how fast transactions spread. Frames can be lost, and
+//! peers can be dead, behind a NAT, dishonest, or unaware of some other peers.
 
 use std::sync::Arc;
 
@@ -32,10 +32,12 @@ pub struct Faults {
     /// Make each NAT a home router, through which peers can link to each other
     #[arg(long)]
     pub routers: bool,
-    /// Share of the network that each peer does not know. The same share of peers assumes half as many relay groups, and another such share twice as many (0 to 0.3)
+    /// Share of the network that each peer does not know. The same share of peers assumes half as many relay
+    /// groups, and another such share twice as many (0 to 0.3)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 0.3))]
     pub views: f64,
-    /// Share of peers that accept transactions but relay none; half of them still announce transactions (0 to 0.9)
+    /// Share of peers that accept transactions but relay none; half of them still announce transactions (0 to
+    /// 0.9)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 0.9))]
     pub withholding: f64,
     /// Share of peers replaced per minute while transactions are measured (0 to 5)
@@ -77,7 +79,8 @@ impl Faults {
         all.iter().filter(|_| !rng.random_bool(self.views)).cloned().collect::<Vec<_>>().into()
     }
 
-    /// A wrong row count for this peer, given the correct `rows`. `None`: the peer derives it from the members that it knows.
+    /// A wrong row count for this peer, given the correct `rows`. `None`: the peer derives it from the
+    /// members that it knows.
     pub(super) fn rows(&self, peer: usize, rows: u32, seed: u64) -> Option<u32> {
         if self.views <= 0.0 || rows <= 1 {
             return None;

@@ -1,5 +1,6 @@
-//! The `reach` scenario: how fast, and at what cost, transactions reach all peers. A run links the peers, applies the faults, warms up, and
-//! then submits the measured transactions at fixed intervals. Its results are in docs/internals/benchmarks.md.
+//! The `reach` scenario: how fast, and at what cost, transactions reach all peers. A run links the peers,
+//! applies the faults, warms up, and then submits the measured transactions at fixed intervals. Its results
+//! are in docs/internals/benchmarks.md.
 
 mod faults;
 pub mod report;
@@ -30,13 +31,15 @@ use crate::random;
 use crate::report::{Quantiles, memory_peak_bytes};
 use crate::world::{Settings, World};
 
-/// A heartbeat interval longer than any run, so that dead peers stay undetected, as docs/internals/benchmarks.md requires.
+/// A heartbeat interval longer than any run, so that dead peers stay undetected, as
+/// docs/internals/benchmarks.md requires.
 const HEARTBEAT_NEVER: Duration = Duration::from_secs(3600);
 /// Links have settled when their number has not changed for this long.
 const LINKS_STABLE_FOR: Micros = 3_000_000;
 /// Longest wait for links to settle.
 const SETTLING_MAX: Micros = 300_000_000;
-/// Interval between warm-up transactions: long enough that each is answered, short enough to add little to the run.
+/// Interval between warm-up transactions: long enough that each is answered, short enough to add little to
+/// the run.
 const WARM_UP_SPACING: Micros = 50_000;
 /// Pause after the last warm-up transaction, so that the network becomes idle.
 const IDLE_AFTER_WARM_UP: Micros = 3_000_000;
@@ -106,7 +109,8 @@ pub struct Reach {
     /// Start with the links between peers already established (not with --cold or --views)
     #[arg(long, conflicts_with_all = ["cold", "views", "routers"])]
     pub warm_start: bool,
-    /// Submit to a private register with this many members, and measure delivery to those members (0 to 250). With 0, use an open register
+    /// Submit to a private register with this many members, and measure delivery to those members (0 to 250).
+    /// With 0, use an open register
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = count(0..=MEMBERS_MAX as i64))]
     pub members: usize,
     /// Random seed. The same seed gives the same run
@@ -175,7 +179,8 @@ impl Reach {
         if !self.heartbeat && self.faults.churn_per_minute <= 0.0 {
             settings.config.heartbeat_interval = HEARTBEAT_NEVER;
         }
-        // The longest time between two rounds of reconciliation: the core waits 0.5 to 1.5 times the interval.
+        // The longest time between two rounds of reconciliation: the core waits 0.5 to 1.5 times the
+        // interval.
         let round = settings.config.sync_interval.as_micros() as Micros * 3 / 2;
         let mut world = World::new(settings);
         self.start(&mut world);
@@ -221,7 +226,8 @@ impl Reach {
         let copies = self.body_bytes.max(1) as f64 * spread.pairs;
         let bodies_bytes = (self.body_bytes.max(1) * journeys.len().max(1)) as f64;
         let links_sum: usize = links.iter().sum();
-        // With flooding, the origin sends on all its links, and every other peer on all but the one it received from.
+        // With flooding, the origin sends on all its links, and every other peer on all but the one it
+        // received from.
         let flooding = links_sum as f64 - (peers - 1.0);
         let (gossip_frames, _) = stretches.per_transaction(&GOSSIP);
         let (notice_frames, notice_bytes) = stretches.per_transaction(&[Kind::Announce, Kind::Fetch]);
@@ -276,8 +282,8 @@ impl Reach {
         }
     }
 
-    /// Starts newcomers and submits the measured transactions. Returns their tokens, the frame counts, and each live peer's
-    /// number of links before the measurement.
+    /// Starts newcomers and submits the measured transactions. Returns their tokens, the frame counts, and
+    /// each live peer's number of links before the measurement.
     fn measure(
         &self,
         world: &mut World,
@@ -366,7 +372,8 @@ impl Reach {
     }
 }
 
-/// The delay to 90 % of the audience if the origin sent to each over a link of its own, without any time in peers or jitter.
+/// The delay to 90 % of the audience if the origin sent to each over a link of its own, without any time in
+/// peers or jitter.
 fn direct_90_ms(world: &World, journey: &Journey, audience: &[usize]) -> f64 {
     let mut delays: Vec<Micros> =
         audience.iter().map(|peer| world.state.network.delay(journey.origin, *peer)).collect();

@@ -39,7 +39,8 @@ pub struct ReachReport {
     pub reach_last_ms: Quantiles,
     /// Transactions that had not reached every live peer at the end.
     pub incomplete: usize,
-    /// Peers that are no members of the private register, and have stored any of its transactions or declarations.
+    /// Peers that are no members of the private register, and have stored any of its transactions or
+    /// declarations.
     pub outsiders_holding: usize,
     /// Share of live peers that hold a transaction 3 s after its submission.
     pub reach_3_s: f64,

@@ -1,5 +1,5 @@
-//! Computes the metrics of a `reach` run from the ledger (the run's raw statistics): how long transactions took to reach the peers
-//! (`Spread`), and how many frames and bytes that cost (`Stretches`).
+//! Computes the metrics of a `reach` run from the ledger (the run's raw statistics): how long transactions
+//! took to reach the peers (`Spread`), and how many frames and bytes that cost (`Stretches`).
 
 use std::collections::BTreeMap;
 
@@ -65,8 +65,8 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// Computes the spread of transactions, each with its audience: the honest peers that had joined when it was submitted and are alive at
-    /// the end.
+    /// Computes the spread of transactions, each with its audience: the honest peers that had joined when it
+    /// was submitted and are alive at the end.
     pub(super) fn of(samples: &[(&Journey, Vec<usize>)]) -> Self {
         let mut all = Vec::new();
         let mut most = Vec::new();

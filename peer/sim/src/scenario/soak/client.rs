@@ -1,5 +1,6 @@
-//! The simulated application of the `soak` scenario: submits transactions. When its peer restarts, it repeats submissions that have an
-//! idempotency key, with the same key: those that were not accepted, and some that were.
+//! The simulated application of the `soak` scenario: submits transactions. When its peer restarts, it repeats
+//! submissions that have an idempotency key, with the same key: those that were not accepted, and some that
+//! were.
 
 use rand::RngCore;
 use sorcha_peer_core::KnownRecords;
@@ -43,7 +44,8 @@ impl Client {
         self.keyed.extend(token.filter(|_| draft.keyed).map(|token| (draft, token)));
     }
 
-    /// Restarts a stopped peer. Resubmits its keyed submissions that were not accepted, and a quarter of those that were.
+    /// Restarts a stopped peer. Resubmits its keyed submissions that were not accepted, and a quarter of
+    /// those that were.
     pub(super) fn start_again(&mut self, world: &mut World, peer: usize) {
         if world.state.machines[peer].runs() || world.state.machines[peer].gone {
             return;

@@ -1,5 +1,5 @@
-//! Adds erasures (orders to remove transaction bodies) to a `soak` run. Owners erase random transactions of their private
-//! registers. Peers that are not owners try the same, and must be refused.
+//! Adds erasures (orders to remove transaction bodies) to a `soak` run. Owners erase random transactions of
+//! their private registers. Peers that are not owners try the same, and must be refused.
 
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -39,7 +39,8 @@ pub(super) fn submit(world: &mut World, client: &mut Client, register: Register,
     client.submit(world, Draft { peer, number: draw, bytes, keyed: false, register: register.name });
 }
 
-/// A random owner erases the latest transaction of the register, and some others. The operator acts through a random member.
+/// A random owner erases the latest transaction of the register, and some others. The operator acts through a
+/// random member.
 pub(super) fn erase(world: &mut World, register: Register, draw: u64) {
     let rng = &mut random::child(draw, "erase", 0);
     let owners = informed(world, register).filter(|(machine, known)| {
@@ -53,7 +54,8 @@ pub(super) fn erase(world: &mut World, register: Register, draw: u64) {
     world.erase(peer, erasure);
 }
 
-/// A peer that knows that it is no owner asks its own core to erase, and sends the erasure to its linked peers.
+/// A peer that knows that it is no owner asks its own core to erase, and sends the erasure to its linked
+/// peers.
 pub(super) fn erase_without_right(world: &mut World, register: Register, draw: u64) {
     let rng = &mut random::child(draw, "erase", 0);
     let others = informed(world, register)

@@ -1,5 +1,5 @@
-//! The fault mix of a `soak` run: which faults are injected and how often. It is generated from a seed or read from a YAML file; `plan`
-//! turns it into a schedule.
+//! The fault mix of a `soak` run: which faults are injected and how often. It is generated from a seed or
+//! read from a YAML file; `plan` turns it into a schedule.
 
 use std::path::PathBuf;
 
@@ -15,8 +15,8 @@ const PEERS: std::ops::RangeInclusive<usize> = 8..=30;
 /// The same with private registers: two or three of each organisation.
 pub(super) const PEERS_WITH_REGISTERS: std::ops::RangeInclusive<usize> = 6..=9;
 
-/// What fails, and how often. Every `...EverySeconds` is the mean time between two faults of the kind anywhere in the
-/// network; 0: never.
+/// What fails, and how often. Every `...EverySeconds` is the mean time between two faults of the kind
+/// anywhere in the network; 0: never.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default = "Mix::calm", deny_unknown_fields)]
 pub struct Mix {
@@ -38,8 +38,8 @@ pub struct Mix {
     pub drop_every_seconds: f64,
     /// TCP segments are lost.
     pub loss_every_seconds: f64,
-    /// A machine's line is throttled for a while, each direction to between 32 kbit/s and 10 Mbit/s. Half of these machines first
-    /// collect a backlog while they are cut off.
+    /// A machine's line is throttled for a while, each direction to between 32 kbit/s and 10 Mbit/s. Half of
+    /// these machines first collect a backlog while they are cut off.
     pub throttle_every_seconds: f64,
     /// A disk is full for a while.
     pub full_every_seconds: f64,
@@ -55,7 +55,8 @@ pub struct Mix {
     pub restore_every_seconds: f64,
     /// A wall clock jumps.
     pub clock_every_seconds: f64,
-    /// Maximum offset of wall clocks from the true time. The core holds back transactions dated more than 300 s ahead.
+    /// Maximum offset of wall clocks from the true time. The core holds back transactions dated more than 300
+    /// s ahead.
     pub clock_stray_seconds: u64,
     /// A peer is drained for a while.
     pub drain_every_seconds: f64,
@@ -109,7 +110,8 @@ pub struct RouterMix {
 pub struct ErasureMix {
     /// An owner erases transactions. Other peers try it a third as often.
     pub erase_every_seconds: f64,
-    /// Share of the peers that act as a version with private registers and without erasures. Some of them are upgraded.
+    /// Share of the peers that act as a version with private registers and without erasures. Some of them are
+    /// upgraded.
     pub old: f64,
 }
 
@@ -197,7 +199,8 @@ impl Mix {
         mix
     }
 
-    /// Adds private registers. Malicious peers are left out: delivery is not promised where a register's only other member is one.
+    /// Adds private registers. Malicious peers are left out: delivery is not promised where a register's only
+    /// other member is one.
     #[must_use]
     pub fn with_registers(self, seed: u64) -> Self {
         let rng = &mut random::child(seed, "soak registers", 0);
@@ -259,7 +262,8 @@ impl Mix {
         Self { nat, routers, ..self }
     }
 
-    /// Enables retention, and absences longer than the retention age. Such a run takes minutes, so other faults are made rarer.
+    /// Enables retention, and absences longer than the retention age. Such a run takes minutes, so other
+    /// faults are made rarer.
     pub fn forget(&mut self, seed: u64) {
         self.retention_seconds = random::child(seed, "soak retention", 0).random_range(60..=120);
         self.away_every_seconds = 60.0;
@@ -369,7 +373,8 @@ impl Mix {
         Ok(())
     }
 
-    /// The submissions and recurring faults, except those of registers, each with its field name in files and its mean interval in seconds.
+    /// The submissions and recurring faults, except those of registers, each with its field name in files and
+    /// its mean interval in seconds.
     pub fn rates(&self) -> Vec<(String, f64)> {
         let fields = serde_json::to_value(self).expect("numbers, words and lists can be written");
         let fields =

@@ -1,7 +1,8 @@
 //! Injects random faults into a small network while the checker verifies that all properties hold.
 //!
-//! The plan of faults is derived from the seed and the [`mix`] before the run starts. Peers join late, crash at chosen moments, are stopped
-//! and drained, lose their disks and restart. Some are malicious, and at the end one may leave permanently.
+//! The plan of faults is derived from the seed and the [`mix`] before the run starts. Peers join late, crash
+//! at chosen moments, are stopped and drained, lose their disks and restart. Some are malicious, and at the
+//! end one may leave permanently.
 
 mod client;
 mod erasures;
@@ -39,7 +40,8 @@ use crate::world::{Settings, World};
 /// One in this many peers acts as an older version that accepts only plain bodies.
 const PLAIN_EVERY: usize = 5;
 
-/// Certificates are sent by reference after this short time, so that a short run covers whole, known and unknown certificates.
+/// Certificates are sent by reference after this short time, so that a short run covers whole, known and
+/// unknown certificates.
 const REFERENCES_AFTER: Duration = Duration::from_secs(1);
 
 /// The default share of the seeds that have LANs and routers.
@@ -60,16 +62,20 @@ pub struct Soak {
     /// Share of the peers that are malicious (0 to 0.33); by default each seed chooses
     #[arg(long, value_name = "SHARE", value_parser = number(0.0, 0.33), conflicts_with = "mix")]
     pub malicious: Option<f64>,
-    /// Add private registers with changing members from three organisations, and peers that hold only some open registers. Each seed chooses 6 to 9 peers
+    /// Add private registers with changing members from three organisations, and peers that hold only some
+    /// open registers. Each seed chooses 6 to 9 peers
     #[arg(long, conflicts_with_all = ["mix", "malicious"])]
     pub registers: bool,
-    /// Like --registers, but owners also erase transactions. Some peers act as an older version without erasure
+    /// Like --registers, but owners also erase transactions. Some peers act as an older version without
+    /// erasure
     #[arg(long, conflicts_with_all = ["mix", "malicious"])]
     pub erasures: bool,
-    /// Group the peers into sites. Some sites can only dial out or go offline, and some peers lie about their site. Afterwards, new peers join and must refuse some of the existing transactions
+    /// Group the peers into sites. Some sites can only dial out or go offline, and some peers lie about their
+    /// site. Afterwards, new peers join and must refuse some of the existing transactions
     #[arg(long, conflicts_with = "mix")]
     pub sites: bool,
-    /// Share of the seeds in which about half of the peers are in LANs behind NAT routers of all kinds (0 to 1; default: 0.4)
+    /// Share of the seeds in which about half of the peers are in LANs behind NAT routers of all kinds (0 to
+    /// 1; default: 0.4)
     #[arg(long, value_name = "SHARE", value_parser = number(0.0, 1.0), conflicts_with = "mix")]
     pub routers: Option<f64>,
     /// How long faults are injected, virtual seconds (1 to 86400)

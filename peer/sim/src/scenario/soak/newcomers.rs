@@ -1,9 +1,9 @@
-//! The second phase of `soak --sites`: peers with empty disks join a network and catch up, although they must refuse some of its
-//! transactions.
+//! The second phase of `soak --sites`: peers with empty disks join a network and catch up, although they must
+//! refuse some of its transactions.
 //!
-//! The network holds thousands of transactions, so that the refused ones fill several messages when two peers compare their
-//! stores. The checks of the first phase would be too slow on stores of that size. This phase therefore runs in a small, separate
-//! simulation, which [`History`] checks.
+//! The network holds thousands of transactions, so that the refused ones fill several messages when two peers
+//! compare their stores. The checks of the first phase would be too slow on stores of that size. This phase
+//! therefore runs in a small, separate simulation, which [`History`] checks.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,7 +39,8 @@ const STEP: Micros = SECOND / 5;
 const TRAFFIC_LASTS: Micros = 20 * SECOND;
 /// No frame is dropped for so long after a start: a peer that hears from no holder cannot know what it lacks.
 const LINKING_LASTS: Micros = 3 * SECOND;
-/// Each stage ends within this time: 50 intervals of reconciliation with random peers, and less than a refusal is remembered.
+/// Each stage ends within this time: 50 intervals of reconciliation with random peers, and less than a
+/// refusal is remembered.
 const STAGE_MAX: Micros = 500 * SECOND;
 const DAY_MS: u64 = 86_400_000;
 const OPEN: [&str; 2] = ["sim", "news"];
@@ -126,7 +127,8 @@ impl NewcomerRun {
         }
     }
 
-    /// Fills the holders' disks with stretches of which the revoked peer has signed nothing, a little, half or all.
+    /// Fills the holders' disks with stretches of which the revoked peer has signed nothing, a little, half
+    /// or all.
     fn write_history(&mut self) {
         let mut published = WALL_START_MS - DAY_MS;
         for _ in 0..self.rng.random_range(2..=4) {
@@ -138,7 +140,8 @@ impl NewcomerRun {
                 self.history.add(envelope);
             }
         }
-        // Transactions of a clock that was ahead are owed to no peer yet, and are more than a peer holds back.
+        // Transactions of a clock that was ahead are owed to no peer yet, and are more than a peer holds
+        // back.
         if self.rng.random_bool(0.1) {
             for number in 0..2_000 {
                 self.store(0, WALL_START_MS + DAY_MS + number, self.holders.clone());
@@ -207,7 +210,8 @@ impl NewcomerRun {
         is_complete
     }
 
-    /// A holder and a newcomer return with transactions that lie among and behind the refused ones, and that no push brings.
+    /// A holder and a newcomer return with transactions that lie among and behind the refused ones, and that
+    /// no push brings.
     fn spread_late_transactions(&mut self) -> bool {
         for peer in [0, self.newcomers.start] {
             self.world.crash(peer, false);

@@ -1,5 +1,5 @@
-//! The schedule of a `soak` run: timed submissions, faults and recoveries, derived from the seed and the mix (the rates of the faults)
-//! before the run starts. `play` executes it.
+//! The schedule of a `soak` run: timed submissions, faults and recoveries, derived from the seed and the mix
+//! (the rates of the faults) before the run starts. `play` executes it.
 
 use clap::ValueEnum;
 use rand::Rng;

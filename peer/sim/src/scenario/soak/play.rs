@@ -1,5 +1,6 @@
-//! Executes one `soak` run: applies the scheduled faults, ends them all ("healing"), and waits until the peers' stores are equal
-//! ("convergence"). Depending on the run's `Mix`, it then removes a member from a private register, and lets a peer drain and leave.
+//! Executes one `soak` run: applies the scheduled faults, ends them all ("healing"), and waits until the
+//! peers' stores are equal ("convergence"). Depending on the run's `Mix`, it then removes a member from a
+//! private register, and lets a peer drain and leave.
 
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -24,8 +25,8 @@ use crate::random;
 use crate::subscriber::Subscriber;
 use crate::world::World;
 
-/// All stores must be equal, and all outboxes empty, this long after the last fault or the last new transaction: 18 mean intervals of
-/// reconciliation with random peers.
+/// All stores must be equal, and all outboxes empty, this long after the last fault or the last new
+/// transaction: 18 mean intervals of reconciliation with random peers.
 const CONVERGENCE_MAX: Micros = 180_000_000;
 /// Interval between checks of convergence and bounds.
 const CHECK_INTERVAL: Micros = 500_000;
@@ -39,7 +40,8 @@ const DRAINED_MAX: Micros = 60_000_000;
 const FORGOTTEN_MAX: Micros = 20_000_000;
 /// On a healthy network all members know of a removal within this time (docs/guides/private-registers.md).
 const REMOVAL_KNOWN_MAX: Micros = 10_000_000;
-/// How long old versions are watched for requests for erased transactions: twelve mean intervals of reconciliation.
+/// How long old versions are watched for requests for erased transactions: twelve mean intervals of
+/// reconciliation.
 const REST: Micros = 120_000_000;
 
 /// Runs the whole plan. Returns the time of healing and the time of convergence.
@@ -143,7 +145,8 @@ fn heal(world: &mut World, client: &mut Client) {
     }
 }
 
-/// Whether a peer may have been given only unreachable bootstrap addresses, and is alone or in a part of the network without peer 0.
+/// Whether a peer may have been given only unreachable bootstrap addresses, and is alone or in a part of the
+/// network without peer 0.
 fn may_lack_entry(world: &World, number: usize) -> bool {
     let machine = &world.state.machines[number];
     let Some(view) = machine.core.as_ref().map(|core| core.view()) else { return false };
@@ -190,7 +193,8 @@ fn await_convergence(world: &mut World) -> bool {
     let mut until = deadline(world);
     while world.state.now < until {
         step(world);
-        // Some transactions appear late: only a malicious peer held them, or they are dated ahead of most clocks.
+        // Some transactions appear late: only a malicious peer held them, or they are dated ahead of most
+        // clocks.
         if count(world) > seen || held_back(world) > 0 {
             seen = count(world);
             until = deadline(world);
@@ -316,8 +320,8 @@ fn leave(world: &mut World, client: &mut Client, seed: u64) {
     converge(world);
 }
 
-/// Whether a peer reports that it is drained. If so, checks that another peer holds each of its transactions. A malicious holder counts,
-/// because a drain promises only one remaining holder.
+/// Whether a peer reports that it is drained. If so, checks that another peer holds each of its transactions.
+/// A malicious holder counts, because a drain promises only one remaining holder.
 fn is_drained(world: &mut World, leaver: usize) -> bool {
     if !world.has_drained(leaver) {
         return false;
@@ -330,7 +334,8 @@ fn is_drained(world: &mut World, leaver: usize) -> bool {
     for (id, known) in machine.registers.iter().filter(|(id, _)| machine.counts_as_member(machine, id)) {
         let store = &machine.disk.store;
         let has_old = others.iter().any(|other| other.keeps_bodies);
-        // A drain does not wait for an old version to take an erased transaction, nor for members that all refuse its erasure.
+        // A drain does not wait for an old version to take an erased transaction, nor for members that all
+        // refuse its erasure.
         let is_unshared = |tx: &TxId| !others.iter().any(|other| other.disk.store.erasures.names(*id, tx));
         let held = store.of_register(*id).map(|held| held.key());
         let held =

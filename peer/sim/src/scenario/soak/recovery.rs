@@ -1,4 +1,5 @@
-//! The administrators of a `soak` run: they follow docs/operating/restore.md when a private register has no owner or is split.
+//! The administrators of a `soak` run: they follow docs/operating/restore.md when a private register has no
+//! owner or is split.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,8 @@ use crate::world::World;
 
 /// Time between two looks at the members.
 const LOOK_INTERVAL: Micros = 2_000_000;
-/// A claim reaches every member within this time: it may need a new link, and a refused register is offered again after a minute.
+/// A claim reaches every member within this time: it may need a new link, and a refused register is offered
+/// again after a minute.
 const RECOVERY_MAX: Micros = 180_000_000;
 
 /// Recovers the register if its members report the need. Returns whether they did.
@@ -85,7 +87,8 @@ fn add_missing(world: &mut World, register: Register, owner: usize, members: &[u
     }
 }
 
-/// The declarations of `signer` on its own disk with changes that `at` lacks, if `at` takes it for no owner and reports a refusal.
+/// The declarations of `signer` on its own disk with changes that `at` lacks, if `at` takes it for no owner
+/// and reports a refusal.
 fn refused<'a>(at: &Machine, signer: &'a Machine, id: RegisterId) -> Vec<&'a KeptDeclaration> {
     let (Some(known), Some(saved)) = (at.registers.get(&id), signer.disk.store.registers.get(&id)) else {
         return Vec::new();
@@ -110,8 +113,9 @@ fn refused<'a>(at: &Machine, signer: &'a Machine, id: RegisterId) -> Vec<&'a Kep
     if refused.is_empty() || is_reported() { refused } else { Vec::new() }
 }
 
-/// Whether two members differ in one of the ways that docs/internals/registers.md describes: each refuses the other as an owner,
-/// or one applies a declaration of its own that a witness has returned to it, and that the other refuses.
+/// Whether two members differ in one of the ways that docs/internals/registers.md describes: each refuses the
+/// other as an owner, or one applies a declaration of its own that a witness has returned to it, and that the
+/// other refuses.
 fn is_split(one: &Machine, other: &Machine, id: RegisterId) -> bool {
     let by_one = refused(one, other, id);
     let by_other = refused(other, one, id);

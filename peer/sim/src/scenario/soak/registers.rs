@@ -1,5 +1,6 @@
-//! The private registers of a `soak` run: three organisations share three registers, whose owners create them and change their members at
-//! random. Only members get a private register's transactions; each change is a new signed declaration of members and roles.
+//! The private registers of a `soak` run: three organisations share three registers, whose owners create them
+//! and change their members at random. Only members get a private register's transactions; each change is a
+//! new signed declaration of members and roles.
 
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -35,7 +36,8 @@ pub(super) struct Register {
     founder: Option<usize>,
 }
 
-/// Assigns machines to organisations, and makes some of those after the first `full` ones partial or old. Call before any is started.
+/// Assigns machines to organisations, and makes some of those after the first `full` ones partial or old.
+/// Call before any is started.
 pub(super) fn cast(world: &mut World, shares: RegisterMix, full: usize, seed: u64) {
     let rng = &mut random::child(seed, "soak organisations", 0);
     for peer in 0..world.state.machines.len() {
@@ -50,7 +52,8 @@ pub(super) fn cast(world: &mut World, shares: RegisterMix, full: usize, seed: u6
     }
 }
 
-/// The register of a submission: a private one in three of four cases. Peers that may not publish there try it too.
+/// The register of a submission: a private one in three of four cases. Peers that may not publish there try
+/// it too.
 pub(super) fn choose_register(rng: &mut ChaCha8Rng) -> &'static str {
     let at = rng.random_range(0..3);
     if rng.random_bool(0.75) { PRIVATE[at].name } else { OPEN[at] }
@@ -98,7 +101,8 @@ impl Register {
         machine.registers.values().map(|known| &**known).find(|known| known.name == self.name)
     }
 
-    /// Creates the register, unless that was done before. Most peers of its organisations become members and writers.
+    /// Creates the register, unless that was done before. Most peers of its organisations become members and
+    /// writers.
     pub(super) fn found(self, world: &mut World, client: &mut Client, retention_age_ms: Option<u64>) {
         let at = &world.state.machines[self.founder.unwrap_or(0)];
         if !at.runs() || client.founded.contains(&self.name) {
@@ -139,7 +143,8 @@ impl Register {
         editors.map(|(machine, known)| (machine.number, known.clone())).collect()
     }
 
-    /// A random owner adds, removes, demotes or promotes a random peer. The operator acts on what one random member knows.
+    /// A random owner adds, removes, demotes or promotes a random peer. The operator acts on what one random
+    /// member knows.
     pub(super) fn change(self, world: &mut World, draw: u64) {
         let rng = &mut random::child(draw, "change", 0);
         let Some((at, known)) = self.editors(world).choose(rng).cloned() else { return };
@@ -161,7 +166,8 @@ impl Register {
         self.sign(world, at, &known, edit);
     }
 
-    /// A random owner signs what the members have reported of removed writers. Now and then its administrator forces a removal.
+    /// A random owner signs what the members have reported of removed writers. Now and then its administrator
+    /// forces a removal.
     pub(super) fn sign_cutoffs(self, world: &mut World, draw: u64) {
         let rng = &mut random::child(draw, "cutoffs", 0);
         let Some((at, _)) = self.editors(world).choose(rng).cloned() else { return };
@@ -180,7 +186,8 @@ impl Register {
         }
     }
 
-    /// An owner removes a member that is no owner. Returns the register's id, that member, and all members before.
+    /// An owner removes a member that is no owner. Returns the register's id, that member, and all members
+    /// before.
     pub(super) fn remove_member(self, world: &mut World) -> Option<(RegisterId, usize, Vec<usize>)> {
         let (at, known) = self.editors(world).pop()?;
         let machines = &world.state.machines;

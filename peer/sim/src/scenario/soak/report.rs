@@ -77,7 +77,8 @@ impl SoakReport {
         self.runs.iter().any(|run| !run.violations.is_empty())
     }
 
-    /// The first violated property among those expected to catch the injected fault, and the seed of that run.
+    /// The first violated property among those expected to catch the injected fault, and the seed of that
+    /// run.
     pub fn caught(&self) -> Option<(Property, u64)> {
         let properties = self.injected?.properties();
         self.runs.iter().find_map(|run| {

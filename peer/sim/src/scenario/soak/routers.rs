@@ -14,7 +14,8 @@ use crate::world::World;
 /// Machines in one LAN at most.
 const LAN_MACHINES_MAX: usize = 3;
 
-/// Groups the `hidden` machines of each region into LANs, and makes some machines old. Call before any is started.
+/// Groups the `hidden` machines of each region into LANs, and makes some machines old. Call before any is
+/// started.
 pub(super) fn cast(world: &mut World, shares: RouterMix, hidden: Range<usize>, seed: u64) {
     let rng = &mut random::child(seed, "soak lans", 0);
     let geography = world.state.network.conditions.geography;

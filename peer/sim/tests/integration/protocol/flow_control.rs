@@ -12,7 +12,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The unacknowledged pushes from which submissions are delayed.
 const WINDOW: usize = 1024;
 
-/// Five linked peers, of which the first has filled its window, and the `slow` next ones write nothing to their disks.
+/// Five linked peers, of which the first has filled its window, and the `slow` next ones write nothing to
+/// their disks.
 fn network_with_backlog(slow: usize) -> Network {
     let mut network = Network::new(5);
     network.run_until(3 * SECOND, "all are linked", |network| network.linked() == [4; 5]);

@@ -73,7 +73,8 @@ fn a_larger_body_is_asked_for_and_goes_on_chunk_by_chunk_before_it_is_whole_or_d
         .filter(|machine| *machine != 11)
         .for_each(|machine| network.machines[machine].disk.is_stalled = true);
     let all = |network: &Network| network.machines.iter().all(|machine| machine.disk.has_received(&id));
-    // The time covers header and request; the second window is requested from the origin when half of the first has arrived.
+    // The time covers header and request; the second window is requested from the origin when half of the
+    // first has arrived.
     let took = network.run_until(SECOND, "all have it in memory", all);
     assert!(took <= 8 * network.delay(), "{took:?}");
     assert_eq!(sent(&network, |message| matches!(message, Message::Unavailable { .. })), 0);

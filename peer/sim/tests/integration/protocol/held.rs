@@ -348,7 +348,8 @@ fn a_caller_that_waits_alone_waits_for_one_round_trip_and_no_timer() {
 
 #[test]
 fn a_group_is_confirmed_in_one_round_trip_by_few_questions() {
-    // Three links are asked about all of a small group, and every link about the last transaction of a large group.
+    // Three links are asked about all of a small group, and every link about the last transaction of a large
+    // group.
     for (count, ids_per_question) in [(7, vec![7; 3]), (20, vec![1; 4]), (200, vec![1; 4])] {
         let mut network = linked(5);
         network.probe.sent.clear();

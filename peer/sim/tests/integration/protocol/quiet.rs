@@ -1,4 +1,5 @@
-//! Idle links: how seldom they are pinged, and that failures are noticed as soon as with a heartbeat on every link.
+//! Idle links: how seldom they are pinged, and that failures are noticed as soon as with a heartbeat on every
+//! link.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! Certificates are sent by reference to peers that support that and know the record, and in full if there is any doubt.
+//! Certificates are sent by reference to peers that support that and know the record, and in full if there is
+//! any doubt.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use super::Network;
 
 const SECOND: Duration = Duration::from_secs(1);
 const AFTER: Duration = Duration::from_secs(2);
-/// One round trip for the push, one for fetching the full envelope, and batching delays. No retry comes this soon.
+/// One round trip for the push, one for fetching the full envelope, and batching delays. No retry comes this
+/// soon.
 const AT_ONCE: Duration = Duration::from_millis(100);
 
 /// Peers that have known one another for longer than `AFTER`; those in `older` do not support references.
@@ -78,7 +80,8 @@ fn all_is_whole(network: &Network) -> bool {
     })
 }
 
-/// Corrupts the certificate references between matching (sender, receiver) pairs, so that they cannot be resolved.
+/// Corrupts the certificate references between matching (sender, receiver) pairs, so that they cannot be
+/// resolved.
 fn misleads(network: &mut Network, matches: impl Fn(usize, usize) -> bool + 'static) {
     network.probe.tamper = Some(Box::new(move |from, to, frame| {
         if let Message::Push(push) = &mut frame.message

@@ -1,4 +1,5 @@
-//! A refused transaction is not acknowledged, so its origin keeps looking for a holder. It holds up no other transaction.
+//! A refused transaction is not acknowledged, so its origin keeps looking for a holder. It holds up no other
+//! transaction.
 
 use std::time::Duration;
 
@@ -137,7 +138,8 @@ fn a_frame_that_is_not_understood_is_not_acknowledged() {
     assert!(!acknowledged.get());
 }
 
-/// The first peer holds `count` transactions of one byte and then 20 of two bytes. The second one is empty and stopped.
+/// The first peer holds `count` transactions of one byte and then 20 of two bytes. The second one is empty
+/// and stopped.
 fn with_history(count: u64) -> Network {
     let mut network = Network::new(2);
     network.kill(1);

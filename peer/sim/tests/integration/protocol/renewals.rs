@@ -1,4 +1,5 @@
-//! Periodic renewals of records: what they cost, and that no living member is forgotten when they do not get through.
+//! Periodic renewals of records: what they cost, and that no living member is forgotten when they do not get
+//! through.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

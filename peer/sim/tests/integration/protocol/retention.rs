@@ -29,7 +29,8 @@ fn submit_every_second(network: &mut Network, at: usize, tokens: std::ops::Range
     }
 }
 
-/// Two peers that are linked again after half an hour, in which the second accepted five that are now too old for the first.
+/// Two peers that are linked again after half an hour, in which the second accepted five that are now too old
+/// for the first.
 fn with_five_that_are_too_old() -> Network {
     let mut network = keeping(2, &[(0, 10 * MINUTE)]);
     // By then the first peer trusts its clock.
@@ -212,7 +213,8 @@ fn a_clock_that_is_ahead_for_minutes_costs_nothing_that_is_held() {
     assert_eq!(held(&network), [5, 5]);
     network.run_for(40 * MINUTE);
     assert_eq!(held(&network), [0, 0], "they are an hour old");
-    // A wrong clock that was trusted leaves the floors in the future, but only for as long as the clock is wrong.
+    // A wrong clock that was trusted leaves the floors in the future, but only for as long as the clock is
+    // wrong.
     network.set_clocks_ahead(Duration::from_secs(365 * 86_400));
     network.run_for(20 * MINUTE);
     assert!(network.machines[0].disk.store.floor > WallTime::from_unix_ms(WALL_START_MS + 86_400_000 * 300));

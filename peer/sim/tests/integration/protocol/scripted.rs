@@ -1,4 +1,5 @@
-//! One real peer against scripted frames: from implementations that interpret the protocol differently, and from processes that have ended.
+//! One real peer against scripted frames: from implementations that interpret the protocol differently, and
+//! from processes that have ended.
 
 use std::sync::Arc;
 use std::time::Duration;

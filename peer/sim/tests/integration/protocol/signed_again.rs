@@ -1,4 +1,5 @@
-//! A transaction that was signed with an expired certificate reaches every peer once its origin has signed it again.
+//! A transaction that was signed with an expired certificate reaches every peer once its origin has signed it
+//! again.
 
 use sorcha_peer_core::event::{Verdict, Verifiable};
 

@@ -1,4 +1,5 @@
-//! Networks of several sites: a body crosses to each once, and a caller can wait for a holder in another site or zone.
+//! Networks of several sites: a body crosses to each once, and a caller can wait for a holder in another site
+//! or zone.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use super::Network;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A linked network with a site and a zone for each peer. Only pushes and announcements spread in it: it reconciles once an hour.
+/// A linked network with a site and a zone for each peer. Only pushes and announcements spread in it: it
+/// reconciles once an hour.
 fn labelled(labels: &[(&str, &str)]) -> Network {
     let mut network = Network::with(labels.len(), |at, config| {
         config.site = labels[at].0.to_owned();

@@ -199,7 +199,8 @@ fn a_restarted_peer_catches_up() {
     let complete = |network: &Network| network.machines[3].disk.store.transactions.len() == 201;
     let took = network.run_until(10 * SECOND, "it has everything", complete);
     assert!(took < 3 * SECOND, "{took:?}");
-    // All of it predates its start, but transactions that reconciliation found missing need no second lookup in the store.
+    // All of it predates its start, but transactions that reconciliation found missing need no second lookup
+    // in the store.
     assert_eq!(network.machines[3].journal.looked_up, 0);
     network.run_until(5 * SECOND, "all are linked", |network| all_linked(network, 5));
     network.run_for(30 * SECOND);

@@ -1,4 +1,5 @@
-//! A grid in which no push is lost sends few announcements and acknowledgements, and still repairs the first loss.
+//! A grid in which no push is lost sends few announcements and acknowledgements, and still repairs the first
+//! loss.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -12,7 +13,8 @@ use super::Network;
 const SECOND: Duration = Duration::from_secs(1);
 const PEERS: usize = 40;
 
-/// A network whose peers have had 40 transactions without a loss. Only announcements repair in it: it reconciles once an hour.
+/// A network whose peers have had 40 transactions without a loss. Only announcements repair in it: it
+/// reconciles once an hour.
 fn calm() -> Network {
     let mut network = Network::with(PEERS, |_, config| config.sync_interval = 3600 * SECOND);
     network.run_for(60 * SECOND);

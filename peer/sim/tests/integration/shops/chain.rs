@@ -1,5 +1,5 @@
-//! A simulated chain of shops. Machine 0 is the head office, and the tills follow shop by shop. The checker watches every test, and a failure
-//! prints all links and the latest attempts to make one.
+//! A simulated chain of shops. Machine 0 is the head office, and the tills follow shop by shop. The checker
+//! watches every test, and a failure prints all links and the latest attempts to make one.
 
 use std::fmt;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! Seeded histories: random operations go to a store with small limits and to a [`model`], and every few steps all reads must agree.
+//! Seeded histories: random operations go to a store with small limits and to a [`model`], and every few
+//! steps all reads must agree.
 //!
 //!     SORCHA_FIRST_SEED=100 SORCHA_HISTORIES=500 cargo test -p sorcha-peer-store --lib histories
 
@@ -158,7 +159,8 @@ impl History {
         self.store.persist(envelope, body, source, self.model.now, reply);
     }
 
-    /// New transactions of one origin, whose signatures have the same beginning and end, as those of a batch have.
+    /// New transactions of one origin, whose signatures have the same beginning and end, as those of a batch
+    /// have.
     fn publish_batch(&mut self) {
         let passed = [0, 1, 500][self.rng.random_range(0..3)];
         self.pass_time(passed);
@@ -256,7 +258,8 @@ impl History {
         let mut private: Vec<_> = PRIVATE.map(|name| (id_of(name), self.pick_cutoff())).into();
         private.retain(|_| self.rng.random_bool(0.4));
         let step = wait(|reply| self.store.apply_retention(limits, private.clone(), reply));
-        // The model does not know how many bytes the store counts for a transaction, and takes the floor that results.
+        // The model does not know how many bytes the store counts for a transaction, and takes the floor that
+        // results.
         let floor = limits.floor(self.model.floor);
         assert!(
             !step.more && (step.floor == floor || step.floor > floor && limits.bytes_max < u64::MAX),

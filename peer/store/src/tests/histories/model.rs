@@ -45,7 +45,8 @@ pub(super) struct Model {
     pub(super) now: WallTime,
 }
 
-/// Whether a transaction counts for a filter, in which the name of a private register does not mean the open one.
+/// Whether a transaction counts for a filter, in which the name of a private register does not mean the open
+/// one.
 pub(super) fn matches_exactly(filter: &CursorFilter, header: &Header) -> bool {
     let is_namesake = header.private.is_none() && PRIVATE.contains(&header.register.as_str());
     let is_only_named = !filter.matches_all_registers()
@@ -121,8 +122,8 @@ impl Model {
         });
     }
 
-    /// Removes the transactions of a private register, or the open ones, that were published before a time. Returns how many of them readers
-    /// got.
+    /// Removes the transactions of a private register, or the open ones, that were published before a time.
+    /// Returns how many of them readers got.
     pub(super) fn expire(&mut self, register: Option<RegisterId>, before: WallTime) -> u64 {
         let is_due = |_: &u64, row: &mut Row| {
             row.header().private == register && row.envelope.key().published < before && !row.is_in_outbox

@@ -1,4 +1,5 @@
-//! The import of a damaged store of formats 3 to 6: only what is damaged is missing, and the loss is reported.
+//! The import of a damaged store of formats 3 to 6: only what is damaged is missing, and the loss is
+//! reported.
 
 use std::collections::BTreeSet;
 

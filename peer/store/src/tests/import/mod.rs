@@ -1,4 +1,5 @@
-//! The import of stores of formats 3 to 6, which a small writer makes as the released peers did: whole, interrupted or refused.
+//! The import of stores of formats 3 to 6, which a small writer makes as the released peers did: whole,
+//! interrupted or refused.
 
 mod damage;
 mod reading;
@@ -112,7 +113,8 @@ fn sign(transactions: Vec<Transaction>) -> Vec<Transaction> {
     envelopes.zip(transactions).map(|((_, envelope), (_, body))| (envelope.expect("signed"), body)).collect()
 }
 
-/// A store of an earlier format. Its first transaction is in the outbox and has an idempotency key, and a cursor is at the second.
+/// A store of an earlier format. Its first transaction is in the outbox and has an idempotency key, and a
+/// cursor is at the second.
 struct OldStore {
     format: u64,
     /// From the position after [`START`] on.
@@ -209,7 +211,8 @@ impl OldStore {
         image
     }
 
-    /// Starts a peer's store. Returns the numbers of the transactions that it lacks; the others are at their positions.
+    /// Starts a peer's store. Returns the numbers of the transactions that it lacks; the others are at their
+    /// positions.
     fn find_missing(&self, directory: &Path) -> Vec<u64> {
         let (store, _) = open(directory);
         let is_missing = |(number, one): &(u64, &Transaction)| {
@@ -253,7 +256,8 @@ fn write_database(
     let changes = database.begin_write().expect("begun");
     write(&changes).expect("written");
     changes.commit().expect("durable");
-    // A peer has committed many times. After a kill redb goes back one commit if the last one has a damaged page.
+    // A peer has committed many times. After a kill redb goes back one commit if the last one has a damaged
+    // page.
     database.begin_write().expect("begun").commit().expect("durable");
     let _open = is_killed.then_some(database);
     Image::read(directory.path())

@@ -1,4 +1,5 @@
-//! Tests of single parts of the store at their exact limits, and what the tests beside the code share with them.
+//! Tests of single parts of the store at their exact limits, and what the tests beside the code share with
+//! them.
 
 mod files;
 mod findings;
@@ -22,7 +23,8 @@ use crate::tasks::Tasks;
 
 pub(crate) const KIB: u64 = 1024;
 
-/// A store with so many transactions, each with an idempotency key. Its threads have ended, so only the test changes it.
+/// A store with so many transactions, each with an idempotency key. Its threads have ended, so only the test
+/// changes it.
 pub(crate) fn store_without_threads(count: u64) -> (tempfile::TempDir, Shared) {
     let directory = temporary_directory();
     let (store, _) = open(directory.path());

@@ -7,7 +7,8 @@ use crate::room::RESERVE_FILE;
 
 const SLACK: u64 = 128 * KIB;
 
-/// The room of a store with snapshots of 2 MiB and segments of 16 MiB, and the free bytes that its disk reports.
+/// The room of a store with snapshots of 2 MiB and segments of 16 MiB, and the free bytes that its disk
+/// reports.
 fn room_in(folder: &Path, store_bytes: u64, free_bytes: u64) -> (Room, Arc<AtomicU64>) {
     let free = Arc::new(AtomicU64::new(free_bytes));
     let reported = Arc::clone(&free);

@@ -52,7 +52,8 @@ fn only_the_oldest_starts_are_forgotten() {
     assert_eq!(positions.unassigned((0, u64::MAX)).next(), Some((11, 15)));
 }
 
-/// Has lost 2 and 3, of which the cursor `billing` had acknowledged 2. The outbox had 3 and 4, and 5 is set aside.
+/// Has lost 2 and 3, of which the cursor `billing` had acknowledged 2. The outbox had 3 and 4, and 5 is set
+/// aside.
 fn state_with_losses() -> State {
     let mut state = State::default();
     for position in 1..=5 {

@@ -1,4 +1,5 @@
-//! Tests of single decisions at their boundaries. Each case changes a copy of a network at rest, and plans once.
+//! Tests of single decisions at their boundaries. Each case changes a copy of a network at rest, and plans
+//! once.
 
 mod backup;
 mod backup_source;
@@ -29,7 +30,8 @@ const DAY_MS: i64 = 24 * 3600 * 1000;
 /// The time of a network at rest: 1972-09-27T00:02:00Z.
 const NOW_MS: i64 = 1000 * DAY_MS + 120_000;
 
-/// A manifest and its cluster. Methods that return `Self` return a changed copy. Ordinals are those of the default pool.
+/// A manifest and its cluster. Methods that return `Self` return a changed copy. Ordinals are those of the
+/// default pool.
 #[derive(Clone)]
 struct State {
     network: Box<Validated>,

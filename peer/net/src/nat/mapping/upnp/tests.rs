@@ -60,7 +60,8 @@ async fn the_gateway_is_asked_even_if_the_multicast_request_cannot_be_sent() {
 /// The answers of a router: a part of the request, then the status and body.
 type Answers = Vec<(&'static str, &'static str, &'static str)>;
 
-/// A router that accepts `SOAPAction` only in this spelling. Returns its address and the requests that it gets.
+/// A router that accepts `SOAPAction` only in this spelling. Returns its address and the requests that it
+/// gets.
 async fn router(answers: Answers) -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = listener.local_addr().unwrap();

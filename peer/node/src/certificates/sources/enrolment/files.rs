@@ -1,5 +1,6 @@
-//! The files of a peer that gets its certificate from the operator (enrolment): certificate, key, root certificates, and the source file
-//! that lists the operator's servers. Decides from them whether a renewal is due, and checks and writes what the operator issues.
+//! The files of a peer that gets its certificate from the operator (enrolment): certificate, key, root
+//! certificates, and the source file that lists the operator's servers. Decides from them whether a renewal
+//! is due, and checks and writes what the operator issues.
 
 use std::path::PathBuf;
 
@@ -47,11 +48,12 @@ impl Roots {
 pub(super) struct CertificateFiles {
     /// The directory that `tls` reads.
     pub(super) tls: PathBuf,
-    /// The directory with the list of servers and, in a cluster, the pod's token and the roots. May be the same as `tls`.
+    /// The directory with the list of servers and, in a cluster, the pod's token and the roots. May be the
+    /// same as `tls`.
     source: PathBuf,
     pub(super) uri: SpiffeId,
-    /// SHA-256 of the trusted roots when the last certificate was issued. While they are unchanged, a root mismatch causes no further
-    /// request: the operator would issue the same again.
+    /// SHA-256 of the trusted roots when the last certificate was issued. While they are unchanged, a root
+    /// mismatch causes no further request: the operator would issue the same again.
     issued_for: Mutex<Option<[u8; 32]>>,
     /// The roots that the operator sent, if no other program writes them to the source directory.
     received_roots: Mutex<Option<Roots>>,
@@ -101,7 +103,8 @@ impl CertificateFiles {
         if !is_up_to_date && issuer.is_some_and(|root| *root.sha256() != chain.root_sha256) {
             return CertificateState::RenewalDue("there is a new root");
         }
-        // Each peer delays its renewal by a fraction derived from its URI, so that all its checks give the same time.
+        // Each peer delays its renewal by a fraction derived from its URI, so that all its checks give the
+        // same time.
         let share = f64::from(Sha256::digest(self.uri.as_str())[0]) / 256.0;
         let lifetime = certificate.not_after.duration_since(certificate.not_before);
         let delay = RENEWAL_SPREAD.mul_f64(share).min(lifetime / 6);
@@ -162,7 +165,8 @@ impl CertificateFiles {
         }
     }
 
-    /// Writes the newest roots beside the certificate, if it is valid by them. Otherwise a new certificate has to come first.
+    /// Writes the newest roots beside the certificate, if it is valid by them. Otherwise a new certificate
+    /// has to come first.
     pub(super) fn update_roots(&self) -> Result<(), EnrolmentError> {
         let Some(roots) = self.roots()? else { return Ok(()) };
         let own = self.identity()?;
@@ -231,7 +235,8 @@ impl CertificateFiles {
         if self.needs_roots_from_operator() {
             self.set_received_roots(received.clone());
         }
-        // Roots in the source directory are newer than the answer, and preferred if the certificate is valid by them.
+        // Roots in the source directory are newer than the answer, and preferred if the certificate is valid
+        // by them.
         let newest = self.roots()?.unwrap_or_else(|| received.clone());
         let digest = Sha256::digest(&newest.trust).into();
         let is_valid = self.check(identity, &newest.trust, now).is_ok();

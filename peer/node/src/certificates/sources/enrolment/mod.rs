@@ -1,7 +1,8 @@
 //! Gets this peer's certificate from the operator and renews it, with a new key each time.
 //!
-//! The certificate is written to the directory that `tls` reads; until then the current one stays in use. It is stored with its key in
-//! the state directory, so that a restart needs no operator, on another node either.
+//! The certificate is written to the directory that `tls` reads; until then the current one stays in use. It
+//! is stored with its key in the state directory, so that a restart needs no operator, on another node
+//! either.
 
 mod files;
 mod operator_client;
@@ -31,14 +32,17 @@ use tokio::time::{Instant, sleep};
 use super::interface::{CertificateSource, ReportFault, SourceFuture};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// All peers learn of a new root at once, and request certificates within this time. Guess: a thousand peers make 200 requests a second.
+/// All peers learn of a new root at once, and request certificates within this time. Guess: a thousand peers
+/// make 200 requests a second.
 const REQUEST_JITTER_MAX: Duration = Duration::from_secs(5);
-/// How often a peer outside of a cluster asks for the roots. In a cluster each stage of their replacement takes a minute and more.
+/// How often a peer outside of a cluster asks for the roots. In a cluster each stage of their replacement
+/// takes a minute and more.
 const ROOTS_INTERVAL: Duration = Duration::from_secs(60);
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// Longest backoff while the current certificate is usable.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
-/// Longest backoff while the peer has no usable certificate, and so no links. Guess: a thousand peers make 33 requests a second.
+/// Longest backoff while the peer has no usable certificate, and so no links. Guess: a thousand peers make 33
+/// requests a second.
 const BACKOFF_UNLINKED_MAX: Duration = Duration::from_secs(30);
 
 /// Requests certificates for one peer.
@@ -121,7 +125,8 @@ impl CertificateSource for Enrolment {
 }
 
 impl Enrolment {
-    /// As configured, or as `sorcha-peer enrol` has set it up. `None` if the certificates are written by another program.
+    /// As configured, or as `sorcha-peer enrol` has set it up. `None` if the certificates are written by
+    /// another program.
     pub(super) fn of(config: &Config, uri: &SpiffeId) -> Option<Self> {
         let tls = config.tls_directory.clone();
         let source =
@@ -154,7 +159,8 @@ impl Enrolment {
         }
     }
 
-    /// Renews the certificate and keeps the roots up to date while the peer runs. Never ends. `report` gets the current error, if any.
+    /// Renews the certificate and keeps the roots up to date while the peer runs. Never ends. `report` gets
+    /// the current error, if any.
     async fn keep_renewed(&self, tls: Arc<TlsState>, report: ReportFault<'_>) {
         let mut retries = RequestRetries::new();
         let mut next_request: Option<Instant> = None;
@@ -282,8 +288,8 @@ impl Enrolment {
     }
 }
 
-/// Gets the first certificate of a peer outside of a cluster with a join token, and sets up its renewal in the same directory. Returns the
-/// end of its validity.
+/// Gets the first certificate of a peer outside of a cluster with a join token, and sets up its renewal in
+/// the same directory. Returns the end of its validity.
 pub async fn join(
     token: &JoinToken,
     server: &str,

@@ -1,5 +1,6 @@
-//! A gRPC client for the operator's enrolment service (`proto/sorcha/peer/v1/enrol.proto`), which issues this peer's certificate and serves
-//! the root certificates. Each call opens its own TLS connection and checks that the server is the network's operator.
+//! A gRPC client for the operator's enrolment service (`proto/sorcha/peer/v1/enrol.proto`), which issues this
+//! peer's certificate and serves the root certificates. Each call opens its own TLS connection and checks
+//! that the server is the network's operator.
 
 use std::sync::Arc;
 use std::time::Duration;
