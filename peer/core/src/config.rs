@@ -1,5 +1,5 @@
-//! The configuration and identity that the peer's state machine starts with, and the choice of its incarnation (the number of a start). The
-//! values are checked already: `common/config` reads the file.
+//! The configuration and identity that the peer's state machine starts with, and the choice of its
+//! incarnation (the number of a start). The values are checked already: `common/config` reads the file.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use crate::types::{Address, PeerId, WallTime};
 pub struct ProtocolConfig {
     /// Network id; links and envelopes of another one are refused.
     pub network: String,
-    /// Addresses that other peers are told to dial, best first (at most `RECORD_ADDRESSES_MAX`); empty: no peer can dial this one.
+    /// Addresses that other peers are told to dial, best first (at most `RECORD_ADDRESSES_MAX`); empty: no
+    /// peer can dial this one.
     pub advertise: Vec<Address>,
     /// Peers to contact first; the peer skips its own address.
     pub bootstrap: Vec<Address>,
@@ -34,7 +35,8 @@ pub struct ProtocolConfig {
     pub heartbeat_interval: Duration,
     /// A member that could not be reached for this long is forgotten.
     pub forget_after: Duration,
-    /// How often this peer compares its transactions with those of a random linked peer (a round of reconciliation).
+    /// How often this peer compares its transactions with those of a random linked peer (a round of
+    /// reconciliation).
     pub sync_interval: Duration,
     /// Longest body accepted from local applications, in bytes. Bodies from other peers are accepted up to
     /// `BODY_BYTES_MAX`, or the peers would never converge.
@@ -43,11 +45,12 @@ pub struct ProtocolConfig {
     pub links_max: usize,
     /// Submissions in progress at most; one more is refused as busy.
     pub submissions_max: usize,
-    /// Overrides the row count of the grid (the groups of peers through which transactions spread), which otherwise follows from the number
-    /// of members; a power of two. For tests and simulations of peers whose views differ.
+    /// Overrides the row count of the grid (the groups of peers through which transactions spread), which
+    /// otherwise follows from the number of members; a power of two. For tests and simulations of peers whose
+    /// views differ.
     pub rows: Option<u32>,
-    /// The memory for the plain bytes of bodies that are being fetched or wait for the disk; further ones wait. With their compressed forms they
-    /// take up to twice as much memory.
+    /// The memory for the plain bytes of bodies that are being fetched or wait for the disk; further ones
+    /// wait. With their compressed forms they take up to twice as much memory.
     pub fetch_bytes_max: u64,
     /// Transactions published longer ago are removed; `None`: no age limit.
     pub retention_age: Option<Duration>,
@@ -59,28 +62,32 @@ pub struct ProtocolConfig {
     pub durable: bool,
     /// Compressions for bodies, announced to other peers and used with those that announce the same.
     pub codings: Codings,
-    /// A sent transaction refers to its origin's certificate instead of carrying it, once both the link and the origin's record
-    /// with that certificate have existed here for this long. `None`: never, and this peer announces that it does not read
-    /// references, like older versions.
+    /// A sent transaction refers to its origin's certificate instead of carrying it, once both the link and
+    /// the origin's record with that certificate have existed here for this long. `None`: never, and this
+    /// peer announces that it does not read references, like older versions.
     pub references_after: Option<Duration>,
-    /// The receivers of a body exchange its chunks if its origin would otherwise send at least this many. `None`: never, and this peer
-    /// announces that it does not read offers of chunks, like older versions.
+    /// The receivers of a body exchange its chunks if its origin would otherwise send at least this many.
+    /// `None`: never, and this peer announces that it does not read offers of chunks, like older versions.
     pub swarm_chunks_min: Option<usize>,
     /// The open registers that this peer stores, delivers and accepts submissions to.
     pub holds: OpenRegisters,
-    /// The trust domains that the peer trusts or has trusted, besides its own. A register named `<trust domain>/<name>` is private.
+    /// The trust domains that the peer trusts or has trusted, besides its own. A register named
+    /// `<trust domain>/<name>` is private.
     pub trust_domains: Vec<String>,
     /// Labels that are open registers although they look like the names of private ones.
     pub open_labels: Vec<String>,
     /// Submissions to other open registers than `open_labels` are refused.
     pub allows_only_listed: bool,
-    /// Labels under which an earlier version of this peer published. They stay open until a private register of that name is declared.
+    /// Labels under which an earlier version of this peer published. They stay open until a private register
+    /// of that name is declared.
     pub kept_labels: BTreeSet<String>,
-    /// Labels of the form of a private name under which this peer published in earlier runs. It need not reach the network to accept them.
+    /// Labels of the form of a private name under which this peer published in earlier runs. It need not
+    /// reach the network to accept them.
     pub used_labels: BTreeSet<String>,
     /// Only the operator founds registers of this peer's trust domain.
     pub is_declared_by_operator: bool,
-    /// How this peer links to others if neither can be dialled. `None`: it announces no support for that, like older versions.
+    /// How this peer links to others if neither can be dialled. `None`: it announces no support for that,
+    /// like older versions.
     pub traversal: Option<TraversalConfig>,
 }
 
@@ -112,7 +119,8 @@ impl Default for ProtocolConfig {
             retention_bytes: None,
             durable: true,
             codings: Codings::ALL,
-            // docs/internals/encoding.md. Guess: gossip spreads a record in a second, and the exchange repairs gaps in a few more.
+            // docs/internals/encoding.md. Guess: gossip spreads a record in a second, and the exchange
+            // repairs gaps in a few more.
             references_after: Some(Duration::from_secs(10)),
             // 12 MiB take a second at 100 Mbit/s, about what an exchange takes on a WAN.
             swarm_chunks_min: Some(768),
@@ -143,19 +151,20 @@ impl Identity {
     }
 }
 
-/// How far an incarnation may exceed the wall time of its start, in ms; `entropy` picks the offset. Small enough that a start a minute
-/// later has a higher incarnation.
+/// How far an incarnation may exceed the wall time of its start, in ms; `entropy` picks the offset. Small
+/// enough that a start a minute later has a higher incarnation.
 pub const INCARNATION_SPREAD_MS: u64 = 1 << 16;
 
-/// Chooses the incarnation for a start, in ms since the Unix epoch. `last` is the one in the store (0: none). Sequence numbers
-/// restart with each incarnation, so reusing one would give two transactions the same number.
+/// Chooses the incarnation for a start, in ms since the Unix epoch. `last` is the one in the store (0: none).
+/// Sequence numbers restart with each incarnation, so reusing one would give two transactions the same
+/// number.
 ///
-/// The result is higher than `last`. If the clock has advanced, it is also higher than those that the store lost by a wipe or a
-/// restore. If the clock was set back, or shows the same time at every boot, `entropy` prevents a collision with them. `entropy` is
-/// any number unique to this start.
+/// The result is higher than `last`. If the clock has advanced, it is also higher than those that the store
+/// lost by a wipe or a restore. If the clock was set back, or shows the same time at every boot, `entropy`
+/// prevents a collision with them. `entropy` is any number unique to this start.
 ///
-/// `is_steady`: the machine has been up long enough that its clock cannot repeat the time of an earlier start. The plain time is
-/// then safer, because two random incarnations within a minute can collide.
+/// `is_steady`: the machine has been up long enough that its clock cannot repeat the time of an earlier
+/// start. The plain time is then safer, because two random incarnations within a minute can collide.
 pub fn next_incarnation(last: u64, wall: WallTime, is_steady: bool, entropy: u64) -> u64 {
     let wall = wall.as_unix_ms();
     let clock_set_min = WallTime::CLOCK_SET_MIN.as_unix_ms();
@@ -199,7 +208,8 @@ mod tests {
 
     #[test]
     fn a_clock_that_begins_at_the_same_time_again_gives_no_number_twice() {
-        // A store that was wiped or restored from the same copy, and a machine without a battery for its clock.
+        // A store that was wiped or restored from the same copy, and a machine without a battery for its
+        // clock.
         let cases = [
             (0, 0, true),
             (0, 1_700_000_000_000, true),

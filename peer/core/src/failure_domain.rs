@@ -1,5 +1,5 @@
-//! Failure domains: groups of peers that can be lost together, such as a site or a zone. An application can ask to wait until its
-//! transaction is stored outside the failure domain of its own peer.
+//! Failure domains: groups of peers that can be lost together, such as a site or a zone. An application can
+//! ask to wait until its transaction is stored outside the failure domain of its own peer.
 
 use crate::config::ProtocolConfig;
 use crate::data::envelope::Record;
@@ -36,11 +36,13 @@ pub struct FailureDomains {
 }
 
 impl FailureDomains {
-    /// Those that lie between this peer and another. A peer without a label may be anywhere, so it is not known to be apart.
+    /// The kinds of domain in which this peer and the other one are known to be apart. A peer without a label
+    /// may be anywhere, so it does not count as apart.
     pub(crate) fn between(config: &ProtocolConfig, other: &Record) -> Self {
         let differ = |own: &str, other: &str| !own.is_empty() && !other.is_empty() && own != other;
         let site = differ(&config.site, &other.site);
-        // Two organisations may have their sites in one zone of a cloud.
+        // Another site counts as another zone only if the other peer names no zone, because two organisations
+        // may have their sites in one zone of a cloud.
         Self { site, zone: differ(&config.zone, &other.zone) || site && other.zone.is_empty() }
     }
 

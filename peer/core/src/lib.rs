@@ -1,8 +1,14 @@
-//! The protocol of one peer in a peer-to-peer transaction network, as a pure state machine. Start at `peer.rs`, which says which subsystem
-//! handles what.
+//! The protocol of one peer in a peer-to-peer transaction network, as a pure state machine. Start at
+//! `peer.rs`, which says which subsystem handles what.
 //!
-//! This crate uses no socket, disk, clock or entropy: time and a random seed are passed in, and all side effects are returned as
-//! values. The same code runs in the real peer (`sorcha-peer`) and, by the thousand, in the simulator (`sorcha-peer-sim`).
+//! The folders of `src/` are layered. `data` and `network` have plain values. `message` has what peers send
+//! each other, and `event` and `view` have what the core exchanges with its driver. `context` has the state
+//! that all subsystems share. `delivery` and `failover` serve the cursors of applications. The other folders
+//! are subsystems, apart from `collections` and `peer`.
+//!
+//! This crate uses no socket, disk, clock or entropy: time and a random seed are passed in, and all side
+//! effects are returned as values. The same code runs in the real peer (`sorcha-peer`) and, by the thousand,
+//! in the simulator (`sorcha-peer-sim`).
 //!
 //! The contract, after the sans-IO style of str0m and connlib:
 //!
@@ -42,7 +48,8 @@ mod trust;
 pub mod types;
 pub mod view;
 
-/// Functions that all peers of a network must compute identically, besides ids and trees. proto/vectors has test vectors for each.
+/// Functions that all peers of a network must compute identically, besides ids and trees. proto/vectors has
+/// test vectors for each.
 pub mod rules {
     pub use crate::data::envelope::mark;
     pub use crate::dissemination::salt;

@@ -1,7 +1,7 @@
-//! `Peer`, the state machine of one peer. This file dispatches each input and timer to the subsystem that handles it. The driver
-//! (the code that does the I/O) calls `handle`, then drains `poll_output` and waits for the next input or `poll_deadline`.
+//! `Peer`, the state machine of one peer. This file dispatches each input and timer to its subsystem. The
+//! driver (the code that does the I/O) calls `handle`, drains `poll_output`, and waits for `poll_deadline`.
 //!
-//! Each subsystem owns its state and may read and call lower-level subsystems. A procedure in which several take part has a file in `peer/`:
+//! Each subsystem owns its state and may call lower ones. A procedure that spans several has its own file:
 //!
 //! | file | procedure |
 //! |---|---|
@@ -388,7 +388,7 @@ impl Peer {
         }
     }
 
-    /// Verifies quarantined transactions again, because trust may have changed. `refetch` applies to those that stay untrusted.
+    /// Verifies quarantined transactions again. `refetch` applies to those whose signers stay untrusted.
     fn release_quarantine(&mut self, refetch: Refetch) {
         let Self { context: ctx, links, dissemination, trust, .. } = self;
         for (push, from) in trust.release_quarantine(ctx) {

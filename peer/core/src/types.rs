@@ -52,7 +52,8 @@ impl std::ops::Add<Duration> for Time {
 pub struct WallTime(u64);
 
 impl WallTime {
-    /// A clock that shows less has not been set since the machine was switched on: 2025-12-01, before the first release.
+    /// A clock that shows less has not been set since the machine was switched on: 2025-12-01, before the
+    /// first release.
     pub const CLOCK_SET_MIN: Self = Self(1_764_547_200_000);
 
     /// `ms` milliseconds after the Unix epoch.
@@ -213,7 +214,8 @@ impl Address {
         &self.0
     }
 
-    /// Whether this is a service name (`_sorcha._tcp.example.org`) rather than `host:port`. Each dial picks one of its peers at random.
+    /// Whether this is a service name (`_sorcha._tcp.example.org`) rather than `host:port`. Each dial picks
+    /// one of its peers at random.
     pub fn is_service(&self) -> bool {
         self.0.starts_with('_') && !self.0.contains(':')
     }
@@ -261,9 +263,11 @@ impl TransportKind {
 pub mod bounds {
     pub use sorcha_settings::HOLDERS_MAX;
 
-    /// From this many peers on they form a grid, and a peer links to some of the others; below, to all (docs/internals/dissemination.md).
+    /// From this many peers on they form a grid, and a peer links to some of the others; below, to all
+    /// (docs/internals/dissemination.md).
     pub const GRID_PEERS_MIN: usize = 24;
-    /// Bytes of a body that travel within one push; larger ones are announced and fetched (docs/internals/dissemination.md).
+    /// Bytes of a body that travel within one push; larger ones are announced and fetched
+    /// (docs/internals/dissemination.md).
     pub const PUSH_BODY_BYTES_MAX: usize = 4 * 1024;
     /// Bytes of one chunk of a body; all but the last are exactly this.
     pub const CHUNK_BYTES: usize = 16 * 1024;
@@ -273,7 +277,8 @@ pub mod bounds {
     pub const BODY_BYTES_MAX: u64 = 256 * 1024 * 1024;
     /// Bytes of a register label; longer ones are refused at submission and are evidence from a peer.
     pub const REGISTER_BYTES_MAX: usize = 128;
-    /// Members that a peer knows; beyond it a newcomer evicts a member of the largest group, or is not recorded.
+    /// Members that a peer knows; beyond it a newcomer evicts a member of the largest group, or is not
+    /// recorded.
     pub const KNOWN_MEMBERS_MAX: usize = 16_384;
     /// Active bans; beyond it evidence bans are evicted, and if there are none, new bans are refused.
     pub const BANS_MAX: usize = 4096;
@@ -293,8 +298,8 @@ pub mod bounds {
     pub const PUSHES_PER_GROUP_MAX: usize = HEADERS_PER_SIGNATURE_MAX;
     /// Chunks asked for by one request.
     pub const CHUNKS_PER_REQUEST_MAX: u32 = 64;
-    /// Chunks that follow a header unrequested, at most. 64 KiB is what a receiver buffers for a transaction whose header is not
-    /// verified yet, and is little enough to send twice occasionally.
+    /// Chunks that follow a header unrequested, at most. 64 KiB is what a receiver buffers for a transaction
+    /// whose header is not verified yet, and is little enough to send twice occasionally.
     pub const CHUNKS_PUSHED_MAX: u32 = 4;
     /// Bytes of the bitmap in a `ChunkOffer`: a bit for each chunk of the largest body.
     pub const OFFER_BYTES_MAX: usize = BODY_BYTES_MAX as usize / CHUNK_BYTES / 8;
@@ -306,8 +311,8 @@ pub mod bounds {
     pub const RECORD_BYTES_MAX: usize = 6 * 1024;
     /// Headers under one signature at most: a proof of eight hashes.
     pub const HEADERS_PER_SIGNATURE_MAX: usize = 256;
-    /// Bytes of a transaction's signature. ECDSA P-256 in DER takes 72; the count, index and proof of a header in a batch of
-    /// `HEADERS_PER_SIGNATURE_MAX` take 261.
+    /// Bytes of a transaction's signature. ECDSA P-256 in DER takes 72; the count, index and proof of a
+    /// header in a batch of `HEADERS_PER_SIGNATURE_MAX` take 261.
     pub const SIGNATURE_BYTES_MAX: usize = 384;
     /// Bytes of a record's signature.
     pub const RECORD_SIGNATURE_BYTES_MAX: usize = 128;
@@ -327,12 +332,13 @@ pub mod bounds {
     pub const SHORT_IDS_PER_FRAME_MAX: usize = 1024;
     /// Ids listed in all ranges of one `Sync` together, so that it stays below `FRAME_BYTES_MAX`.
     pub const SYNC_IDS_MAX: usize = 1024;
-    /// Frames of id lists requested at once, and the most that answer one `Sync`. Four list as many transactions as arrive in half
-    /// a second with a fast disk.
+    /// Frames of id lists requested at once, and the most that answer one `Sync`. Four list as many
+    /// transactions as arrive in half a second with a fast disk.
     pub const SYNC_LISTS_MAX: u32 = 4;
     /// Transactions that one request for a page of a backlog leaves out.
     pub const BACKLOG_HELD_MAX: usize = 6144;
-    /// Registers in one `RegisterList` or `RegisterDeclarations`, and open registers that a partial peer holds.
+    /// Registers in one `RegisterList` or `RegisterDeclarations`, and open registers that a partial peer
+    /// holds.
     pub const REGISTERS_PER_FRAME_MAX: usize = 1024;
     /// Sums in one `RegisterDigest`: one for each value of an id's first byte.
     pub const REGISTER_SUMS_MAX: usize = 256;
@@ -344,11 +350,12 @@ pub mod bounds {
     pub const PROOF_HASHES_MAX: usize = 32;
     /// How far ahead of the local clock a publication time may be before the transaction is held back, ms.
     pub const PUBLISHED_AHEAD_MS_MAX: u64 = 5 * 60 * 1000;
-    /// Younger transactions are kept regardless of the size limit: this peer may still have to relay them to other peers. Guess: longer than
-    /// any transaction is in flight.
+    /// Younger transactions are kept regardless of the size limit: this peer may still have to relay them to
+    /// other peers. Guess: longer than any transaction is in flight.
     pub const RETAINED_AGE_MIN: std::time::Duration = std::time::Duration::from_secs(60);
-    /// How far the local clock may be from those of other peers before that is reported, ms. Clocks set by NTP differ by less than a
-    /// second; a tenth of `PUBLISHED_AHEAD_MS_MAX` leaves time to act before transactions are held back.
+    /// How far the local clock may be from those of other peers before that is reported, ms. Clocks set by
+    /// NTP differ by less than a second; a tenth of `PUBLISHED_AHEAD_MS_MAX` leaves time to act before
+    /// transactions are held back.
     pub const CLOCK_OFFSET_MS_MAX: u64 = PUBLISHED_AHEAD_MS_MAX / 10;
 }
 

@@ -1,5 +1,5 @@
-//! Enforces bans. When a ban is added, `BanEnforcer` closes the links to the banned peer and stops dialling it. When the ban is
-//! lifted, the peer may be dialled again. The list of bans itself is in `Trust`.
+//! Enforces bans. When a ban is added, `BanEnforcer` closes the links to the banned peer and stops dialling
+//! it. When the ban is lifted, the peer may be dialled again. The list of bans itself is in `Trust`.
 
 use super::Peer;
 use crate::context::Context;

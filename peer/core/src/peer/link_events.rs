@@ -1,5 +1,6 @@
-//! Updates all affected subsystems when a link (a connection to another peer) changes state. There are three such events: the
-//! connection opens, the handshake makes it the active link to the remote peer, and the connection ends.
+//! Updates all affected subsystems when a link (a connection to another peer) changes state. There are three
+//! such events: the connection opens, the handshake makes it the active link to the remote peer, and the
+//! connection ends.
 
 use super::Peer;
 use crate::context::timers::Timer;
@@ -21,7 +22,8 @@ pub(super) fn open_link(local: &mut Peer, up: LinkUp) {
     handshake::open(links, Session::new(up, visit, ctx.now), ban, membership.hello(ctx), ctx);
 }
 
-/// Handles the hello received on a link.
+/// Handles the remote peer's first message on a link. If two links lead to that peer, one of them is retired.
+/// The subsystems begin to use the link if it is the one that stays.
 pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello: Hello) {
     let Peer { context: ctx, links, membership, dissemination, sync, durability, .. } = local;
     if !handshake::receive_hello(links, &local.heartbeats, link, &hello, membership.hello(ctx), ctx) {

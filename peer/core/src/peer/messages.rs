@@ -31,11 +31,13 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
     let Peer { context: ctx, links, membership, dissemination, sync, durability, registers, .. } = local;
     let supports_registers = links.get(link).is_some_and(|session| session.capabilities.knows_registers);
     if let (Message::RegisterDigest { .. }, Some(session)) = (&message, links.get_mut(link)) {
-        // The remote peer may have admitted these registers since. If not, this exchange ends in another refusal.
+        // The remote peer may have admitted these registers since. If not, this exchange ends in another
+        // refusal.
         session.registers.refused.retain(|_, until| *until > ctx.now.time);
     }
     match message {
-        // Ignored if the remote peer's hello announced no support for these messages: it could not read the answers.
+        // Ignored if the remote peer's hello announced no support for these messages: it could not read the
+        // answers.
         Message::RegisterDigest { .. }
         | Message::RegisterList { .. }
         | Message::RegisterDeclarations { .. }
@@ -142,7 +144,8 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         Message::RegisterDigest { sums } => {
             registers::answer_digest(link, &sums, links, ctx);
             registers::send_reports(link, links, ctx);
-            // Members send digests when a link comes up, after a change, and periodically: erasures are compared as often.
+            // Members send digests when a link comes up, after a change, and periodically: erasures are
+            // compared as often.
             erasures::send_summaries(link, links, ctx);
         }
         Message::RemovalReports(reports) => registers.receive_reports(link, reports, links, ctx),

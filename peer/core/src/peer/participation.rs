@@ -1,5 +1,5 @@
-//! Handles a request for this peer to leave, suspend or rejoin a private register. The change takes effect immediately, and is
-//! saved together with the register's signed member lists (its declarations).
+//! Handles a request for this peer to leave, suspend or rejoin a private register. The change takes effect
+//! immediately, and is saved together with the register's signed member lists (its declarations).
 
 use super::Peer;
 use crate::context::Signal;
@@ -8,11 +8,11 @@ use crate::data::register::RegisterId;
 use crate::event::{Event, Output};
 use crate::registers::withdrawal;
 
-/// Completes the changes that the end of the last run has interrupted.
+/// Completes a leave or a rejoin that was interrupted when the peer last stopped.
 pub(super) fn start(local: &mut Peer) {
     let Peer { context: ctx, registers, erasures, .. } = local;
     let all: Vec<(RegisterId, bool)> =
-        ctx.registers.iter().map(|(id, it)| (*id, it.has_transactions)).collect();
+        ctx.registers.iter().map(|(id, register)| (*id, register.has_transactions)).collect();
     for (id, has_transactions) in all {
         if ctx.registers.participation(&id) != Participation::Left {
             erasures.purges.retract_leaving(id, ctx);
@@ -22,7 +22,8 @@ pub(super) fn start(local: &mut Peer) {
     }
 }
 
-/// Handles [`Input::CheckCopies`](crate::Input::CheckCopies).
+/// Compares the register with each linked member, to find the transactions of which this peer has the only
+/// copy. `is_new` begins a new check, which ignores the results of earlier comparisons.
 pub(super) fn check_copies(local: &mut Peer, id: RegisterId, is_new: bool) {
     let Peer { context: ctx, links, sync, .. } = local;
     let Some(members) = ctx.registers.get(&id).map(|register| register.members.clone()) else { return };
@@ -34,7 +35,7 @@ pub(super) fn check_copies(local: &mut Peer, id: RegisterId, is_new: bool) {
     }
 }
 
-/// Handles a request of the administrator, who is answered once it is durable.
+/// Handles a request of the administrator. A refusal is answered at once, and a change once it is durable.
 pub(super) fn change(local: &mut Peer, token: u64, id: RegisterId, change: ParticipationChange) {
     match decide(local, id, change) {
         Ok(participation) => apply(local, id, participation, Some(token)),
@@ -42,6 +43,7 @@ pub(super) fn change(local: &mut Peer, token: u64, id: RegisterId, change: Parti
     }
 }
 
+/// The participation that results from a change, or the reason why the change is refused.
 fn decide(local: &Peer, id: RegisterId, change: ParticipationChange) -> Result<Participation, String> {
     let table = &local.context.registers;
     let name = &table.get(&id).ok_or("another register has just taken its name: try again")?.name;
@@ -68,11 +70,12 @@ pub(super) fn suspend(local: &mut Peer, id: RegisterId) {
     apply(local, id, Participation::Suspended, None);
 }
 
+/// Sets and saves the participation, and tells the other members. `token` identifies the request to answer.
 fn apply(local: &mut Peer, id: RegisterId, participation: Participation, token: Option<u64>) {
     let Peer { context: ctx, links, registers, erasures, dissemination, .. } = local;
     let is_new = ctx.registers.participation(&id) != participation;
     ctx.registers.set_participation(id, participation, &ctx.uri);
-    // Also if nothing has changed, because an earlier write may have failed.
+    // Save even if nothing has changed, because an earlier write may have failed.
     registers.save(id, token, ctx);
     let Some(register) = ctx.registers.get(&id).filter(|_| is_new) else { return };
     ctx.event(Event::ParticipationChanged { register: register.name.to_string(), participation });
@@ -87,7 +90,8 @@ fn apply(local: &mut Peer, id: RegisterId, participation: Participation, token: 
     }
 }
 
-/// Handles a stored change of a register. If this peer has left it, the store has now deleted its transactions.
+/// Handles a stored change of a register. If this peer has left it, the store has now deleted its
+/// transactions.
 pub(super) fn register_saved(local: &mut Peer, id: RegisterId) {
     let Peer { context: ctx, durability, erasures, .. } = local;
     if ctx.registers.participation(&id) == Participation::Left

@@ -1,11 +1,13 @@
-//! Builds the status of this peer's private registers, for the API and for metrics. Nothing here changes any state.
+//! Builds the status of this peer's private registers, for the API and for metrics. Nothing here changes any
+//! state.
 //!
 //! The status combines three sources:
 //!
-//! - The register table has the members and their roles, taken from the lists that the owners sign (*declarations*).
+//! - The register table has the members and their roles, taken from the lists that the owners sign
+//!   (*declarations*).
 //! - The links show which members are connected, run an outdated version, or refuse the register.
-//! - The *quarantine* holds transactions whose signer this peer does not trust. A register with such transactions is reported as
-//!   incomplete.
+//! - The *quarantine* holds transactions whose signer this peer does not trust. A register with such
+//!   transactions is reported as incomplete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,6 +39,7 @@ impl<'a> RegisterViews<'a> {
         Self { links, membership, ctx, quarantined }
     }
 
+    /// Counts the registers by condition. Those that this peer has left or suspended are not counted.
     pub(super) fn counts(&self) -> RegisterCounts {
         let links = self.links;
         let table = &self.ctx.registers;
@@ -82,6 +85,7 @@ impl<'a> RegisterViews<'a> {
         counts
     }
 
+    /// Whether this peer lags in a register, and is linked to a member from which it can catch up.
     fn is_catching_up(&self, id: RegisterId, register: &Register) -> bool {
         let mut sessions = register.members.iter().filter_map(|peer| self.links.active_link_to(peer));
         !register.is_caught_up
@@ -90,6 +94,8 @@ impl<'a> RegisterViews<'a> {
             })
     }
 
+    /// The erasures of a register, and how many of them each member has confirmed. A former member is listed
+    /// while it may still have an erased body.
     pub(super) fn erasures(&self, id: RegisterId, register: &Register) -> ErasuresView {
         let Self { links, membership, ctx, .. } = self;
         let none = RegisterErasures::default();
@@ -118,13 +124,14 @@ impl<'a> RegisterViews<'a> {
         }
     }
 
+    /// Everything that the status shows of one register.
     pub(super) fn view(&self, id: RegisterId, register: &Register) -> RegisterView {
         let Self { links, membership, ctx, .. } = self;
         let declarations = register.declarations();
         let declaration = declarations.merged();
         let sessions = || register.members.iter().filter_map(|peer| links.active_link_to(peer));
-        let linked_with = |holds: &dyn Fn(&Session) -> bool| -> Vec<PeerId> {
-            sessions().filter(|session| holds(session)).map(|session| session.peer.id).collect()
+        let linked_with = |is_selected: &dyn Fn(&Session) -> bool| -> Vec<PeerId> {
+            sessions().filter(|session| is_selected(session)).map(|session| session.peer.id).collect()
         };
         let is_present = |peer: PeerId| peer == ctx.me || membership.directory.uri_of(&peer).is_some();
         let has_left = |peer: &PeerId| *peer != ctx.me && ctx.erasures.confirmation_of(&id, peer).has_left();
@@ -138,7 +145,7 @@ impl<'a> RegisterViews<'a> {
         RegisterView {
             id,
             declaration: declaration.clone(),
-            signed: declarations.current().into_iter().map(|one| one.signed).collect(),
+            signed: declarations.current().into_iter().map(|current| current.signed).collect(),
             for_claim: if register.is_owner { declaration.clone() } else { declarations.for_claim() },
             needs_signature: declarations.needs_signature(),
             offered: register.offers().cloned().collect(),

@@ -356,7 +356,8 @@ fn summarize_empty_store(peer: &mut Peer, now: Now) {
     }
 }
 
-/// Answers the store queries of a round as an empty store; returns the `Sync` message that the peer then sends.
+/// Answers the store queries of a round as an empty store; returns the `Sync` message that the peer then
+/// sends.
 fn inspect(peer: &mut Peer, now: Now) -> Option<Sync> {
     summarize_empty_store(peer, now);
     outputs(peer).into_iter().find_map(|output| match output {
@@ -365,7 +366,8 @@ fn inspect(peer: &mut Peer, now: Now) -> Option<Sync> {
     })
 }
 
-/// Answers the ping that a timeout has sent at this time, which shows that nothing is queued. Returns the time afterwards.
+/// Answers the ping that a timeout has sent at this time, which shows that nothing is queued. Returns the
+/// time afterwards.
 fn answer_ping(peer: &mut Peer, sent_ms: u64) -> Now {
     let nonce = now_at(sent_ms).time.as_micros();
     receive(
@@ -495,8 +497,9 @@ fn a_forged_record_is_evidence_against_its_sender() {
     assert_eq!(accused, [PeerId::of_uri("spiffe://test/test/liar")]);
 }
 
-/// How often a peer with 60 links requests records in the `watched` seconds after an hour without changes. At the start of these seconds
-/// `lost` links end, and all others report a membership checksum that differs by `more`.
+/// How often a peer with 60 links requests records in the `watched` seconds after an hour without changes. At
+/// the start of these seconds `lost` links end, and all others report a membership checksum that differs by
+/// `more`.
 fn requests_after_an_hour(watched: u64, lost: u64, more: u64) -> usize {
     let mut peer = in_grid(60, now_at(0));
     let mut asked = 0;

@@ -1,5 +1,5 @@
-//! `Rounds`: starts and ends *rounds* of reconciliation, in which two peers compare their transactions and exchange the difference, and
-//! applies their results to the other subsystems.
+//! `Rounds`: starts and ends *rounds* of reconciliation, in which two peers compare their transactions and
+//! exchange the difference, and applies their results to the other subsystems.
 
 use super::Peer;
 use crate::context::Context;
@@ -32,8 +32,8 @@ impl<'a> Rounds<'a> {
     /// Queues the periodic rounds, and schedules the next ones.
     pub(super) fn start_periodic(&mut self) {
         let Self { sync, dissemination, durability, links, ctx, .. } = self;
-        // Equal digests in pongs let a round of reconciliation be skipped. But only a round shows that this peer has caught up, or
-        // that another peer holds the transactions in the outbox.
+        // Equal digests in pongs let a round of reconciliation be skipped. But only a round shows that this
+        // peer has caught up, or that another peer holds the transactions in the outbox.
         let is_needed =
             !sync.catch_up.is_caught_up || durability.outbox.len() > 0 || sync.crossing.is_deferring();
         if !sync.agreement.skip_round(&ctx.store) || is_needed {
@@ -51,7 +51,8 @@ impl<'a> Rounds<'a> {
             }
         }
         ctx.registers.expire_conflicts(ctx.now.time);
-        // Frame loss leaves more to repair, and may hit a round too.
+        // Rounds are twice as frequent while frames get lost: there is more to repair, and a round may fail
+        // too.
         sync::plan_round(if dissemination.misses.is_lossy() { 2 } else { 1 }, ctx);
         self.advance();
     }
@@ -76,6 +77,7 @@ impl<'a> Rounds<'a> {
     fn apply_result(&mut self, side: Side, round: &Round) {
         let Self { ctx, links, sync, durability, membership, .. } = self;
         sync::report_ended(round, ctx);
+        // The two peers differed, so these registers no longer count as quiet.
         if round.is_private() && (!round.is_caught_up() || round.sent > 0) {
             for id in &round.registers {
                 if let Some(register) = ctx.registers.get_mut(id) {
@@ -83,13 +85,16 @@ impl<'a> Rounds<'a> {
                 }
             }
         }
+        // The rest applies only to the rounds that this peer has opened.
         if side == Side::Own {
             if round.is_complete() {
                 let Round { peer, began, floor, scope, .. } = *round;
                 let uncovered = &round.uncovered[..];
                 let registers = &round.registers[..];
                 durability.covered(&Coverage { peer, began, floor, uncovered, scope, registers }, links, ctx);
-                if round.is_private() && links.active_link_to(&peer).is_some_and(|it| it.capabilities.keeps) {
+                if round.is_private()
+                    && links.active_link_to(&peer).is_some_and(|session| session.capabilities.keeps)
+                {
                     ctx.copy_checks.note_round(began, registers, uncovered);
                 }
             } else if round.sweep_result.is_some() {

@@ -1,4 +1,8 @@
-//! Draining, leaving and shutdown, which change `Context::lifecycle`. A *drain* hands all transactions over to other peers.
+//! Drains, resumes and stops the peer, by changing `Context::lifecycle`.
+//!
+//! A *drain* hands this peer's transactions over to other peers. To *leave*, the peer signs a last record
+//! (its description for other peers) that tells them to forget it. A peer that only stops closes its links,
+//! and the other peers expect it back.
 
 use super::Peer;
 use super::rounds::Rounds;
@@ -63,8 +67,8 @@ pub(super) fn shut_down(local: &mut Peer, leaving: bool) {
 pub(super) fn disconnect(local: &mut Peer) {
     let Peer { context: ctx, links, dissemination, durability, .. } = local;
     ctx.lifecycle.phase = Phase::Disconnected;
-    // Take delivered transactions out of the stored outbox now. After the next start their holders may be away, or this peer may have been
-    // removed from their register.
+    // Take delivered transactions out of the stored outbox now. After the next start their holders may be
+    // away, or this peer may have been removed from their register.
     durability.notify_delivered(ctx);
     dissemination.send_announcements(links, ctx);
     handshake::close_all(links, ctx);

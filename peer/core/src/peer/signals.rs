@@ -1,4 +1,7 @@
 //! Delivers the subsystems' signals to higher-level subsystems.
+//!
+//! A subsystem may call only lower ones. To notify a higher one, it queues a `Signal` in the `Context`.
+//! `Peer` delivers the queue after each input and each timer.
 
 use super::Peer;
 use crate::context::Signal;

@@ -21,15 +21,17 @@ pub struct Start {
     pub neighbours: Vec<(PeerId, SocketAddr)>,
     /// Number of transactions in the store.
     pub held: u64,
-    /// Number of stored transactions that no other peer is known to hold, see [`Output::ListOutbox`](crate::Output::ListOutbox).
+    /// Number of stored transactions that no other peer is known to hold, see
+    /// [`Output::ListOutbox`](crate::Output::ListOutbox).
     pub outbox: u64,
-    /// What was published before this was removed by retention.
+    /// Retention has removed the open transactions that were published before this time.
     pub floor: WallTime,
     /// Bans that are configured, and those kept from earlier runs.
     pub bans: Vec<Ban>,
     /// The private registers in the store.
     pub registers: Vec<StoredRegister>,
     pub erasures: StoredErasures,
-    /// When [`Input::AcceptExpired`](crate::Input::AcceptExpired) last came. What a declaration says has expired before then is accepted.
+    /// When [`Input::AcceptExpired`](crate::Input::AcceptExpired) last came. Transactions that expired before
+    /// that time, under an earlier retention, are accepted again.
     pub accepts_expired_before: WallTime,
 }

@@ -394,7 +394,8 @@ fn a_local_stall_does_not_count_against_linked_peers() {
         peer.handle(now(at), Input::Tick);
         std::iter::from_fn(|| peer.poll_output()).any(|output| matches!(output, Output::Close { .. }))
     };
-    // The tick is due after one interval but comes after ten: frames that arrived meanwhile may still be unread.
+    // The tick is due after one interval but comes after ten: frames that arrived meanwhile may still be
+    // unread.
     assert!(!is_closed(interval * 10));
     for more in 1..30 {
         if is_closed(interval * 10 + interval / 10 * more) {

@@ -4,6 +4,7 @@ use super::{Peer, participation};
 use crate::event::Verdict;
 use crate::types::OpId;
 
+/// Each subsystem knows the operations that it has begun, so `op` identifies the one that gets the verdict.
 pub(super) fn deliver_verdict(local: &mut Peer, op: OpId, verdict: Verdict) {
     let Peer { context: ctx, links, membership, dissemination, registers, erasures, restores, .. } = local;
     if membership.verifications.operations.contains(op) {

@@ -19,8 +19,8 @@ use crate::network::ban::Ban;
 use crate::types::{Now, PeerId, TxId, WallTime};
 use crate::view::{OutboxRoute, OutboxView, PeerView, QuarantineView, RegisterView, Size, State, StatusView};
 
-/// Allowance for pending effects that no subsystem limits: dials, record verifications, store queries of a round, lookups and loads for
-/// relaying. Generous: it only has to catch unbounded growth.
+/// Allowance for pending effects that no subsystem limits: dials, record verifications, store queries of a
+/// round, lookups and loads for relaying. Generous: it only has to catch unbounded growth.
 const OTHER_EFFECTS_MAX: usize = 16_384;
 
 /// What [`Peer::view`] shows of a peer.
@@ -95,7 +95,7 @@ impl Views<'_> {
             .collect()
     }
 
-    /// What time it may really be.
+    /// The earliest and the latest that the true time can be, given how far the wall clock is trusted.
     pub fn time_bounds(&self, now: Now) -> TimeBounds {
         self.peer.context.clock.bounds(now)
     }
@@ -115,8 +115,8 @@ impl Views<'_> {
         self.peer.context.registers.may_disclose(Some(register), peer)
     }
 
-    /// Whether no member of a private register can be a holder outside this peer's failure domain. A member that has no link may return
-    /// with another label, so it can.
+    /// Whether all members of a private register are known to be inside this peer's failure domain. A member
+    /// without a link is not, because it may return with another label.
     pub fn is_confined(&self, register: &str, domain: FailureDomain) -> bool {
         let Peer { context: ctx, links, membership, .. } = self.peer;
         // The labels come with the record.
@@ -128,7 +128,8 @@ impl Views<'_> {
         ctx.registers.named(register).is_some_and(|(_, register)| register.members.iter().all(is_inside))
     }
 
-    /// The retention of each private register that has one, if this peer is a member, and when it was made one.
+    /// For each private register that this peer is a member of and that has a retention: its id, the age of
+    /// its retention, and when this peer became a member.
     pub fn retention_ages(&self) -> Vec<(RegisterId, Duration, WallTime)> {
         let held = self.peer.context.registers.iter().filter(|(_, register)| register.is_member);
         held.filter_map(|(id, register)| {
@@ -149,8 +150,8 @@ impl Views<'_> {
         self.peer.context.registers.names().cloned().collect()
     }
 
-    /// All private registers that this peer is or was a member of, by id. For the simulator only: it decodes every declaration,
-    /// which would stall a driver.
+    /// All private registers that this peer is or was a member of, by id. For the simulator only: it decodes
+    /// every declaration, which would stall a driver.
     pub fn registers(&self) -> Vec<RegisterView> {
         let views = self.register_views();
         self.peer.context.registers.iter().map(|(id, register)| views.view(*id, register)).collect()
@@ -190,7 +191,8 @@ impl Views<'_> {
         durability.outbox.views(limit, &receivers, now, ctx)
     }
 
-    /// Whether this peer has transactions that no other peer is known to hold, and a link to a peer with durable storage.
+    /// Whether this peer has transactions that no other peer is known to hold, and a link to a peer with
+    /// durable storage.
     pub fn can_hand_over(&self) -> bool {
         let mut keepers = self.peer.links.active().filter(|session| session.capabilities.keeps);
         keepers.any(|session| {
@@ -220,7 +222,8 @@ impl Views<'_> {
         self.peer.trust.quarantine.origins()
     }
 
-    /// The numbers of the transactions that wait for their dates; `None` if there are too many to list.
+    /// The sequence numbers of the transactions that are held back because they are dated in the future;
+    /// `None` if there are too many to list.
     pub fn held_back_numbers(&self) -> Option<Vec<Numbered>> {
         let headers = self.peer.dissemination.intake.held_back_headers()?;
         Some(headers.map(|header| Numbered::new(0, header, false)).collect())
@@ -260,7 +263,7 @@ impl Views<'_> {
         sizes
     }
 
-    /// Effects that the core waits for.
+    /// The number of effects (requests for I/O) that the driver has not answered yet.
     pub fn effects_under_way(&self) -> usize {
         self.peer.membership.effects_under_way()
             + self.peer.registers.operations.len()

@@ -1,5 +1,5 @@
-//! Handles transactions on their way into the store: accepts or refuses each submission, and routes the result of each write to
-//! the subsystem that requested it.
+//! Handles transactions on their way into the store: accepts or refuses each submission, and routes the
+//! result of each write to the subsystem that requested it.
 
 use super::{Peer, participation};
 use crate::data::envelope::SyncKey;

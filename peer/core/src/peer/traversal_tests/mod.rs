@@ -1,4 +1,5 @@
-//! Tests of traversal at one peer, whose links and frames the test supplies. The simulator tests whole networks.
+//! Tests of traversal at one peer, whose links and frames the test supplies. The simulator tests whole
+//! networks.
 
 mod fixture;
 mod introducer;
