@@ -1,30 +1,35 @@
-//! Decides whether a periodic reconciliation round (a comparison of stored transactions with another peer) can be skipped.
+//! Decides whether a periodic reconciliation round (a comparison of stored transactions with another peer)
+//! can be skipped.
 //!
-//! A pong (the answer to a ping) may carry a digest of the sender's transactions in open registers. If all pongs since the last periodic
-//! round had this peer's own digest, the linked peers hold the same and a round would find nothing.
+//! A pong (the answer to a ping) may carry a digest of the sender's transactions in open registers. If all
+//! pongs since the last periodic round had this peer's own digest, the linked peers hold the same and a round
+//! would find nothing.
 
 use crate::context::StoreStatus;
 use crate::message::Fingerprint;
 use crate::sha256::sha256;
 
-/// Most periodic rounds that are skipped in a row. The next one reads the store again, whatever the digests say. Guess: once a minute.
+/// Most periodic rounds that are skipped in a row. The next one reads the store again, whatever the digests
+/// say. Guess: once a minute.
 pub(super) const SKIPPED_MAX: u32 = 5;
 
 /// The digest of this peer's open registers, and how those of linked peers compare with it.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
-    /// The digest, and the [`StoreStatus::open_changes`] that it is valid for. Removals by retention do not invalidate it, because a round
-    /// would not bring those transactions back.
+    /// The digest, and the [`StoreStatus::open_changes`] that it is valid for. Removals by retention do not
+    /// invalidate it, because a round would not bring those transactions back.
     digest: Option<(u64, u64)>,
-    /// Since the last periodic round, a pong has had this digest.
+    /// Since the last periodic round, a pong has carried this peer's own digest.
     is_confirmed: bool,
     /// Since the last periodic round, a pong has had another digest or none.
     is_disputed: bool,
+    /// How many periodic rounds in a row were skipped.
     skipped: u32,
 }
 
 impl Agreement {
-    /// Records the fingerprint of all open registers. `changes`: [`StoreStatus::open_changes`] when the store was asked for it.
+    /// Records the fingerprint of all open registers. `changes`: [`StoreStatus::open_changes`] when the store
+    /// was asked for it.
     pub(super) fn set_fingerprint(&mut self, fingerprint: &Fingerprint, changes: u64) {
         let hash = sha256(&[&fingerprint.count.to_le_bytes(), &fingerprint.sum]);
         let digest = hash.iter().take(8).fold(0, |digest, byte| digest << 8 | u64::from(*byte));
@@ -36,7 +41,7 @@ impl Agreement {
         self.digest.filter(|(_, changes)| *changes == store.open_changes).map_or(0, |(digest, _)| digest)
     }
 
-    /// Compares the digest of a pong.
+    /// Records whether the digest of a pong equals this peer's own. 0 means that the pong had none.
     pub(crate) fn compare(&mut self, theirs: u64, store: &StoreStatus) {
         if theirs != 0 && theirs == self.digest(store) {
             self.is_confirmed = true;
@@ -45,7 +50,7 @@ impl Agreement {
         }
     }
 
-    /// Whether to skip the periodic round that is due.
+    /// Whether to skip the periodic round that is due. Also forgets the pongs seen so far.
     pub(crate) fn skip_round(&mut self, store: &StoreStatus) -> bool {
         let is_agreed = self.is_confirmed && !self.is_disputed && self.digest(store) != 0;
         let skipped = if is_agreed && self.skipped < SKIPPED_MAX { self.skipped + 1 } else { 0 };

@@ -1,4 +1,12 @@
-//! Turns the store's summaries of ranges into the next message of a round.
+//! Turns the store's summaries of ranges (*views*) into the next message of a *round*, one comparison of
+//! stored transactions with a linked peer.
+//!
+//! `sync/mod.rs` receives the remote peer's ranges and queries the store. `ranges.rs` computes the
+//! differences. This file decides which of the missing transactions to request, updates the round, and sends
+//! the message.
+//!
+//! A *gap* is a long run of missing transactions (`gap.rs`). A *sweep* compares the whole store in many short
+//! rounds, its *steps* (`sweeps.rs`).
 
 use super::ranges::Step;
 use super::requests::send_step;
@@ -29,15 +37,15 @@ impl Reconciliation {
     ) {
         match self.operations.end(op) {
             Some(SyncOperation::Open { link, lower, changes }) => {
-                // Without an answer of the store the round times out.
+                // If the store has failed, the round times out.
                 let round = self.schedule.progress(link, Side::Own, ctx.now.time);
                 let (Some(view), Some(round)) = (views.pop(), round) else { return };
-                round.asking = false;
+                round.awaits_store = false;
                 if round.scope == Scope::Open {
                     ctx.store.held = view.fingerprint.count;
                     self.agreement.set_fingerprint(&view.fingerprint, changes);
                 }
-                self.proceed(link, Side::Own, ranges::open(lower, SyncBound::MAX, &view), true, links, ctx);
+                self.record_and_send(link, Side::Own, ranges::open(lower, SyncBound::MAX, &view), true, links, ctx);
             }
             Some(SyncOperation::MeasureGap(link)) => {
                 gap_messages::ask_for_lists(&mut self.schedule, link, views.pop(), links, ctx);
@@ -52,7 +60,7 @@ impl Reconciliation {
         }
     }
 
-    /// Answers the other side's ranges, now that the store has shown its own.
+    /// Answers the remote peer's ranges, given the store's `views` of the same ranges.
     fn answer(
         &mut self,
         comparison: Comparison,
@@ -63,35 +71,37 @@ impl Reconciliation {
     ) {
         let Comparison { link, side, round: number, mut ranges, listed, lists, list_ids } = comparison;
         let Some((_, round)) = self.schedule.find(link, number) else { return };
-        round.asking = false;
+        round.awaits_store = false;
         if views.len() != ranges.len() {
             return;
         }
         if !scope::is_allowed(round, ctx) {
-            return self.proceed(link, side, Step::default(), false, links, ctx);
+            return self.record_and_send(link, side, Step::default(), false, links, ctx);
         }
-        if links.get(link).is_some_and(|to| scope::hide_erased(&mut ranges, &mut views, round, to, ctx)) {
-            self.ask_store(link, side, ctx);
+        if links.get(link).is_some_and(|session| scope::hide_erased(&mut ranges, &mut views, round, session, ctx)) {
+            self.mark_awaiting_store(link, side, ctx);
             return self
                 .compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
         }
         let requested = round.asked;
         let peer = round.peer;
-        // A gap may consist of refused transactions, which only a sweep remembers.
+        // A remote peer that sends pages serves a gap as a download instead (`downloads.rs`). A gap may also
+        // consist of refused transactions, which only a sweep remembers.
         let may_fill_gap = links.get(link).is_some_and(|session| !session.capabilities.sends_pages)
             && !(transactions.seen.has_refused() && self.sweeps.are_needed_for(round));
         let schedule = &self.schedule;
         let now = ctx.now.time;
         let is_held_back = transactions.intake.held_back(ctx.now.wall);
-        let leaves = side == Side::Answer && schedule.fills_gap(now);
+        // While a gap is being filled, requests in other peers' rounds would split it into many small gaps.
+        let leaves_to_gap = side == Side::Answer && schedule.fills_gap(now);
         let wants = |id: &_, is_absent| {
             requests::is_new(id, is_absent, transactions, now)
-                && !leaves
+                && !leaves_to_gap
                 && schedule.may_want(id)
                 && !is_held_back(id)
         };
-        let asked = gap::asked(&ranges);
-        let gap = gap::begin(&ranges).filter(|_| side == Side::Own);
+        let single_upper = gap::single_range_upper(&ranges);
+        let gap = gap::detect(&ranges).filter(|_| side == Side::Own);
         let first_list = catch_up::first_list(&ranges);
         let mut step = ranges::answer(ranges, views, &listed, list_ids, wants);
         if let Some((round, session)) = self.schedule.get_mut(link, side).zip(links.get(link)) {
@@ -101,13 +111,14 @@ impl Reconciliation {
         }
         let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
         if !step.want.is_empty() && self.leaves_to_own_site(link, side, count, links, ctx) {
-            return self.proceed(link, side, Step { partial: true, ..Step::default() }, false, links, ctx);
+            return self.record_and_send(link, side, Step { partial: true, ..Step::default() }, false, links, ctx);
         }
         let is_sample = self.schedule.get(link, side).zip(links.get(link)).is_some_and(|(round, session)| {
             sources::takes_sample(&self.schedule, round, step.want.len(), session)
         });
         if is_sample {
-            // The last one, because the first ones are arriving.
+            // A download may already be bringing these transactions, so request only one per round, as a
+            // sample (`sources.rs`). Take the last one, because the first ones may be arriving.
             step.want = step.want.pop().into_iter().filter(|_| requested == 0).collect();
         }
         let mut missing = ranges::without(std::mem::take(&mut step.missing), &step.want);
@@ -115,7 +126,7 @@ impl Reconciliation {
         let is_arriving = |id: &_| known(id) == TransactionStatus::Pending;
         missing.retain(|id| !is_held_back(id) && (known(id) == TransactionStatus::New || is_arriving(id)));
         ctx.signal(Signal::HeldBy { peer, ids: missing.iter().copied().filter(is_arriving).collect() });
-        self.schedule.lack(link, side, &missing, is_arriving);
+        self.schedule.note_missing(link, side, &missing, is_arriving);
         if let Some(from) = gap.filter(|_| may_fill_gap && !is_sample && ctx.store.fault.is_none()) {
             self.schedule.begin_gap(link, from, missing);
         }
@@ -123,11 +134,12 @@ impl Reconciliation {
             // The store is failing. One requested transaction is enough to learn whether it works again.
             step.want.truncate(1);
         }
-        let rest = asked.filter(|_| lists > 0).and_then(|upper| gap::rest(upper, &step));
+        // If the remote peer has asked for several lists of one range, continue with the rest of the range.
+        let rest = single_upper.filter(|_| lists > 0).and_then(|upper| gap::rest(upper, &step));
         step.lists = if rest.is_some() { lists } else { 0 };
-        self.proceed(link, side, step, false, links, ctx);
+        self.record_and_send(link, side, step, false, links, ctx);
         if let Some(range) = rest {
-            self.ask_store(link, side, ctx);
+            self.mark_awaiting_store(link, side, ctx);
             let ranges = vec![range];
             let listed = Vec::new();
             let lists = lists - 1;
@@ -135,7 +147,8 @@ impl Reconciliation {
         }
     }
 
-    /// Requests what a step of a sweep has found missing, now that the store has shown its own ranges.
+    /// Requests the transactions that a step of a sweep has found missing, given the store's `views` of the
+    /// answer's ranges.
     fn continue_step(
         &mut self,
         link: LinkId,
@@ -148,7 +161,7 @@ impl Reconciliation {
         let Some(((_, round), session)) = self.schedule.find(link, answer.round).zip(links.get(link)) else {
             return;
         };
-        round.asking = false;
+        round.awaits_store = false;
         round.is_exchanging = false;
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
         if views.len() != answer.ranges.len() || !scope::is_allowed(round, ctx) {
@@ -165,7 +178,9 @@ impl Reconciliation {
         }
     }
 
-    /// Whether so many transactions that a round has found are to come from this peer's own site instead.
+    /// Whether to get `count` missing transactions from this peer's own site instead of over this link
+    /// (`crossing.rs`). Marks the round as deferred if so. For private registers, also queues a round with a
+    /// local member.
     fn leaves_to_own_site(
         &mut self,
         link: LinkId,
@@ -181,13 +196,13 @@ impl Reconciliation {
             round.is_deferred = self.crossing.defers(session, count, links, ctx);
             return round.is_deferred;
         }
-        let member = self.private_crossing.ask_first(session, count, &round.registers, links, ctx);
+        let member = self.private_crossing.member_to_ask_first(session, count, &round.registers, links, ctx);
         round.is_deferred = member.is_some();
         member.inspect(|member| self.enqueue_private(*member, ctx)).is_some()
     }
 
     /// Records the next step in its round, and sends it.
-    fn proceed(
+    fn record_and_send(
         &mut self,
         link: LinkId,
         side: Side,
@@ -201,7 +216,7 @@ impl Reconciliation {
             step = Step { partial: true, ..Step::default() };
         }
         self.schedule.want(link, side, &step.want);
-        self.schedule.uncovered(link, side, std::mem::take(&mut step.uncovered));
+        self.schedule.note_uncovered(link, side, std::mem::take(&mut step.uncovered));
         if let Some(round) = self.schedule.progress(link, side, ctx.now.time) {
             round.listed = std::mem::take(&mut step.listed);
             round.is_exchanging = !step.ranges.is_empty();

@@ -1,11 +1,16 @@
-//! Decides whether this peer has caught up with the network, separately for the open registers and for each private register.
+//! Decides whether this peer has caught up with the network, separately for the open registers and for each
+//! private register.
 //!
-//! A *round* is one comparison of stored transactions with a linked peer. One round that finds nothing missing is not enough,
-//! because the remote peer may be new too. So this peer waits for such a round with each of the first peers that it linked to,
-//! and with every peer that has listed transactions that are missing here.
+//! A *round* is one comparison of stored transactions with a linked peer. One round that finds nothing
+//! missing is not enough, because the remote peer may be new too. So this peer waits for such a round with
+//! each of the first peers that it linked to, and with every peer that has listed transactions that are
+//! missing here.
 //!
-//! Each wait has a timeout, because a remote peer may hang, or list transactions that it never sends. If a later round finds a
-//! backlog, this peer no longer counts as caught up.
+//! Each wait has a timeout, because a remote peer may hang, or list transactions that it never sends. If a
+//! later round finds a backlog, this peer no longer counts as caught up.
+//!
+//! A *backlog* is a large number of missing transactions. A peer is *ahead* if it has listed transactions
+//! that are missing here. A *sweep* is a series of rounds that compares the whole store range by range.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,47 +28,58 @@ use crate::view::Size;
 
 /// Delay before a peer that has not caught up tries further rounds. Guess.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
-/// How long a peer is awaited that has not been compared yet. Guess: several attempts.
+/// How long to wait for a first complete round with a peer. Guess: several attempts.
 const UNCOMPARED_WAIT: Duration = Duration::from_secs(5);
-/// How long a peer that is ahead is awaited while nothing arrives. Guess: longer than a peer waits for its own site.
+/// How long to wait for a peer that is ahead, while no transactions arrive. Guess: longer than a peer waits
+/// for its own site (`crossing.rs`).
 const AHEAD_WAIT: Duration = Duration::from_secs(60);
-/// The same after its link has ended. Guess: a few dials.
+/// Replaces `AHEAD_WAIT` once the link to that peer has ended. Guess: a few dials.
 const UNLINKED_WAIT: Duration = Duration::from_secs(10);
-/// The first links whose peers are awaited. As many again may lead to other sites, which take longer to reach.
+/// This peer waits for the peers of this many first links. Twice the number applies to links to other sites,
+/// which take longer to open.
 const FIRST_LINKS_MAX: usize = 8;
-/// Awaited peers; further ones are not awaited.
+/// Most entries in `CatchUp::awaited`. This peer does not wait for further peers.
 const AWAITED_MAX: usize = 512;
-/// Missing transactions of this age are not on their way as pushes. Guess: far above the usual differences of clocks.
+/// Missing transactions that are older than this cannot be pushes in flight, so they can form a backlog.
+/// Guess: far above the usual differences of clocks.
 const BACKLOG_AGE_MS: u64 = 60_000;
-/// On a link that is younger than this, it is enough that the missing transactions may be older than this. Guess.
+/// A link counts as new for this long. On a new link, missing transactions form a backlog as soon as their
+/// range begins more than this long ago. Guess.
 pub(super) const NEW_LINK_AGE: Duration = Duration::from_secs(10);
 
+/// A peer with which a round must succeed before this peer has caught up.
 #[derive(Debug, Clone, Copy)]
 struct AwaitedPeer {
     /// When the peer was first awaited, or when transactions last arrived.
     since: Time,
-    patience: Duration,
-    /// It has listed transactions that are missing here.
+    timeout: Duration,
+    /// The peer has listed transactions that are missing here.
     is_ahead: bool,
-    /// A round with it has ended. Until then the wait does not time out, because other rounds may have taken the time.
+    /// A round with the peer has ended. Until then, the wait for a peer that is not ahead does not time out,
+    /// because other rounds may have used up the time.
     was_tried: bool,
 }
 
 impl AwaitedPeer {
-    fn is_due(&self, at: Time) -> bool {
-        at < self.since + self.patience || !(self.was_tried || self.is_ahead)
+    /// Whether this peer still waits for the remote peer at the time `at`.
+    fn is_waiting(&self, at: Time) -> bool {
+        at < self.since + self.timeout || !(self.was_tried || self.is_ahead)
     }
 }
 
-/// Whether this peer has caught up on the open registers. The register table has the same for each private one.
+/// Tracks whether this peer has caught up, and which peers it waits for.
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
+    /// Applies to the open registers. Each private register has its own flag in the register table.
     pub(crate) is_caught_up: bool,
-    /// By peer, and by whether it is about private registers. An entry that has timed out stays, so that its peer is not awaited anew.
+    /// The key is the peer, and whether the wait is about private registers. An entry that has timed out
+    /// stays, so that the wait for that peer does not start again.
     awaited: BTreeMap<(PeerId, bool), AwaitedPeer>,
-    /// The linked peers at which a sweep has found nothing missing during this catch-up, with the keys of `awaited`. Every round with such a
-    /// peer leaves something out. If that renewed the wait, two of them would keep this peer waiting by turns.
+    /// The linked peers at which a sweep has found nothing missing during this catch-up, keyed like
+    /// `awaited`. Every ordinary round with such a peer is incomplete. If that renewed the wait, two such
+    /// peers would keep this peer waiting by turns.
     swept: BTreeSet<(PeerId, bool)>,
+    /// How many links have counted towards `FIRST_LINKS_MAX`.
     first_links: usize,
 }
 
@@ -72,12 +88,13 @@ impl CatchUp {
         Size { name: "peers awaited to catch up", len: self.awaited.len(), max: AWAITED_MAX }
     }
 
-    /// Awaits a round with a peer. Returns `false` if that wait has timed out before.
+    /// Starts to wait for a round with a peer. Returns `false` if that wait has already timed out, or if
+    /// `awaited` is full.
     fn await_peer(&mut self, key: (PeerId, bool), is_ahead: bool, now: Time) -> bool {
         self.swept.remove(&key);
         let new = AwaitedPeer {
             since: now,
-            patience: if is_ahead { AHEAD_WAIT } else { UNCOMPARED_WAIT },
+            timeout: if is_ahead { AHEAD_WAIT } else { UNCOMPARED_WAIT },
             is_ahead,
             was_tried: false,
         };
@@ -85,12 +102,14 @@ impl CatchUp {
             return false;
         }
         let known = self.awaited.entry(key).or_insert(new);
-        if known.patience < new.patience {
+        if known.timeout < new.timeout {
             *known = new;
         }
-        known.is_due(now)
+        known.is_waiting(now)
     }
 
+    /// Starts to wait for the peer of a new link, if it is among the first links or shares a private register
+    /// that has not caught up.
     pub(super) fn link_ready(&mut self, session: &Session, ctx: &Context) {
         let peer = session.peer.id;
         let now = ctx.now.time;
@@ -106,7 +125,7 @@ impl CatchUp {
 
     /// Awaits the first linked members of a register that is new here.
     pub(crate) fn register_changed(&mut self, id: RegisterId, links: &Links, ctx: &Context) {
-        let Some(register) = ctx.registers.get(&id).filter(|it| it.is_member && !it.is_caught_up) else {
+        let Some(register) = ctx.registers.get(&id).filter(|register| register.is_member && !register.is_caught_up) else {
             return;
         };
         for peer in register.members.iter().filter(|peer| links.is_linked(peer)).take(2 * FIRST_LINKS_MAX) {
@@ -124,7 +143,8 @@ impl CatchUp {
             !is_private && (is_all_there_is || ctx.config.holds == OpenRegisters::chosen([]));
     }
 
-    /// Queues rounds with the awaited peers. `is_deferring`: the open transactions of other sites are left to this peer's site for now.
+    /// Queues rounds with the awaited peers. `is_deferring`: the open transactions of other sites are left to
+    /// this peer's site for now.
     pub(super) fn enqueue_awaited(
         &mut self,
         schedule: &mut Schedule,
@@ -134,24 +154,29 @@ impl CatchUp {
     ) {
         self.forget_unlinked(links, now);
         for ((peer, is_private), awaited) in &self.awaited {
-            if awaited.is_due(now) && (*is_private || !(is_deferring && awaited.is_ahead)) {
+            if awaited.is_waiting(now) && (*is_private || !(is_deferring && awaited.is_ahead)) {
                 schedule.enqueue(*peer, *is_private);
             }
         }
     }
 
+    /// Stops waiting for peers that are no longer linked. The wait for a peer that is ahead continues, with
+    /// the shorter timeout `UNLINKED_WAIT`.
     fn forget_unlinked(&mut self, links: &Links, now: Time) {
         self.swept.retain(|(peer, _)| links.is_linked(peer));
         self.awaited.retain(|(peer, _), awaited| {
             links.is_linked(peer) || {
-                awaited.patience = UNLINKED_WAIT;
-                awaited.is_ahead && awaited.is_due(now)
+                awaited.timeout = UNLINKED_WAIT;
+                awaited.is_ahead && awaited.is_waiting(now)
             }
         });
     }
 
-    /// Takes back that this peer has caught up if a round under way has found a backlog. `has_refused`: this peer has refused transactions
-    /// before. It forgets their ids after a while, so then only what it stores shows a backlog.
+    /// If a round in progress has found a backlog, marks the affected registers as not caught up.
+    ///
+    /// `has_refused`: this peer has refused transactions before. It forgets their ids after a while, and they
+    /// then look like a backlog. In that case, the backlog counts only once the round has stored many
+    /// transactions.
     pub(super) fn check_backlog(&mut self, round: &mut Round, has_refused: bool, ctx: &mut Context) {
         let key = (round.peer, round.is_private());
         let is_proven = round.has_brought_many();
@@ -174,17 +199,18 @@ impl CatchUp {
         retry_soon(ctx);
     }
 
-    /// Lets the waits begin anew that were running when a round began, because the round has brought this peer further.
+    /// Restarts the timeouts that were running when `round` began, because the round has made progress.
     pub(super) fn note_progress(&mut self, round: &Round, now: Time) {
         for ((_, is_private), awaited) in &mut self.awaited {
             // Rounds run one at a time, so a long one delays the first round of either kind.
-            if awaited.is_due(round.began) && (*is_private == round.is_private() || !awaited.is_ahead) {
+            if awaited.is_waiting(round.began) && (*is_private == round.is_private() || !awaited.is_ahead) {
                 awaited.since = now;
             }
         }
     }
 
-    /// Handles the end of a round that this peer has opened. `is_connecting`: its first dials are under way.
+    /// Handles the end of a round that this peer has opened, and decides whether this peer has now caught up.
+    /// `is_connecting`: this peer's first dials are still in progress.
     pub(crate) fn round_ended(
         &mut self,
         round: &Round,
@@ -211,7 +237,7 @@ impl CatchUp {
         }
         self.forget_unlinked(links, now);
         let awaited =
-            self.awaited.iter().filter(|((_, is_private), it)| *is_private == key.1 && it.is_due(now));
+            self.awaited.iter().filter(|((_, is_private), wait)| *is_private == key.1 && wait.is_waiting(now));
         let awaited: Vec<PeerId> = awaited.map(|((peer, _), _)| *peer).collect();
         let is_enough = is_clean && !is_connecting;
         if round.is_private() {
@@ -252,7 +278,8 @@ pub(super) fn first_list(ranges: &[SyncRange]) -> Option<(SyncBound, SyncBound)>
     ranges.iter().find(is_list).map(|range| (range.lower, range.upper))
 }
 
-/// Notes in a round that so many transactions of a message are missing here. `list`: see [`first_list`].
+/// Records in `round` that `count` transactions listed in a message are missing here, and marks them as a
+/// backlog if they are many and old. `list` is the result of [`first_list`] for that message.
 pub(super) fn note_missing(
     round: &mut Round,
     count: usize,

@@ -1,12 +1,15 @@
-//! Avoids downloading the same backlog of transactions into a site more than once (docs/internals/sites.md). A *site* is a group
-//! of peers that are close to each other, such as one cluster.
+//! Avoids downloading the same backlog of transactions into a site more than once (docs/internals/sites.md).
+//! A *site* is a group of peers that are close to each other, such as one cluster.
 //!
-//! The longest-running peer of the site fetches the backlog from another site immediately. The other peers take only a few
-//! transactions from other sites, and get the rest within their own site.
+//! The longest-running peer of the site fetches the backlog from another site immediately. The other peers
+//! take only a few transactions from other sites, and get the rest within their own site.
 //!
-//! If its own site delivers nothing for a while, a peer fetches the backlog itself, so a faulty peer cannot block it. That
-//! timeout grows with the number of peers in the site that have run longer. For a private register, a peer first asks a member in
-//! its own site.
+//! If its own site delivers nothing for a while, a peer fetches the backlog itself, so a faulty peer cannot
+//! block it. That timeout grows with the number of peers in the site that have run longer. For a private
+//! register, a peer first asks a member in its own site.
+//!
+//! A *round* is one comparison of stored transactions with a linked peer. A peer's *rank* is the number of
+//! peers in its site that have run longer, and the *senior* peer has rank 0.
 
 use std::time::Duration;
 
@@ -17,47 +20,57 @@ use crate::data::register::RegisterId;
 use crate::links::{Links, Session};
 use crate::types::{PeerId, Time};
 
-/// Transactions that any peer takes from another site in one round. Guess: what lost pushes leave.
-const FEW_MAX: usize = 32;
-/// How long after its start a link to another site may have come before the records of this peer's own. Guess: a few round trips.
+/// Any peer may fetch this many transactions from another site in one round. Guess: as many as lost pushes
+/// leave missing.
+const DIRECT_FETCH_MAX: usize = 32;
+/// A link to another site may open before this peer has learnt of the peers in its own site. Large fetches
+/// wait until the link is this old. Guess: a few round trips.
 const RECORDS_WAIT: Duration = Duration::from_millis(1500);
-/// The wait for the own site, for each peer there that has run longer, and at most. Guess: several local rounds.
+/// How long this peer waits for its own site to deliver, for each peer there that has run longer. Guess:
+/// several local rounds.
 const WAIT_PER_RANK: Duration = Duration::from_secs(2);
+/// Higher ranks do not lengthen the wait.
 const RANKS_MAX: u32 = 8;
-/// A site that keeps bringing a little is not waited for any longer.
+/// Longest deferral of a fetch, even if this peer's site keeps delivering a few transactions.
 const DEFERRED_MAX: Duration = Duration::from_secs(600);
-/// How long private registers are fetched from other sites once the own site has had no more of them. Guess: most histories take less.
+/// Once this peer's site has no more private transactions to deliver, they are fetched directly from other
+/// sites for this long. Guess: most histories take less.
 const PRIVATE_EXHAUSTED_FOR: Duration = Duration::from_secs(60);
 /// The interval of rounds within the site while a fetch is deferred.
 pub(super) const LOCAL_ROUND_INTERVAL: Duration = Duration::from_millis(250);
-/// Peers of a site that compare with another site in one interval, on average, besides the senior one.
+/// On average, this many peers of a site, besides the senior one, open a round with another site in each
+/// interval.
 const CROSSING_ROUNDS: f64 = 2.0;
 
-/// Many transactions that another site has and this peer lacks.
+/// A backlog that another site has, and that this peer has not requested because it expects the transactions
+/// from its own site.
 #[derive(Debug, Clone, Copy)]
 struct DeferredFetch {
+    /// The peer of the other site that has the backlog.
     from: PeerId,
     since: Time,
     /// When the own site last brought transactions.
     progress: Time,
 }
 
+/// Decides when to fetch transactions of open registers from another site.
 #[derive(Debug, Default)]
 pub(crate) struct SiteCrossing {
     deferred: Option<DeferredFetch>,
 }
 
-/// The same for private registers.
+/// Decides when to fetch transactions of private registers from another site.
 #[derive(Debug, Default)]
 pub(crate) struct PrivateCrossing {
     deferred: Option<DeferredFetch>,
-    /// Until then the own site is not asked first.
+    /// Until this time, fetches go directly to other sites, because this peer's site had no more to deliver.
     exhausted_until: Time,
 }
 
 impl PrivateCrossing {
-    /// The member of this site to ask before so many transactions of these registers are requested on this link.
-    pub(super) fn ask_first(
+    /// Called before `count` transactions of `registers` are requested from the peer of `session`. Returns a
+    /// member in this peer's site to ask first, or `None` if the request can go ahead.
+    pub(super) fn member_to_ask_first(
         &mut self,
         session: &Session,
         count: usize,
@@ -66,7 +79,7 @@ impl PrivateCrossing {
         ctx: &Context,
     ) -> Option<PeerId> {
         let now = ctx.now.time;
-        if count <= FEW_MAX || !ctx.sites.is_foreign(session.location) || now < self.exhausted_until {
+        if count <= DIRECT_FETCH_MAX || !ctx.sites.is_foreign(session.location) || now < self.exhausted_until {
             return None;
         }
         let shared = |peer: &PeerId| {
@@ -86,7 +99,8 @@ impl PrivateCrossing {
         Some(member)
     }
 
-    /// A round of private registers has ended. Returns the peer of another site to ask now, if this site has no more.
+    /// Handles the end of a round about private registers. If the round was within this site and brought
+    /// nothing, returns the peer of another site to ask now.
     pub(super) fn round_ended(
         &mut self,
         peer: &PeerId,
@@ -112,12 +126,13 @@ impl SiteCrossing {
         self.deferred.is_some()
     }
 
-    /// Whether so many transactions are left to this peer's site, instead of being requested on this link.
+    /// Whether to get `count` missing transactions from this peer's own site, instead of requesting them from
+    /// the peer of `session`. Records the deferral.
     pub(super) fn defers(&mut self, session: &Session, count: usize, links: &Links, ctx: &Context) -> bool {
         let now = ctx.now.time;
         let is_early =
             session.location.site != ctx.sites.location.site && now.since(session.since.time) < RECORDS_WAIT;
-        let defers = count > FEW_MAX
+        let defers = count > DIRECT_FETCH_MAX
             && (is_early || ctx.sites.is_foreign(session.location) && self.waits_for_site(links, ctx));
         if defers {
             let first = DeferredFetch { from: session.peer.id, since: now, progress: now };
@@ -126,19 +141,22 @@ impl SiteCrossing {
         defers
     }
 
+    /// Whether this peer's site can be expected to deliver: this peer is not the senior one, its wait has not
+    /// timed out, and it is linked to a local peer that holds all open registers.
     fn waits_for_site(&self, links: &Links, ctx: &Context) -> bool {
         let now = ctx.now.time;
-        let is_patient = |fetch: DeferredFetch| {
+        let is_within_timeout = |fetch: DeferredFetch| {
             now.since(fetch.progress) < WAIT_PER_RANK * ctx.sites.seniority.rank.min(RANKS_MAX) + RECORDS_WAIT
                 && now.since(fetch.since) < DEFERRED_MAX
         };
         let is_source = |session: &Session| {
             !ctx.sites.is_foreign(session.location) && !session.capabilities.holds.is_partial()
         };
-        ctx.sites.seniority.rank > 0 && self.deferred.is_none_or(is_patient) && links.active().any(is_source)
+        ctx.sites.seniority.rank > 0 && self.deferred.is_none_or(is_within_timeout) && links.active().any(is_source)
     }
 
-    /// A round of open registers has ended. `has_brought`: it has brought more than pushes did.
+    /// Handles the end of a round about open registers. `has_brought`: the round brought transactions that no
+    /// push brought. `is_complete`: this peer opened the round, and it compared everything.
     pub(super) fn round_ended(
         &mut self,
         peer: &PeerId,
@@ -158,7 +176,7 @@ impl SiteCrossing {
         }
     }
 
-    /// Where the next periodic round goes.
+    /// Chooses the partner of the next periodic round.
     pub(super) fn next_partner(&mut self, links: &Links, ctx: &mut Context) -> Partner {
         if let Some(fetch) = self.deferred {
             let is_due = ctx.now.time.since(fetch.since) >= RECORDS_WAIT && !self.waits_for_site(links, ctx);
@@ -170,7 +188,7 @@ impl SiteCrossing {
                     self.deferred = None;
                     Partner::Foreign
                 }
-                // That peer may hang, or lie.
+                // Choose the peer with the backlog only half of the time, because it may hang or lie.
                 (true, _) if ctx.rng.random_bool(0.5) => Partner::Peer(fetch.from),
                 (true, _) => Partner::Foreign,
                 (false, Some(senior)) if ctx.rng.random_bool(0.5) => Partner::Peer(senior),
@@ -187,7 +205,8 @@ impl SiteCrossing {
     }
 }
 
-/// The peer for a round. If no linked peer is of that kind, any is taken.
+/// The partner for a round: a peer of this site, a peer of another site, or a given peer. If no linked peer
+/// is in the wanted kind of site, any linked peer is chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Partner {
     Local,

@@ -1,8 +1,12 @@
-//! Downloads a backlog (docs/internals/reconciliation.md). A *round*, one comparison with a linked peer, finds where the backlog begins
-//! and requests its first transactions by id. Once those arrive, the round goes on as a *download*.
+//! Downloads a *backlog*: a large number of transactions that this peer has missed, for example while it was
+//! offline (docs/internals/reconciliation.md). `pages.rs` is the side that serves the download.
 //!
-//! A download requests the rest in pages: "everything from here on, except these". It requests the next page when the last one begins
-//! to arrive, so the line never waits. It has no time limit while transactions arrive, and keeps no other round from starting.
+//! A *round*, one comparison of stored transactions with a linked peer, finds where the backlog begins and
+//! requests its first transactions by id. Once those arrive, the round continues as a *download*.
+//!
+//! A download requests the rest in *pages*: "everything from here on, except these ids". It requests the next
+//! page when the previous one begins to arrive, so the connection is never idle. A download has no time limit
+//! while transactions arrive, and does not keep other rounds from starting.
 
 use std::collections::BTreeMap;
 
@@ -22,24 +26,27 @@ use crate::message::{BacklogMessage, BacklogPage, BacklogRequest, Message, SyncB
 use crate::types::bounds::{BACKLOG_HELD_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, OpId, PeerId, Time, TxId};
 
-/// After so many empty pages in a row, a round finds the next difference with fewer bytes. Guess.
+/// A download stops requesting after this many empty pages in a row, because a round finds the next
+/// difference with fewer bytes. Guess.
 const EMPTY_PAGES_MAX: u32 = 3;
-/// A request has room for this many prefixes where a list has room for one id.
+/// A page request names transactions by a prefix of their id. This many prefixes take the room of one id.
 const PREFIXES_PER_ID: usize = 4;
-/// Origins in `Downloads::interrupted`; subscribers do not wait for further ones.
+/// Most entries in `Downloads::interrupted`. Subscribers do not wait for the backlog of further origins.
 const INTERRUPTED_MAX: usize = 1024;
 
-/// The steps of all downloads. Each download's own state is a `Round` in the `Schedule`.
+/// Drives all downloads. The state of each download is a `Round` in the `Schedule`.
 #[derive(Debug, Default)]
 pub(crate) struct Downloads {
     /// The link and the number of each download that waits for the store.
     pub(crate) operations: Operations<(LinkId, u64)>,
-    /// The origins whose backlog was arriving when its link fell silent, each with the time until which it is still expected.
+    /// The origins (publishing peers) whose backlog was arriving when the download's link fell silent, each
+    /// with the time until which the backlog is still expected.
     interrupted: BTreeMap<PeerId, Time>,
 }
 
 impl Downloads {
-    /// Lets the rounds that have found a backlog go on as downloads, and gives up the downloads that bring nothing.
+    /// Turns the rounds that have found a backlog into downloads. Abandons a download if too many of its
+    /// transactions are duplicates or are dropped, or if the store is failing.
     pub(super) fn advance(&mut self, schedule: &mut Schedule, links: &Links, ctx: &mut Context) {
         let mut starting = Vec::new();
         for (link, side, round) in schedule.rounds() {
@@ -48,13 +55,15 @@ impl Downloads {
             }
             let wants_pages = round.has_begun_backlog()
                 && links.get(link).is_some_and(|session| session.capabilities.sends_pages);
+            // The remote peer is answering the requests: pushes alone do not explain what has arrived.
             let is_arriving = round.received > round.pushed;
+            // A slow round also becomes a download, even without pages, so that other rounds can start.
             if wants_pages && is_arriving || round.has_worked_long() && !round.waiting.is_empty() {
                 starting.push((link, side, wants_pages));
             }
         }
         for (link, side, wants_pages) in starting {
-            if !sources::has_rival(schedule, link, side)
+            if !sources::duplicates_download(schedule, link, side)
                 && let Some(download) = schedule.begin_download(link, side, ctx.now.time)
             {
                 self.interrupted
@@ -70,8 +79,11 @@ impl Downloads {
         }
     }
 
-    /// Saves the backlog that an answered round has found, before the remote peer's next round, about `next_scope`, replaces that one.
-    /// On a long line, the next opening overtakes the first transactions. A round of the same scope finds the backlog again.
+    /// Called when the remote peer opens a round about `next_scope`, which replaces the round that this peer
+    /// was answering. If the old round has found a backlog, it continues as a download.
+    ///
+    /// With a long round trip, the new round can open before the first requested transactions arrive. A new
+    /// round of the same scope finds the backlog again, so that case needs no download here.
     pub(super) fn continue_answered(
         &mut self,
         link: LinkId,
@@ -94,18 +106,20 @@ impl Downloads {
     }
 
     fn begin_pages(&mut self, link: LinkId, download: &mut Round, links: &Links, ctx: &mut Context) {
-        // On a new link, so many missing transactions cannot be pushes on their way, however young they are.
+        // On a new link, so many missing transactions cannot all be pushes in flight. They count as a backlog
+        // even if they are recent.
         if links.get(link).is_some_and(|session| ctx.now.time.since(session.since.time) < NEW_LINK_AGE) {
             download.backlog = download.missing_from.map(|from| from.register..=from.register);
         }
         self.list_held(link, download, links, ctx);
     }
 
-    /// Asks the store what the next page can leave out.
+    /// Asks the store which transactions it holds from the start of the next page, so that the request can
+    /// exclude them. `request_page` gets the answer.
     fn list_held(&mut self, link: LinkId, download: &mut Round, links: &Links, ctx: &mut Context) {
         let Some((session, lower)) = links.get(link).zip(download.missing_from) else { return };
         download.is_exchanging = true;
-        download.asking = true;
+        download.awaits_store = true;
         let ids_max = (PREFIXES_PER_ID * session.line.list_ids(SYNC_IDS_MAX)) as u32;
         let queries = vec![RangeQuery { lower, upper: SyncBound::MAX, ids_max, parts: 0, unless: None }];
         let selection = scope::selection(download.scope, &download.registers, download.floor, ctx);
@@ -128,14 +142,14 @@ impl Downloads {
         else {
             return;
         };
-        // Without an answer of the store the download times out.
+        // If the store has failed, the download times out.
         let Some((view, lower)) = views.pop().zip(download.missing_from) else { return };
         let (stored, upper) = match view.detail {
             RangeDetail::First { ids, until } => (ids, until),
             RangeDetail::Ids(ids) => (ids, SyncBound::MAX),
             RangeDetail::Parts(_) => return,
         };
-        download.asking = false;
+        download.awaits_store = false;
         let held_later = view.fingerprint.count.saturating_sub(stored.len() as u64);
         let held = stored.iter().chain(&download.requested_by_id).map(TxId::prefix);
         let held: Vec<u64> = held.take(BACKLOG_HELD_MAX).collect();
@@ -147,7 +161,8 @@ impl Downloads {
         links.send_list(link, Message::Backlog(BacklogMessage::Request(Box::new(request))), ids, ctx);
     }
 
-    /// Handles the start of a page. The last request is for an empty range, so that its page marks the end of the download.
+    /// Handles the start of a page. The last request is for an empty range, so that its page marks the end of
+    /// the download.
     pub(super) fn receive_page(
         &mut self,
         link: LinkId,
@@ -156,7 +171,7 @@ impl Downloads {
         links: &Links,
         ctx: &mut Context,
     ) {
-        let expects_page = |download: &&mut Round| download.is_exchanging && !download.asking;
+        let expects_page = |download: &&mut Round| download.is_exchanging && !download.awaits_store;
         let Some(download) = schedule.find_download(link, page.download).filter(expects_page) else { return };
         download.progress = ctx.now.time;
         download.empty_pages = if page.count == 0 { download.empty_pages + 1 } else { 0 };
@@ -169,7 +184,8 @@ impl Downloads {
         }
     }
 
-    /// Handles the end of a download.
+    /// Handles the end of a download: cancels its outstanding pages and records its rate. If the link has
+    /// fallen silent, remembers the origins whose backlog was interrupted.
     pub(super) fn end(&mut self, link: LinkId, download: &Round, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         if download.is_exchanging {
@@ -197,7 +213,8 @@ impl Downloads {
     }
 }
 
-/// Notes a transaction that has arrived on request. If it belongs to a page, its download waits until it is stored.
+/// Records a transaction that the remote peer has sent on request. If a download is fetching pages on this
+/// link, the download waits until the transaction is stored, or counts it as wasted if it is already known.
 pub(crate) fn note_served(
     link: LinkId,
     envelope: &Carried,

@@ -1,8 +1,10 @@
-//! Limits the ranges that reconciliation compares to this peer's floor: the earliest publication time that the peer keeps.
+//! Limits the ranges that reconciliation compares to this peer's floor: the earliest publication time that
+//! the peer keeps.
 //!
-//! A peer neither stores nor accepts transactions below its floor, so the floor acts as a tombstone for everything published before it:
-//! what retention has removed cannot come back from another peer. Two peers compare only what lies above both floors. Retention decides
-//! when transactions are removed, not this module.
+//! A peer neither stores nor accepts transactions below its floor, so the floor acts as a tombstone for
+//! everything published before it: what retention has removed cannot come back from another peer. Two peers
+//! compare only what lies above both floors. Retention decides when transactions are removed, not this
+//! module.
 
 use crate::message::{Fingerprint, SyncBound, SyncContent, SyncRange};
 use crate::types::WallTime;
@@ -12,8 +14,9 @@ pub(crate) fn bound(floor: WallTime) -> SyncBound {
     SyncBound::open(floor, [0; 32])
 }
 
-/// Clips the remote peer's ranges at `floor`. Ranges below it are dropped, and the rest of a range that crosses it counts as different.
-pub(crate) fn lift(ranges: Vec<SyncRange>, floor: WallTime) -> Vec<SyncRange> {
+/// Clips the remote peer's ranges at `floor`. Ranges below it are dropped, and the rest of a range that
+/// crosses it counts as different.
+pub(crate) fn clip_ranges(ranges: Vec<SyncRange>, floor: WallTime) -> Vec<SyncRange> {
     let floor = bound(floor);
     let above = ranges.into_iter().filter(|range| range.upper > floor);
     above
@@ -42,9 +45,9 @@ mod tests {
             upper: bound(at(upper)),
             content: SyncContent::Fingerprint(print),
         };
-        let lifted = lift(vec![range(0, 5), range(5, 10), range(10, 20), range(20, 30)], at(10));
+        let lifted = clip_ranges(vec![range(0, 5), range(5, 10), range(10, 20), range(20, 30)], at(10));
         assert_eq!(lifted, [range(10, 20), range(20, 30)], "a bound is exclusive above");
-        let lifted = lift(vec![range(0, 20)], at(10));
+        let lifted = clip_ranges(vec![range(0, 20)], at(10));
         assert_eq!((lifted[0].lower, lifted[0].upper), (bound(at(10)), bound(at(20))));
         assert_eq!(lifted[0].content, SyncContent::Fingerprint(Fingerprint::UNEQUAL));
     }

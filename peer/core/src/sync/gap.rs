@@ -1,9 +1,14 @@
-//! Fills a long gap in this peer's transactions, as after a day offline: from its start and from one remote peer, pipelining id lists and
-//! requests. `Schedule` holds the `Gap`, and `gap_messages.rs` sends its requests.
+//! Fills a long gap in this peer's transactions, as after a day offline: from its start and from one remote
+//! peer, pipelining id lists and requests. `Schedule` holds the `Gap`, and `gap_messages.rs` sends its
+//! requests.
 //!
-//! A reconciliation round (one comparison with a remote peer) finds the start of the gap and requests one message's worth of transactions.
-//! This peer holds nothing from there up to the transactions that have arrived since it came back online, so no comparison is needed: the
-//! remote peer lists its ids, a few frames at a time, ahead of the requests. The next round finds anything that was missed.
+//! A reconciliation round (one comparison with a remote peer) finds the start of the gap and requests one
+//! message's worth of transactions. This peer holds nothing from there up to the transactions that have
+//! arrived since it came back online, so no comparison is needed: the remote peer lists its ids, a few frames
+//! at a time, ahead of the requests. The next round finds anything that was missed.
+//!
+//! This is the fallback for a remote peer that cannot send pages. With other peers, a download fills the gap
+//! (`downloads.rs`).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,14 +30,14 @@ const LISTED_MAX: usize = LISTED_LOW_WATERMARK + SYNC_LISTS_MAX as usize * SYNC_
 const IDS_PER_REQUEST: usize = IDS_PER_FRAME_MAX / 2;
 
 /// Detects a gap: returns the upper bound of the first id list that is too long to request in one message.
-pub(super) fn begin(remote: &[SyncRange]) -> Option<SyncBound> {
+pub(super) fn detect(remote: &[SyncRange]) -> Option<SyncBound> {
     let is_long =
         |range: &&SyncRange| matches!(&range.content, SyncContent::Ids(ids) if ids.len() > IDS_PER_FRAME_MAX);
     remote.iter().find(is_long).map(|range| range.upper)
 }
 
 /// The upper bound of the range, if the message has exactly one.
-pub(super) fn asked(remote: &[SyncRange]) -> Option<SyncBound> {
+pub(super) fn single_range_upper(remote: &[SyncRange]) -> Option<SyncBound> {
     if let [range] = remote { Some(range.upper) } else { None }
 }
 
@@ -50,12 +55,14 @@ pub(crate) struct Gap {
     /// The gap is listed up to this bound.
     from: SyncBound,
     listed: VecDeque<TxId>,
-    /// Listed ids that were already requested from other peers. Those that have not arrived are requested here at the end.
-    elsewhere: Vec<TxId>,
+    /// Listed ids that were already requested from other peers. Those that have not arrived are requested
+    /// here at the end.
+    requested_elsewhere: Vec<TxId>,
     lists: ListState,
     /// Number of transactions requested so far.
     asked: u64,
-    /// The request that is being timed: when it was sent, how many transactions were requested before it, and how many were in flight.
+    /// The request whose latency is being measured: when it was sent, how many transactions were requested
+    /// before it, and how many were in flight including its own.
     timed: Option<(Time, u64, usize)>,
 }
 
@@ -65,9 +72,9 @@ enum ListState {
     #[default]
     Wanted,
     /// The local store is being asked where the gap ends.
-    Measured,
+    Measuring,
     /// Lists are requested: their round number, and how many frames may still arrive.
-    Coming(u64, u32),
+    Requested(u64, u32),
     /// The gap is listed to its end, or the remote peer has stopped listing.
     Ended,
 }
@@ -80,27 +87,29 @@ impl Gap {
 
     /// Current size and limit.
     pub(crate) fn size(gap: Option<&Self>) -> Size {
-        let len = gap.map_or(0, |gap| gap.listed.len() + gap.elsewhere.len());
+        let len = gap.map_or(0, |gap| gap.listed.len() + gap.requested_elsewhere.len());
         Size { name: "ids listed of a gap", len, max: LISTED_MAX + WANTED_MAX }
     }
 
-    /// Everything was listed and asked for.
+    /// Whether the whole gap was listed and requested.
     pub(crate) fn is_over(&self) -> bool {
-        self.lists == ListState::Ended && self.listed.is_empty() && self.elsewhere.is_empty()
+        self.lists == ListState::Ended && self.listed.is_empty() && self.requested_elsewhere.is_empty()
     }
 
-    /// Once the first transaction of the timed request has arrived, returns how many were in flight when it was sent, and its latency.
+    /// Once the first transaction of the timed request has arrived, returns how many were in flight when it
+    /// was sent, and its latency.
     pub(crate) fn measure_arrivals(&mut self, in_flight: usize, now: Time) -> Option<(usize, Duration)> {
-        let (at, before, beside) = self.timed?;
+        let (at, before, in_flight_then) = self.timed?;
         let has_come = self.asked.saturating_sub(in_flight as u64) > before;
         has_come.then(|| {
             self.timed = None;
-            (beside, now.since(at))
+            (in_flight_then, now.since(at))
         })
     }
 
-    /// Returns the ids for the next request, unless that could put more than `in_flight_max` in flight. `in_flight`: how many are in flight now.
-    /// `wants`: whether an id is still missing. `is_asked_for`: whether a round waits for it already.
+    /// Returns the ids for the next request, unless that could put more than `in_flight_max` in flight.
+    /// `in_flight`: how many are in flight now. `wants`: whether an id is still missing. `is_asked_for`:
+    /// whether a round waits for it already.
     pub(crate) fn ask(
         &mut self,
         in_flight: usize,
@@ -119,11 +128,11 @@ impl Gap {
             if !wants(&id) {
                 continue;
             }
-            if is_asked_for(&id) { &mut self.elsewhere } else { &mut ids }.push(id);
+            if is_asked_for(&id) { &mut self.requested_elsewhere } else { &mut ids }.push(id);
         }
         if self.lists == ListState::Ended && self.listed.is_empty() {
             let room = IDS_PER_REQUEST - ids.len();
-            let last = self.elsewhere.drain(..room.min(self.elsewhere.len()));
+            let last = self.requested_elsewhere.drain(..room.min(self.requested_elsewhere.len()));
             ids.extend(last.filter(wants));
         }
         if ids.is_empty() {
@@ -134,33 +143,36 @@ impl Gap {
         Some(ids)
     }
 
-    /// If more lists are needed, returns the bound from which to search the local store for the end of the gap.
+    /// If more lists are needed, returns the bound from which to search the local store for the end of the
+    /// gap.
     pub(crate) fn measure(&mut self) -> Option<SyncBound> {
         if self.lists != ListState::Wanted || self.listed.len() > LISTED_LOW_WATERMARK {
             return None;
         }
-        self.lists = ListState::Measured;
+        self.lists = ListState::Measuring;
         Some(self.from)
     }
 
-    /// Records the end of the gap, as found in the store. Returns the range to request lists for, under round number `number`.
+    /// Records the end of the gap, as found in the store. Returns the range to request lists for, under round
+    /// number `number`.
     pub(crate) fn measured(&mut self, until: SyncBound, number: u64) -> Option<(SyncBound, SyncBound)> {
-        if self.lists != ListState::Measured || until <= self.from {
+        if self.lists != ListState::Measuring || until <= self.from {
             self.lists = ListState::Ended;
             return None;
         }
-        self.lists = ListState::Coming(number, SYNC_LISTS_MAX);
+        self.lists = ListState::Requested(number, SYNC_LISTS_MAX);
         Some((self.from, until))
     }
 
     /// Whether lists with this number are expected.
     pub(crate) fn awaits(&self, number: u64) -> bool {
-        matches!(self.lists, ListState::Coming(awaited, _) if awaited == number)
+        matches!(self.lists, ListState::Requested(awaited, _) if awaited == number)
     }
 
-    /// Takes a frame of lists: its upper bound and its ids. `goes_on`: the gap continues; `more`: further frames follow.
-    pub(crate) fn listed(&mut self, list: Option<(SyncBound, Vec<TxId>)>, goes_on: bool, more: bool) {
-        let ListState::Coming(number, left) = self.lists else { return };
+    /// Takes a frame with a list: the list's upper bound and its ids. `goes_on`: the gap continues after the
+    /// list. `more`: further frames follow without a new request.
+    pub(crate) fn receive_list(&mut self, list: Option<(SyncBound, Vec<TxId>)>, goes_on: bool, more: bool) {
+        let ListState::Requested(number, left) = self.lists else { return };
         let Some((until, ids)) = list.filter(|(until, _)| *until > self.from) else {
             self.lists = ListState::Ended;
             return;
@@ -169,7 +181,7 @@ impl Gap {
         self.listed.extend(ids);
         self.lists = match left - 1 {
             _ if !goes_on => ListState::Ended,
-            left if left > 0 && more => ListState::Coming(number, left),
+            left if left > 0 && more => ListState::Requested(number, left),
             _ => ListState::Wanted,
         };
     }
@@ -201,7 +213,7 @@ mod tests {
             assert!(gap.awaits(number) && !gap.awaits(number + 1) && gap.measure().is_none());
             for left in (0..SYNC_LISTS_MAX).rev() {
                 at += 1;
-                gap.listed(Some((bound(at), ids(at * 10_000, SYNC_IDS_MAX as u64))), true, left > 0);
+                gap.receive_list(Some((bound(at), ids(at * 10_000, SYNC_IDS_MAX as u64))), true, left > 0);
             }
         }
         assert!(
@@ -218,7 +230,7 @@ mod tests {
             let mut gap = Gap::new(LinkId(1), bound(1), Vec::new());
             gap.measure();
             gap.measured(bound(9), 7);
-            gap.listed(list, false, false);
+            gap.receive_list(list, false, false);
             assert_eq!(gap.is_over(), !comes);
             let asked = gap.ask(0, MOST, |_| true, |_| false, Time::ZERO);
             assert_eq!(asked.map(|ids| ids.len()), comes.then_some(3));

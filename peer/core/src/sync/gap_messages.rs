@@ -1,5 +1,9 @@
-//! Sends and receives the messages with which this peer fetches a *gap*: a long run of transactions that it missed, for example
-//! while it was offline. `Gap` decides what to request.
+//! Sends and receives the messages with which this peer fetches a *gap*: a long run of transactions that it
+//! missed, for example while it was offline. `Gap` decides what to request.
+//!
+//! The remote peer lists the ids in the gap, and this peer requests the listed transactions. Before each
+//! batch of lists, this peer asks its store for the next transaction that it holds, which is where the gap
+//! ends.
 
 use rand::Rng;
 
@@ -17,7 +21,8 @@ use crate::message::{Sync, SyncBound, SyncContent, SyncRange};
 use crate::types::bounds::SYNC_LISTS_MAX;
 use crate::types::{LinkId, TxId};
 
-/// Requests listed transactions as far as there is room. If more lists are needed, returns the link and the bound where they begin.
+/// Requests listed transactions as far as there is room. If more lists are needed, returns the link and the
+/// bound where they begin.
 pub(super) fn request_listed(
     schedule: &mut Schedule,
     transactions: &Dissemination,
@@ -39,7 +44,7 @@ pub(super) fn request_listed(
     let in_flight_max = session.asks.limit();
     let is_held_back = transactions.intake.held_back(ctx.now.wall);
     let wants = |id: &TxId| requests::is_new(id, false, transactions, now) && !is_held_back(id);
-    while let Some(want) = schedule.ask_of_gap(in_flight_max, wants, now) {
+    while let Some(want) = schedule.next_gap_request(in_flight_max, wants, now) {
         requests::request(link, scope, want, links, ctx);
     }
     schedule.measure_gap(now)
@@ -74,14 +79,14 @@ pub(super) fn ask_for_lists(
 }
 
 /// Handles a requested id list of a gap.
-pub(super) fn list_gap(schedule: &mut Schedule, link: LinkId, mut sync: Sync, ctx: &mut Context) {
+pub(super) fn receive_list(schedule: &mut Schedule, link: LinkId, mut sync: Sync, ctx: &mut Context) {
     let list = sync.ranges.pop().and_then(|range| match range.content {
         SyncContent::Ids(ids) => Some((range.upper, ids)),
         SyncContent::Fingerprint(_) => None,
     });
     schedule.progress(link, Side::Own, ctx.now.time);
     if let Some(gap) = schedule.gap_of(link) {
-        gap.listed(list, sync.partial, sync.lists > 0);
+        gap.receive_list(list, sync.partial, sync.lists > 0);
     }
     ctx.wake_at(Timer::SyncRound, ctx.now.time);
 }

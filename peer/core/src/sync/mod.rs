@@ -1,12 +1,18 @@
-//! Set reconciliation: two peers compare what they store and request what they lack. It guarantees that no transaction is lost when pushes
-//! and announcements fail, and is not the fast path. `peer.rs` passes in the `Sync` messages, timers and store results.
+//! Set reconciliation: two peers compare the transactions that they store, and request those that they lack
+//! (docs/internals/reconciliation.md). This is not the fast path. It guarantees that a transaction arrives
+//! even if pushes and announcements fail. `peer.rs` passes in the `Sync` messages, timers and store results.
 //!
-//! One comparison is a round. Rounds are opened on new links and periodically. For each message, `receive` takes the remote peer's ranges,
-//! `compare` asks the store about them, and `inspected` sends the answer.
+//! One comparison is a *round*. A peer opens rounds on new links and periodically. For each message of a
+//! round, `receive` takes the remote peer's ranges, `compare` asks the store about them, and `inspected`
+//! sends the answer.
 //!
-//! A round compares either open or private registers (its scope), and only transactions published since the floor, before which retention
-//! keeps nothing. A gap is a long run of missing transactions, as after time offline. A sweep takes over where refused transactions
-//! keep rounds from getting further.
+//! A round compares either open or private registers (its *scope*). It covers only transactions published
+//! since the *floor*, the time before which retention keeps nothing.
+//!
+//! Two cases need more than a round. A long run of missing transactions (a *backlog* or *gap*), as after time
+//! offline, is fetched by a *download* (`downloads.rs`), or by id lists if the remote peer does not support
+//! downloads (`gap.rs`). If refused transactions keep rounds from getting further, a *sweep* compares the
+//! whole store in steps (`sweeps.rs`).
 
 mod agreement;
 mod answer;
@@ -67,18 +73,19 @@ pub(crate) enum SyncOperation {
     Sweep(LinkId, Sync),
 }
 
-/// Ranges of the other side, to be compared with what the store holds.
+/// The remote peer's ranges, to be compared with what the store holds.
 #[derive(Debug)]
 pub(crate) struct Comparison {
     link: LinkId,
     side: Side,
+    /// The number of the round.
     round: u64,
     ranges: Vec<SyncRange>,
-    /// What this side has listed before.
+    /// The ranges whose ids this peer listed in its previous message.
     listed: Vec<ListedRange>,
-    /// Frames of lists that may follow the answer.
+    /// How many further frames of id lists the remote peer accepts after the answer.
     lists: u32,
-    /// How many ids the line has room for.
+    /// How many ids the answer may list, given the speed of the connection.
     list_ids: usize,
 }
 
@@ -125,7 +132,8 @@ impl Reconciliation {
         }
     }
 
-    /// Queues the periodic rounds of private registers. Returns their peers, each with whether its round was skipped.
+    /// Queues the periodic rounds of private registers. Returns their peers, each with whether its round was
+    /// skipped.
     pub(crate) fn enqueue_periodic_private(
         &mut self,
         may_skip: bool,
@@ -147,7 +155,7 @@ impl Reconciliation {
 
     /// Ends the rounds of a closed link.
     pub(crate) fn link_ended(&mut self, link: LinkId, links: &mut Links, ctx: &mut Context) {
-        for (side, round) in self.schedule.unlinked(link) {
+        for (side, round) in self.schedule.remove_link(link) {
             if side.is_download() {
                 self.downloads.end(link, &round, links, ctx);
             }
@@ -169,7 +177,8 @@ impl Reconciliation {
         }
     }
 
-    /// Replaces a round that is nearly over by the next one. Returns the link and the replaced round, which has then ended.
+    /// Opens the next round while the last transactions of this peer's current round are still arriving.
+    /// Returns the link and the replaced round, which has then ended.
     pub(crate) fn follow_round(&mut self, ctx: &mut Context) -> Option<(LinkId, Round)> {
         let link = self.schedule.nearly_over()?;
         let number = ctx.rng.random();
@@ -202,7 +211,7 @@ impl Reconciliation {
             if side.is_download() {
                 self.downloads.end(link, &round, links, ctx);
             } else if round.is_truncated {
-                sources::review(&mut self.schedule, link, &round, links, now);
+                sources::review_truncated_round(&mut self.schedule, link, &round, links, now);
             }
             let may_sweep = !sources::overlaps_download(&self.schedule, &round);
             let has_settled =
@@ -215,7 +224,7 @@ impl Reconciliation {
         ended
     }
 
-    /// Handles a step of a download, of this peer or of the remote one.
+    /// Handles a message about a download, whether this peer or the remote peer is downloading.
     pub(crate) fn receive_backlog(
         &mut self,
         link: LinkId,
@@ -236,7 +245,8 @@ impl Reconciliation {
         }
     }
 
-    /// The origins of which reconciliation is bringing older transactions, or is about to.
+    /// The origins (publishing peers) whose older transactions reconciliation is fetching, or may be about to
+    /// fetch.
     pub(crate) fn awaited_origins(&self, now: Time) -> impl Iterator<Item = PeerId> {
         let rounds = self.schedule.rounds().map(|(.., round)| round);
         let arriving =
@@ -249,7 +259,8 @@ impl Reconciliation {
         self.catch_up.enqueue_awaited(&mut self.schedule, self.crossing.is_deferring(), links, ctx.now.time);
     }
 
-    /// Chooses the peer for the next round after one has ended. `has_outbox`: there are transactions that no other peer is known to hold.
+    /// Decides what follows a round that has ended: fetches its leftover transactions, and may queue another
+    /// round. `has_outbox`: this peer has transactions that no other peer is known to hold.
     pub(crate) fn continue_after(
         &mut self,
         side: Side,
@@ -263,8 +274,8 @@ impl Reconciliation {
             // Whatever a further round brought would be dropped, and the line may be metered.
             return;
         }
-        // Fetch by id what the round found but did not deliver. Another round would need several frames to find it again, and each of them
-        // could be lost too.
+        // Fetch by id what the round found but did not deliver. Another round would need several frames to
+        // find it again, and each of them could be lost too.
         let is_missing =
             |id: &&TxId| transactions.seen.remembered(id, ctx.now.time) == TransactionStatus::New;
         let ids: Vec<TxId> = round.left_over().filter(is_missing).copied().collect();
@@ -272,13 +283,13 @@ impl Reconciliation {
             && !ids.is_empty()
             && scope::is_allowed(round, ctx)
         {
-            self.schedule.by_name = ids.iter().copied().collect();
+            self.schedule.fetched_by_id = ids.iter().copied().collect();
             let fetch = Message::Fetch { ids, salt: 0, short_ids: Vec::new(), whole: false };
             links.send(link, SendPriority::Control, fetch, ctx);
         }
-        // If the round received transactions, there may be more. Transactions sent are no reason for another round: the remote peer may be
-        // unable to store them, and otherwise asks again itself. Nor are transactions whose push was in flight: under load every round
-        // finds some.
+        // If the round received transactions, there may be more. Transactions sent are no reason for another
+        // round: the remote peer may be unable to store them, and otherwise asks again itself. Nor are
+        // transactions whose push was in flight: under load every round finds some.
         let has_brought = round.received > if self.catch_up.is_caught_up { round.pushed } else { 0 };
         if !round.is_private() {
             let is_complete = side == Side::Own && (round.is_complete() || round.sweep_result.is_some());
@@ -302,22 +313,23 @@ impl Reconciliation {
         } else if side == Side::Own && round.has_timed_out() {
             self.enqueue_random(links, ctx);
         } else if side == Side::Answer
-            && has_fetched(round, links)
+            && has_finished_fetching(round, links)
             && (has_outbox || self.catch_up.lags_in(round, ctx))
         {
-            // The remote peer has fetched all that it lacked. A round opened by this peer verifies that, and so confirms the outbox.
+            // The remote peer has fetched all that it lacked. A round opened by this peer verifies that, and
+            // so confirms the outbox.
             self.schedule.enqueue(round.peer, round.is_private());
         }
     }
 
     /// Opens the rounds that are due.
     pub(crate) fn open_rounds(&mut self, links: &mut Links, ctx: &mut Context) {
-        if self.sweeps.have_turn(ctx.now.time) {
+        if self.sweeps.have_priority(ctx.now.time) {
             self.sweeps.open_step(&mut self.schedule, links, ctx);
         }
         while let Some((peer, is_private)) = self.schedule.next() {
             let Some(session) = links.active_link_to(&peer) else { continue };
-            let Some(compared) = scope::of(session, is_private, ctx) else {
+            let Some(compared) = scope::shared_with(session, is_private, ctx) else {
                 self.catch_up.skip(session, is_private, links, ctx);
                 continue;
             };
@@ -339,7 +351,7 @@ impl Reconciliation {
 
     /// Requests the fingerprint of the store, for the first message of a round.
     pub(crate) fn open_round(&mut self, link: LinkId, ctx: &mut Context) {
-        self.ask_store(link, Side::Own, ctx);
+        self.mark_awaiting_store(link, Side::Own, ctx);
         let is_open = self.schedule.get_mut(link, Side::Own).is_some_and(|round| round.scope == Scope::Open);
         let lower = if is_open { floor::bound(ctx.store.floor) } else { SyncBound::MIN };
         self.summarize(
@@ -371,13 +383,14 @@ impl Reconciliation {
     }
 
     /// Marks the round as waiting for the store; `summarize` makes the query.
-    fn ask_store(&mut self, link: LinkId, side: Side, ctx: &Context) {
+    fn mark_awaiting_store(&mut self, link: LinkId, side: Side, ctx: &Context) {
         if let Some(round) = self.schedule.progress(link, side, ctx.now.time) {
-            round.asking = true;
+            round.awaits_store = true;
         }
     }
 
-    /// Handles a `Sync` message. Returns the transactions that the remote peer requests, and the ranges to compare afterwards.
+    /// Handles a `Sync` message. Returns the transactions that the remote peer requests, and the ranges to
+    /// compare afterwards.
     pub(crate) fn receive(
         &mut self,
         link: LinkId,
@@ -395,7 +408,7 @@ impl Reconciliation {
             return Some((sync.want, None));
         }
         if !sync.opening && self.schedule.gap_of(link).is_some_and(|gap| gap.awaits(number)) {
-            gap_messages::list_gap(&mut self.schedule, link, sync, ctx);
+            gap_messages::receive_list(&mut self.schedule, link, sync, ctx);
             return None;
         }
         let nothing = Step { partial: true, ..Step::default() };
@@ -409,7 +422,7 @@ impl Reconciliation {
             return None;
         }
         // Ignore the message if the round's exchange has ended or a store query is pending.
-        let expects_message = |round: &Round| round.is_exchanging && !round.asking && round.scope == scope;
+        let expects_message = |round: &Round| round.is_exchanging && !round.awaits_store && round.scope == scope;
         let (side, round) = self.schedule.find(link, number).filter(|(_, round)| expects_message(round))?;
         if !round.count_message() {
             send_step(link, (number, scope), nothing, false, links, ctx);
@@ -421,9 +434,9 @@ impl Reconciliation {
         round.floor = round.floor.max(sync.floor);
         if round.is_sweep {
             let queries = self.sweeps.queries(round, &mut sync)?;
-            // The remote peer's part of the step is over.
+            // End the round at the remote peer: a step has only one question and one answer.
             send_step(link, (number, scope), nothing, false, links, ctx);
-            self.ask_store(link, side, ctx);
+            self.mark_awaiting_store(link, side, ctx);
             self.summarize(link, side, queries, SyncOperation::Sweep(link, sync), ctx);
             return None;
         }
@@ -435,16 +448,17 @@ impl Reconciliation {
             ctx.wake_at(Timer::SyncRound, now);
             return Some((sync.want, None));
         }
-        self.ask_store(link, side, ctx);
+        self.mark_awaiting_store(link, side, ctx);
         ctx.wake_at(Timer::SyncRound, self.schedule.next_timeout(ctx.now.time));
         // If no range is left above the floor, there is nothing to compare and the answer is empty.
         let ranges = if scope == Scope::Open {
-            floor::lift(sync.ranges, ctx.store.floor.max(sync.floor))
+            floor::clip_ranges(sync.ranges, ctx.store.floor.max(sync.floor))
         } else {
             sync.ranges
         };
         let lists = sync.lists.min(SYNC_LISTS_MAX - 1);
-        // A sweep, and an earlier version that fills a gap, ask for whole lists.
+        // A partial opening comes from a sweep, or from a peer that fills a gap with id lists. Both need
+        // lists of full length, which they get unless the connection is slow.
         let line = &links.get(link)?.line;
         let list_ids = if sync.opening && sync.partial && !line.is_slow() {
             SYNC_IDS_MAX
@@ -455,10 +469,11 @@ impl Reconciliation {
         Some((sync.want, Some(comparison)))
     }
 
-    /// Starts to answer a round that the remote peer has opened. Returns `false` if there is no room, or nothing to compare.
+    /// Starts to answer a round that the remote peer has opened. Returns `false` if there is no room, or
+    /// nothing to compare.
     fn start_answering(&mut self, link: LinkId, opening: &Sync, links: &Links, ctx: &Context) -> bool {
         let Some(session) = links.get(link) else { return false };
-        let compared = scope::of(session, opening.scope == Scope::Private, ctx);
+        let compared = scope::shared_with(session, opening.scope == Scope::Private, ctx);
         let Some(compared) = compared.filter(|(scope, _)| *scope == opening.scope) else { return false };
         if sources::is_paused(&self.schedule, session, opening.scope == Scope::Private, ctx.now.time) {
             return false;
@@ -489,12 +504,14 @@ impl Reconciliation {
     }
 }
 
-/// Schedules the next round with a random peer, after the sync interval divided by `often`.
-pub(crate) fn plan_round(often: u32, ctx: &mut Context) {
-    let next = ctx.jitter(ctx.config.sync_interval / often);
+/// Schedules the next periodic round after about the sync interval divided by `rounds_per_interval`.
+pub(crate) fn plan_round(rounds_per_interval: u32, ctx: &mut Context) {
+    let next = ctx.jitter(ctx.config.sync_interval / rounds_per_interval);
     ctx.wake_in(Timer::SyncPeriodic, next);
 }
 
+/// Emits the event for a round that has ended. A step of a sweep is reported only if it has received
+/// transactions.
 pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
     let peer = round.peer;
     let received = round.received;
@@ -504,8 +521,9 @@ pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
     }
 }
 
-/// Whether the remote peer has finished fetching: it requested transactions in its previous round, and none in this one.
-fn has_fetched(round: &Round, links: &mut Links) -> bool {
+/// Whether the remote peer has finished fetching: it requested transactions in its previous round, and none
+/// in this one.
+fn has_finished_fetching(round: &Round, links: &mut Links) -> bool {
     if round.partial && round.sent == 0 {
         return false;
     }

@@ -1,5 +1,8 @@
-//! Answers a remote peer that downloads a backlog (see `downloads.rs`). Each request is answered by a *page*: the next transactions in
-//! the store, without those that the remote peer has.
+//! Serves a remote peer that downloads a *backlog*, a large number of transactions that it has missed
+//! (`downloads.rs` is the other side). Each request is answered by a *page*: the next transactions in the
+//! store, except those that the remote peer has.
+//!
+//! `receive_request` asks the store for the ids, and `queue_page` puts them into the link's send queue.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,9 +15,10 @@ use crate::links::backlog_queue::{PAGE_IDS_MAX, QueuedPage};
 use crate::message::{BacklogPage, BacklogRequest, SyncBound};
 use crate::types::{LinkId, OpId, TxId};
 
-/// A page has at least this many transactions, and enough for some round trips. A short page follows more closely what the remote
-/// peer gets from other peers meanwhile. Guesses.
+/// The store is asked for at least this many transactions for a page. Pages are kept short because each new
+/// request can exclude what the remote peer has received from other peers meanwhile. Guess.
 const PAGE_IDS_MIN: usize = 1024;
+/// A page is long enough to keep the link busy for this many round trips. Guess.
 const ROUND_TRIPS_PER_PAGE: usize = 4;
 
 /// A request that waits for the store.
@@ -22,8 +26,10 @@ const ROUND_TRIPS_PER_PAGE: usize = 4;
 pub(crate) struct PendingPage {
     link: LinkId,
     request: Box<BacklogRequest>,
+    /// The private registers that the page covers. Empty for open registers.
     private: Vec<RegisterId>,
-    /// The prefixes of the transactions that the remote peer has, or that were on their way when it asked.
+    /// The id prefixes of the transactions that the remote peer has, or that were on their way to it when it
+    /// asked.
     held: BTreeSet<u64>,
 }
 
@@ -45,7 +51,7 @@ impl PageServer {
         let BacklogRequest { scope, mut lower, upper, .. } = *request;
         let is_private = scope == Scope::Private;
         let Some(session) = links.get_mut(link) else { return };
-        let Some((_, registers)) = scope::of(session, is_private, ctx).filter(|(shared, _)| *shared == scope)
+        let Some((_, registers)) = scope::shared_with(session, is_private, ctx).filter(|(shared, _)| *shared == scope)
         else {
             return;
         };
@@ -87,6 +93,7 @@ impl PageServer {
             RangeDetail::Ids(ids) => (ids, request.upper),
             RangeDetail::Parts(_) => return None,
         };
+        // An estimate of how many transactions the remote peer lacks after this page.
         let later = range.fingerprint.count.saturating_sub(listed.len() as u64)
             + rest.fingerprint.count.saturating_sub(request.held_later);
         let ids: VecDeque<TxId> = listed.into_iter().filter(|id| !held.contains(&id.prefix())).collect();

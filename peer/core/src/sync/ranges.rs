@@ -1,11 +1,17 @@
-//! One step of range-based set reconciliation (Meyer, "Range-Based Set Reconciliation", SRDS 2023). `sync/mod.rs` calls it for each
-//! message of a round: one comparison of what two peers store. A fingerprint is the count and the sum of the ids in a range.
+//! Computes one step of range-based set reconciliation (Meyer, "Range-Based Set Reconciliation", SRDS 2023).
+//! It is called for each message of a *round*, in which two peers compare the transactions that they store.
 //!
-//! A pure function from the remote peer's ranges and the store's contents in them to the next message. Equal fingerprints end a range;
-//! small ranges are listed; large ones are split. A list is answered with the ids that the receiver wants and those that the sender lacks,
-//! so that both sides request what they miss and no peer is sent what another already sends. If the remote peer has little or nothing of a
-//! large range, as after time offline, the first ids are listed instead of splitting further. The order is by time, so a long gap fills
-//! from its start.
+//! The step is a pure function from the remote peer's ranges, and the store's *views* (summaries) of them, to
+//! the next message. A *fingerprint* is the count and the sum of the ids in a range. If both peers have the
+//! same fingerprint, the range is done. Otherwise, the ids of a small range are listed, and a large range is
+//! split.
+//!
+//! A list is answered with the ids that the receiver wants and the ids that the sender lacks. Each side thus
+//! requests what it misses, and is not sent a transaction that a third peer is already sending.
+//!
+//! If the remote peer has little or nothing of a large range, as after time offline, the range's first ids
+//! are listed instead of splitting further. Transactions are ordered by time, so a long gap fills from its
+//! start.
 
 use crate::event::{RangeDetail, RangeQuery, RangeView};
 use crate::message::{SyncBound, SyncContent, SyncRange};
@@ -14,7 +20,7 @@ use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX, SYNC_RANGES_MAX};
 
 /// Ranges of at most this many ids are listed.
 const LIST_IDS_MAX: u32 = 64;
-/// Parts that a larger range is split into.
+/// A range with more ids is split into this many parts.
 const PARTS_PER_RANGE: u32 = 16;
 
 /// The store query for opening a round about a range: only its fingerprint.
@@ -22,8 +28,8 @@ pub(crate) fn opening_query(lower: SyncBound, upper: SyncBound) -> RangeQuery {
     RangeQuery { lower, upper, ids_max: 0, parts: 1, unless: None }
 }
 
-/// The store queries for the remote peer's ranges. The first range that the remote peer has listed or reported empty may be answered with a
-/// list of `list_ids` ids.
+/// The store queries for the remote peer's ranges. The first range that the remote peer has listed or
+/// reported empty may be answered with a long list: `list_ids` ids more than the remote peer has listed.
 pub(crate) fn queries(remote: &[SyncRange], list_ids: usize) -> Vec<RangeQuery> {
     let mut long_list = Some(list_ids as u32);
     remote
@@ -47,7 +53,8 @@ pub(crate) fn queries(remote: &[SyncRange], list_ids: usize) -> Vec<RangeQuery> 
         .collect()
 }
 
-/// All ids that the remote peer holds in a range, if known: from a list, or from a fingerprint with a count of 0.
+/// All ids that the remote peer holds in a range, if known: from a list, or from a fingerprint with a count
+/// of 0.
 fn listed_ids(content: &SyncContent) -> Option<&[TxId]> {
     match content {
         SyncContent::Ids(ids) => Some(ids),
@@ -66,17 +73,20 @@ pub(crate) fn without(mut ids: Vec<TxId>, others: &[TxId]) -> Vec<TxId> {
     ids
 }
 
+/// Whether one of the `listed` ranges contains all of `lower..upper`.
 fn is_within(listed: &[ListedRange], lower: SyncBound, upper: SyncBound) -> bool {
     listed.iter().any(|(from, to)| *from <= lower && upper <= *to)
 }
 
-/// A range that was listed to the remote peer. That peer's next list for it is final, and is not answered by another list.
+/// A range that was listed to the remote peer. That peer's next list for it is final, and is not answered by
+/// another list.
 pub(crate) type ListedRange = (SyncBound, SyncBound);
 
 /// The next message of a round. Differences that do not fit are left to the next round.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Step {
     pub(crate) ranges: Vec<SyncRange>,
+    /// Ids to request from the remote peer.
     pub(crate) want: Vec<TxId>,
     /// Ranges listed by this step.
     pub(crate) listed: Vec<ListedRange>,
@@ -92,15 +102,20 @@ pub(crate) struct Step {
     pub(crate) lists: u32,
 }
 
-/// The first message of a round about `lower..upper`: a fingerprint. An empty answer means that the remote peer holds all of it.
+/// The first message of a round about `lower..upper`: a fingerprint. An empty answer means that the remote
+/// peer holds all of it.
 pub(crate) fn open(lower: SyncBound, upper: SyncBound, view: &RangeView) -> Step {
     let mut step = Step::default();
     step.add(SyncRange { lower, upper, content: SyncContent::Fingerprint(view.fingerprint) });
     step
 }
 
-/// Answers `theirs`; `views` are of the same ranges in the same order. `listed`: what this side listed last. `wants` decides whether to
-/// request an id that the remote peer listed; its second argument is whether the store has shown that the id is absent. No further list begins once `list_ids` are listed.
+/// Answers the remote peer's ranges `theirs`. `views` are the store's summaries of the same ranges, in the
+/// same order. `listed` are the ranges that this peer listed in its previous message. No further list is
+/// added once `list_ids` ids are listed.
+///
+/// `wants` decides whether to request an id that the remote peer has listed. Its second argument says whether
+/// the store has shown that the id is absent.
 pub(crate) fn answer(
     theirs: Vec<SyncRange>,
     views: Vec<RangeView>,
@@ -118,8 +133,9 @@ pub(crate) fn answer(
             (SyncContent::Ids(ids), RangeDetail::Parts(_) | RangeDetail::First { .. })
                 if is_within(listed, lower, upper) =>
             {
-                // The range has grown since it was listed, so the store's view has no full id list to compare with.
-                step.lack(ids, false, &mut wants);
+                // The range has grown since it was listed, so the store's view has no full id list to compare
+                // with.
+                step.note_missing(ids, false, &mut wants);
             }
             (content, RangeDetail::First { ids: ours, until }) => {
                 step.partial = true;
@@ -133,7 +149,7 @@ pub(crate) fn answer(
                 step.list(lower, upper, ours, list_ids);
             }
             (SyncContent::Ids(ids), RangeDetail::Ids(ours)) => {
-                step.lack(without(ids.clone(), &ours), true, &mut wants);
+                step.note_missing(without(ids.clone(), &ours), true, &mut wants);
                 let extra = without(ours, &ids);
                 if !is_within(listed, lower, upper) && !extra.is_empty() {
                     step.uncovered.extend(&extra);
@@ -172,6 +188,7 @@ impl Step {
         self.ranges.iter().filter_map(|range| listed_ids(&range.content)).map(<[TxId]>::len).sum()
     }
 
+    /// Adds a list of ids to the message, or marks the step as partial if the list does not fit.
     fn list(&mut self, lower: SyncBound, upper: SyncBound, ids: Vec<TxId>, list_ids: usize) {
         let before = self.count_listed();
         if self.ranges.len() >= SYNC_RANGES_MAX
@@ -185,7 +202,8 @@ impl Step {
         self.ranges.push(SyncRange { lower, upper, content: SyncContent::Ids(ids) });
     }
 
-    fn lack(&mut self, ids: Vec<TxId>, is_absent: bool, wants: &mut impl FnMut(&TxId, bool) -> bool) {
+    /// Records ids as missing here, and requests those that `wants` accepts, as far as one frame has room.
+    fn note_missing(&mut self, ids: Vec<TxId>, is_absent: bool, wants: &mut impl FnMut(&TxId, bool) -> bool) {
         for id in &ids {
             if self.want.len() < IDS_PER_FRAME_MAX && wants(id, is_absent) {
                 self.want.push(*id);

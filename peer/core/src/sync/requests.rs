@@ -1,5 +1,5 @@
-//! Helpers for reconciliation, in which two peers compare their stores. They choose which of the transactions listed by the
-//! remote peer to request, and send the messages. Both `sync/mod.rs` and `sweeps.rs` use them.
+//! Helpers for reconciliation, in which two peers compare their stores. They choose which of the transactions
+//! listed by the remote peer to request, and send the messages. Both `sync/mod.rs` and `sweeps.rs` use them.
 
 use super::ranges::Step;
 use super::scope;
@@ -11,7 +11,8 @@ use crate::links::Links;
 use crate::message::{Message, Sync};
 use crate::types::{LinkId, Time, TxId};
 
-/// Whether a listed transaction is neither stored, arriving nor refused. `is_absent`: the store has shown that its range lacks it.
+/// Whether a listed transaction is neither stored, arriving nor refused. `is_absent`: the store has shown
+/// that its range lacks it.
 pub(super) fn is_new(id: &TxId, is_absent: bool, transactions: &Dissemination, now: Time) -> bool {
     match transactions.seen.remembered(id, now) {
         TransactionStatus::New => true,

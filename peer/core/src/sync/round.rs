@@ -1,5 +1,12 @@
-//! The state of one *round*: a comparison of stored transactions with a linked peer. A *sweep*, which compares the whole store
-//! range by range, uses one round for each of its steps.
+//! The state of one *round*: a comparison of stored transactions with a linked peer. `Schedule` holds the
+//! rounds in progress.
+//!
+//! The two peers first exchange messages until they have found their differences (the *exchange*). The round
+//! then waits for the transactions that it has requested. A transaction may also arrive as a *push*, which
+//! the remote peer sends without a request.
+//!
+//! `Round` also holds the state of a *download*, which continues a round that has found many missing
+//! transactions (a *backlog*), and of each step of a *sweep*, which compares the whole store range by range.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -13,41 +20,47 @@ use crate::types::{PeerId, Time, TxId, WallTime};
 
 /// A round ends if none of its transactions arrives for this long.
 const IDLE_MAX: Duration = Duration::from_secs(5);
-/// A round with at most this many outstanding transactions times out as fast as an unanswered one: requesting so few again is as quick as
-/// waiting for them. Guess.
+/// A round with at most this many outstanding transactions times out as fast as an unanswered one: requesting
+/// so few again is as quick as waiting for them. Guess.
 pub(super) const OUTSTANDING_FEW_MAX: usize = 64;
-/// Longest timeout for the remote peer's next message, regardless of the link's round trip. Guess: many round trips, and a read of a store.
+/// Longest timeout for the remote peer's next message, regardless of the link's round trip. Guess: many round
+/// trips, and a read of a store.
 pub(super) const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(2);
-/// A round ends after this time even if it makes progress: a peer that trickles transactions must not keep this peer from asking others.
-/// Guess: many times what one message's worth of transactions takes over a slow link.
+/// A round ends after this time even if it makes progress: a peer that trickles transactions must not keep
+/// this peer from asking others. Guess: many times what one message's worth of transactions takes over a slow
+/// link.
 pub(super) const ROUND_MAX: Duration = Duration::from_secs(60);
-/// Messages of the other side that are read in one round; one more ends it. A tree of 16 parts and 64 leaves over 16^8 transactions
-/// takes 10.
+/// Most messages of the remote peer that one round reads; one more ends the exchange. Splitting ranges into
+/// 16 parts until 64 ids are left takes 10 messages for 16^8 transactions.
 const MESSAGES_MAX: u32 = 32;
-/// Most ids in `Round::uncovered`: lists of `SYNC_IDS_MAX` in a few frames.
+/// Most ids in `Round::uncovered`: a few frames with lists of `SYNC_IDS_MAX` ids.
 pub(super) const UNCOVERED_MAX: usize = 8192;
-/// Up to this many transactions in a round are what lost pushes leave, and more are a backlog. Guess.
+/// Up to this many missing transactions in a round are attributed to lost pushes. More are a backlog. Guess.
 pub(super) const STRAGGLERS_MAX: usize = 32;
 
-/// Series that a round remembers; further ones are not compared with those of other peers.
+/// Most entries in `Round::series`. Further series are ignored when two peers' backlogs are compared.
 const SERIES_MAX: usize = 256;
 
 /// One round, or the download that continues it.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     pub(crate) peer: PeerId,
+    /// A random number, chosen by the peer that opened the round, that identifies the round in messages.
     pub(crate) number: u64,
     pub(crate) scope: Scope,
     /// The registers that are compared, by id; empty with [`Scope::Open`].
     pub(crate) registers: Vec<RegisterId>,
+    /// The ranges whose ids this peer listed in its last message.
     pub(crate) listed: Vec<ListedRange>,
+    /// How many of the awaited transactions were stored.
     pub(crate) received: u64,
-    /// Those of the received transactions that a push brought.
+    /// How many of the awaited transactions came as a push.
     pub(crate) pushed: u64,
+    /// How many transactions the remote peer has requested.
     pub(crate) sent: u64,
     /// The two peers are still exchanging messages.
     pub(crate) is_exchanging: bool,
-    /// Messages of the other side so far.
+    /// How many messages the remote peer has sent in this round.
     pub(super) messages: u32,
     /// When the round began. It covers what was stored at that time.
     pub(crate) began: Time,
@@ -55,7 +68,8 @@ pub(crate) struct Round {
     pub(crate) partial: bool,
     /// The differences did not fit into the messages.
     pub(super) is_truncated: bool,
-    /// This peer has left what it found to its own site.
+    /// This peer did not request the missing transactions, and expects them from peers of its own site
+    /// (`crossing.rs`).
     pub(super) is_deferred: bool,
     /// The round is a step of a sweep. The last step reports the result of the whole sweep.
     pub(crate) is_sweep: bool,
@@ -63,35 +77,42 @@ pub(crate) struct Round {
     pub(crate) sweep_result: Option<bool>,
     /// The remote peer has listed a transaction that this peer neither holds nor refuses.
     pub(super) has_found_missing: bool,
-    /// The registers in which the round has found many missing transactions that are too old to be on their way.
+    /// The registers in which the round has found many missing transactions that are too old to be on their
+    /// way.
     pub(super) backlog: Option<RangeInclusive<RegisterId>>,
-    /// The remote peer accepts nothing published before this. With [`Scope::Private`]: the later of both peers' clock times.
+    /// The remote peer accepts nothing published before this time. With [`Scope::Private`], this is instead
+    /// the later of both peers' clock times, from which each register's limit is computed.
     pub(crate) floor: WallTime,
     /// Transactions that this peer holds and the remote peer is not known to hold.
     pub(crate) uncovered: Vec<TxId>,
     /// A transaction that the remote peer holds has not arrived and is not in flight.
     pub(super) unsettled: bool,
     /// A store query is pending; messages of the remote peer are ignored until it is answered.
-    pub(crate) asking: bool,
+    pub(crate) awaits_store: bool,
+    /// The transactions that the round still waits for.
     pub(super) waiting: BTreeSet<TxId>,
     /// How many transactions the round has requested.
     pub(super) asked: usize,
-    /// From when `ROUND_MAX` counts after substantial progress in a gap or a download, and the value of `received` then.
-    pub(super) counted: (Time, u64),
+    /// The time from which `ROUND_MAX` counts, and the value of `received` then. Progress in a long gap
+    /// (`gap.rs`) moves both. A download moves only the time, with each arrival.
+    pub(super) limit_start: (Time, u64),
+    /// When the round last made progress. The idle timeout counts from here.
     pub(super) progress: Time,
     /// Timeout for the remote peer's next message.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
     /// Where the first list with a missing transaction begins. In a download: where the next page begins.
     pub(super) missing_from: Option<SyncBound>,
-    /// The series of the requested transactions that have arrived.
+    /// The series of the requested transactions that have arrived. A *series* is an origin (publishing peer)
+    /// together with its private register, if any. `sources.rs` recognises a backlog by them.
     pub(super) series: BTreeSet<Series>,
-    /// In a download: what rounds had requested when it began, and its pages leave out.
+    /// In a download: the transactions that rounds had already requested when the download began. Its pages
+    /// exclude them.
     pub(super) requested_by_id: Vec<TxId>,
-    /// Requested transactions that arrived and were not stored.
+    /// How many requested transactions arrived and were not stored.
     pub(super) wasted: u64,
-    /// In a download: the latest pages in a row that were empty.
+    /// In a download: how many pages in a row were empty.
     pub(super) empty_pages: u32,
-    /// It ends without waiting for what is outstanding.
+    /// The round ends without waiting for its outstanding transactions.
     pub(super) is_abandoned: bool,
 }
 
@@ -103,17 +124,18 @@ impl Round {
             is_exchanging: true,
             began: now,
             progress: now,
-            patience: ANSWER_TIMEOUT_MAX,
+            timeout: ANSWER_TIMEOUT_MAX,
             ..Self::default()
         }
     }
 
-    /// Whether it is about private registers.
+    /// Whether the round compares private registers.
     pub(crate) fn is_private(&self) -> bool {
         self.scope == Scope::Private
     }
 
-    /// Counts a message of the remote peer. Returns whether to process it: after `MESSAGES_MAX` the exchange ends.
+    /// Counts a message of the remote peer. Returns whether to process it: after `MESSAGES_MAX` the exchange
+    /// ends.
     pub(crate) fn count_message(&mut self) -> bool {
         self.messages += 1;
         if self.messages > MESSAGES_MAX {
@@ -123,24 +145,25 @@ impl Round {
         self.is_exchanging
     }
 
-    /// The deadline for the next message or transaction. `served_at`: when the remote peer last served any request.
+    /// The deadline for the next message or transaction. `served_at`: when the remote peer last served any
+    /// request.
     pub(super) fn idle_deadline(&self, side: Side, served_at: Time) -> Time {
-        if self.is_exchanging && !self.asking && !side.is_download() {
-            return self.progress + self.patience;
+        if self.is_exchanging && !self.awaits_store && !side.is_download() {
+            return self.progress + self.timeout;
         }
-        self.progress.max(served_at) + if self.waits_for_few() { self.patience } else { IDLE_MAX }
+        self.progress.max(served_at) + if self.waits_for_few() { self.timeout } else { IDLE_MAX }
     }
 
     /// When the round ends even if the link makes progress.
     pub(super) fn time_limit(&self) -> Time {
-        self.began.max(self.counted.0) + ROUND_MAX
+        self.began.max(self.limit_start.0) + ROUND_MAX
     }
 
     /// Records that a requested transaction, or a part of it, has arrived.
     pub(super) fn note_arrival(&mut self, side: Side, now: Time) {
         self.progress = now;
         if side.is_download() {
-            self.counted.0 = now;
+            self.limit_start.0 = now;
         }
     }
 
@@ -150,13 +173,13 @@ impl Round {
         }
     }
 
-    /// The transactions that it has brought in a second.
+    /// The transactions received per second since the round began.
     pub(super) fn rate(&self, now: Time) -> f64 {
         self.received as f64 / now.since(self.began).as_secs_f64().max(1e-3)
     }
 
-    /// Whether the exchange has ended with nothing left out. The remote peer then holds what was stored here when the round began, except
-    /// `uncovered`.
+    /// Whether the exchange has ended with nothing left out. The remote peer then holds what was stored here
+    /// when the round began, except `uncovered`.
     pub(crate) fn is_complete(&self) -> bool {
         !self.is_exchanging && !self.partial
     }
@@ -166,12 +189,12 @@ impl Round {
         self.sweep_result.unwrap_or(self.is_complete() && self.waiting.is_empty() && !self.unsettled)
     }
 
-    /// Whether it has requested many transactions, and more are missing.
+    /// Whether the round has requested many transactions, and its messages had no room for all differences.
     pub(super) fn has_begun_backlog(&self) -> bool {
         self.is_truncated && self.asked > STRAGGLERS_MAX
     }
 
-    /// Whether it only waits for the start of a backlog to arrive.
+    /// Whether the exchange has ended, and the round only waits for the first transactions of a backlog.
     pub(super) fn awaits_backlog(&self) -> bool {
         self.has_begun_backlog() && !self.is_exchanging && !self.is_deferred && !self.waiting.is_empty()
     }
@@ -186,7 +209,8 @@ impl Round {
         self.progress.since(self.began) > IDLE_MAX
     }
 
-    /// Whether differences that remain have filled the messages, so that the next round would get no further.
+    /// Whether the differences filled the messages although few transactions arrived. The next round would
+    /// then meet the same differences and get no further.
     pub(super) fn is_obstructed(&self) -> bool {
         self.is_truncated && !self.is_deferred && !self.has_brought_many()
     }
@@ -201,7 +225,8 @@ impl Round {
         !self.is_exchanging && self.waiting.len() <= OUTSTANDING_FEW_MAX
     }
 
-    /// Whether a message or a transaction is still outstanding. For a round that has ended, this means that it timed out.
+    /// Whether a message or a transaction is still outstanding. For a round that has ended, this means that
+    /// it timed out.
     pub(crate) fn has_timed_out(&self) -> bool {
         self.is_exchanging || !self.waiting.is_empty()
     }
@@ -214,7 +239,7 @@ pub(crate) enum Side {
     Own,
     /// The remote peer opened it, and this peer answers.
     Answer,
-    /// It continues a round of either side that has found a backlog (`downloads.rs`).
+    /// A download, which continues a round of either side that has found a backlog (`downloads.rs`).
     Download { is_private: bool },
 }
 

@@ -1,8 +1,12 @@
-//! Decides with which peer to reconcile and when, and tracks the rounds in progress and the transactions that they wait for. A round is one
-//! comparison of stored transactions with a linked peer; `sync/mod.rs` exchanges its messages. A gap is a long run of missing transactions.
+//! Decides with which peer to reconcile and when, and tracks the rounds in progress and the transactions that
+//! they wait for. A round is one comparison of stored transactions with a linked peer; `sync/mod.rs`
+//! exchanges its messages. A gap is a long run of missing transactions.
 //!
-//! This peer opens one round at a time (its "own" round), so that after time offline it catches up from one peer and not from all at once.
-//! It answers a few rounds of other peers concurrently.
+//! This peer opens one round at a time (its "own" round), so that after time offline it catches up from one
+//! peer and not from all at once. It answers a few rounds of other peers concurrently.
+//!
+//! A download, which continues a round that has found many missing transactions, is tracked like a round. It
+//! does not count as the own round.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -14,28 +18,30 @@ use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, PeerId, Time, TxId};
 use crate::view::Size;
 
-/// Rounds of other peers answered at once; a further one gets an empty, partial answer.
+/// Most rounds of other peers that are answered at once. A further one gets an empty, partial answer.
 const ANSWERING_MAX: usize = 4;
-/// Downloads at a time; further backlogs come by rounds. Guess: the shops that return together after an outage of their office.
+/// Most downloads at a time. Further backlogs are fetched by ordinary rounds. Guess: the number of shops that
+/// reconnect together after an outage of their office.
 const DOWNLOADS_MAX: usize = 256;
-/// Peers queued for an own round; further ones are left to the periodic round. Guess: a few peers reveal nearly all that this peer lacks,
-/// so a peer with hundreds of links gains nothing from asking each.
+/// Peers queued for an own round; further ones are left to the periodic round. Guess: a few peers reveal
+/// nearly all that this peer lacks, so a peer with hundreds of links gains nothing from asking each.
 const QUEUE_MAX: usize = 8;
-/// The same for rounds about private registers, where each peer may share different registers with this one.
+/// Most peers queued for a round about private registers. It is higher than `QUEUE_MAX` because each peer may
+/// share different registers with this one.
 const PRIVATE_QUEUE_MAX: usize = 256;
 /// Shortest timeout for the remote peer's next message. Guess: a read of a busy store.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(300);
-/// Consecutive timed-out rounds that are attributed to lost frames. Each further one doubles the timeout, as the cause may be load. If a
-/// fifth of all frames is lost, four in a row happen one time in sixty.
+/// Consecutive timed-out rounds that are attributed to lost frames. Each further one doubles the timeout, as
+/// the cause may be load. If a fifth of all frames is lost, four in a row happen one time in sixty.
 const TIMEOUTS_WITHOUT_BACKOFF: u32 = 3;
 /// Cap on the count of timed-out rounds: beyond it `ANSWER_TIMEOUT_MAX` applies anyway.
 const TIMEOUTS_MAX: u32 = TIMEOUTS_WITHOUT_BACKOFF + 3;
-/// While catching up, the next round opens when this many transactions of the last one are outstanding. That is most of one request,
-/// because a round takes about as long as those transactions take to arrive. The next id list (`SYNC_IDS_MAX`) begins with them and still
-/// has as many new ids.
+/// While catching up, the next round opens when this many transactions of the last one are outstanding. That
+/// is most of one request, because a round takes about as long as those transactions take to arrive. The next
+/// id list (`SYNC_IDS_MAX`) begins with them and still has as many new ids.
 const NEXT_ROUND_AT: usize = IDS_PER_FRAME_MAX / 8 * 7;
-/// A gap fills too slowly below this many transactions a second, once `GAP_RATE_CHECKED_AFTER` has passed. Guess: other peers would do at least as
-/// well.
+/// A gap fills too slowly below this many transactions a second, once `GAP_RATE_CHECKED_AFTER` has passed.
+/// Guess: other peers would do at least as well.
 pub(super) const GAP_RATE_MIN: f64 = 100.0;
 pub(super) const GAP_RATE_CHECKED_AFTER: Duration = Duration::from_secs(3);
 
@@ -47,13 +53,14 @@ pub(crate) struct Schedule {
     /// The last own round was about private registers; the two queues take turns.
     was_private: bool,
     rounds: BTreeMap<(LinkId, Side), Round>,
+    /// Each awaited transaction, with the key of the round that waits for it.
     wanted: BTreeMap<TxId, (LinkId, Side)>,
     /// The gap that the own round has found.
     gap: Option<Gap>,
     /// Transactions that the last timed-out round found, and that were then fetched by id.
-    pub(super) by_name: BTreeSet<TxId>,
+    pub(super) fetched_by_id: BTreeSet<TxId>,
     /// Consecutive own rounds that timed out.
-    silences: u32,
+    timeouts_in_a_row: u32,
     /// When to check the rounds next, as far as `finished` has found.
     check_at: Option<Time>,
 }
@@ -70,7 +77,7 @@ impl Schedule {
             Size { name: "peers waiting for a round", len: self.queue.len(), max: QUEUE_MAX },
             Size { name: "rounds under way", len: self.rounds.len(), max: ANSWERING_MAX + DOWNLOADS_MAX + 1 },
             Size { name: "ids wanted", len: self.wanted.len(), max: WANTED_MAX + SYNC_IDS_MAX },
-            Size { name: "ids asked for by name", len: self.by_name.len(), max: OUTSTANDING_FEW_MAX },
+            Size { name: "ids asked for by name", len: self.fetched_by_id.len(), max: OUTSTANDING_FEW_MAX },
             Gap::size(self.gap.as_ref()),
         ]
     }
@@ -123,7 +130,8 @@ impl Schedule {
         self.queue.iter().chain(&self.private_queue).copied()
     }
 
-    /// Starts a download, which takes over the outstanding transactions of a round. That round is then finished.
+    /// Starts a download, which takes over the outstanding transactions of a round. That round is then
+    /// finished. Returns `None` if the link already has such a download or a gap, or at `DOWNLOADS_MAX`.
     pub(super) fn begin_download(&mut self, link: LinkId, side: Side, now: Time) -> Option<&mut Round> {
         let is_private = self.get(link, side)?.is_private();
         let key = (link, Side::Download { is_private });
@@ -176,7 +184,8 @@ impl Schedule {
         self.rounds.get_mut(self.wanted.get(id)?)
     }
 
-    /// The next peer in a queue and whether its round is about private registers, unless an own round is under way.
+    /// The next peer in a queue and whether its round is about private registers, unless an own round is
+    /// under way.
     pub(crate) fn next(&mut self) -> Option<(PeerId, bool)> {
         if self.has_own_round() {
             return None;
@@ -185,9 +194,10 @@ impl Schedule {
         Some((self.queue(self.was_private).0.pop_front()?, self.was_private))
     }
 
-    /// Starts a round. Returns `false` if too many are being answered, or if the round that it would replace waits for the store.
+    /// Starts a round, which replaces any round of the same side on this link. Returns `false` if too many
+    /// rounds are being answered, or if the round that it would replace waits for the store.
     pub(crate) fn start(&mut self, link: LinkId, side: Side, peer: PeerId, number: u64, now: Time) -> bool {
-        if self.rounds.get(&(link, side)).is_some_and(|round| round.asking) {
+        if self.rounds.get(&(link, side)).is_some_and(|round| round.awaits_store) {
             return false;
         }
         let answering = self.rounds.keys().filter(|(_, side)| *side == Side::Answer).count();
@@ -200,26 +210,27 @@ impl Schedule {
         true
     }
 
-    /// Starts an own round on a link whose timeout is `answer`. The remote peer's store is allowed the same time again.
+    /// Starts an own round, and returns whether it did. `link_timeout` is the link's timeout for an answer.
+    /// The round allows twice that, so that the remote peer has time to read its store.
     pub(crate) fn open(
         &mut self,
         link: LinkId,
         peer: PeerId,
         number: u64,
-        answer: Duration,
+        link_timeout: Duration,
         now: Time,
     ) -> bool {
         let is_open = self.start(link, Side::Own, peer, number, now);
         if let Some(round) = self.rounds.get_mut(&(link, Side::Own)).filter(|_| is_open) {
-            let patience = (answer * 2).max(ANSWER_TIMEOUT_MIN)
-                * 2_u32.pow(self.silences.saturating_sub(TIMEOUTS_WITHOUT_BACKOFF));
-            round.patience = patience.min(ANSWER_TIMEOUT_MAX);
+            let timeout = (link_timeout * 2).max(ANSWER_TIMEOUT_MIN)
+                * 2_u32.pow(self.timeouts_in_a_row.saturating_sub(TIMEOUTS_WITHOUT_BACKOFF));
+            round.timeout = timeout.min(ANSWER_TIMEOUT_MAX);
         }
         is_open
     }
 
-    /// The link of an own round whose exchange has ended, that requested at least a full message of transactions, and that has at most
-    /// `NEXT_ROUND_AT` outstanding. The next round may then open.
+    /// The link of an own round whose exchange has ended, that requested at least a full message of
+    /// transactions, and that has at most `NEXT_ROUND_AT` outstanding. The next round may then open.
     pub(crate) fn nearly_over(&self) -> Option<LinkId> {
         let is_nearly_over = |round: &Round| {
             !round.is_exchanging
@@ -235,21 +246,22 @@ impl Schedule {
         found.map(|((link, _), _)| *link)
     }
 
-    /// Opens the next own round on this link, which takes over the outstanding transactions of the last one. Returns the last round, which
-    /// does not count as caught up.
+    /// Opens the next own round on this link, which takes over the outstanding transactions of the last one.
+    /// Returns the last round, which does not count as caught up.
     pub(crate) fn follow(&mut self, link: LinkId, number: u64, now: Time) -> Option<Round> {
         let round = self.rounds.get_mut(&(link, Side::Own))?;
         let scope = round.scope;
         let registers = round.registers.clone();
         let next =
-            Round { patience: round.patience, scope, registers, ..Round::new(round.peer, number, now) };
+            Round { timeout: round.timeout, scope, registers, ..Round::new(round.peer, number, now) };
         let mut last = std::mem::replace(round, next);
         round.waiting = std::mem::take(&mut last.waiting);
         last.unsettled = true;
         Some(last)
     }
 
-    /// Starts to fill a long gap that the own round on this link has found. It is listed up to `from`; `listed` are not requested yet.
+    /// Starts to fill a long gap that the own round on this link has found. It is listed up to `from`;
+    /// `listed` are not requested yet.
     pub(crate) fn begin_gap(&mut self, link: LinkId, from: SyncBound, listed: Vec<TxId>) {
         if let Some(round) = self.rounds.get_mut(&(link, Side::Own)) {
             round.partial = true;
@@ -267,7 +279,8 @@ impl Schedule {
         self.gap.as_mut().filter(|gap| gap.link == link)
     }
 
-    /// The link over which a gap is filled and, if there is a new one, a sample: transactions in flight, and the latency of a request.
+    /// The link over which a gap is filled and, if there is a new one, a sample: transactions in flight, and
+    /// the latency of a request.
     pub(crate) fn gap_arrivals(&mut self, now: Time) -> Option<(LinkId, Option<(usize, Duration)>)> {
         let gap = self.gap.as_mut()?;
         let round = self.rounds.get(&(gap.link, Side::Own)).filter(|round| !round.is_exchanging)?;
@@ -275,7 +288,7 @@ impl Schedule {
     }
 
     /// The next ids to request of the gap, keeping at most `in_flight_max` in flight.
-    pub(crate) fn ask_of_gap(
+    pub(crate) fn next_gap_request(
         &mut self,
         in_flight_max: usize,
         wants: impl Fn(&TxId) -> bool,
@@ -290,27 +303,27 @@ impl Schedule {
         Some(ids)
     }
 
-    /// Whether a gap is being filled fast enough. If so, nothing is requested in rounds that other peers opened, because that would split
-    /// it into many small gaps.
+    /// Whether a gap is being filled fast enough. If so, nothing is requested in rounds that other peers
+    /// opened, because that would split it into many small gaps.
     pub(crate) fn fills_gap(&self, now: Time) -> bool {
         let round = self.gap.as_ref().and_then(|gap| self.rounds.get(&(gap.link, Side::Own)));
         round.is_some_and(|round| {
-            let lasts = now.since(round.began.max(round.counted.0));
-            lasts < GAP_RATE_CHECKED_AFTER
-                || (round.received - round.counted.1) as f64 >= GAP_RATE_MIN * lasts.as_secs_f64()
+            let elapsed = now.since(round.began.max(round.limit_start.0));
+            elapsed < GAP_RATE_CHECKED_AFTER
+                || (round.received - round.limit_start.1) as f64 >= GAP_RATE_MIN * elapsed.as_secs_f64()
         })
     }
 
-    /// Returns the bound from which to search the local store for the end of the gap. Restarts the round's time limit if at least a full
-    /// message of transactions has arrived since the last restart.
+    /// Returns the bound from which to search the local store for the end of the gap. Restarts the round's
+    /// time limit if at least a full message of transactions has arrived since the last restart.
     pub(crate) fn measure_gap(&mut self, now: Time) -> Option<(LinkId, SyncBound)> {
         let gap = self.gap.as_mut()?;
         let link = gap.link;
         let from = gap.measure()?;
         if let Some(round) = self.rounds.get_mut(&(link, Side::Own))
-            && round.received >= round.counted.1 + IDS_PER_FRAME_MAX as u64
+            && round.received >= round.limit_start.1 + IDS_PER_FRAME_MAX as u64
         {
-            round.counted = (now, round.received);
+            round.limit_start = (now, round.received);
         }
         Some((link, from))
     }
@@ -347,7 +360,7 @@ impl Schedule {
 
     /// Whether a round waits for this id, or it was fetched by id after a round timed out.
     pub(crate) fn awaits(&self, id: &TxId) -> bool {
-        self.is_wanted(id) || self.by_name.contains(id)
+        self.is_wanted(id) || self.fetched_by_id.contains(id)
     }
 
     /// Records that these ids were requested.
@@ -361,8 +374,9 @@ impl Schedule {
         }
     }
 
-    /// Records ids that the remote peer holds and that were not requested. The round waits for those that are already arriving.
-    pub(crate) fn lack(
+    /// Records ids that the remote peer holds and that were not requested. The round waits for those that are
+    /// already arriving.
+    pub(crate) fn note_missing(
         &mut self,
         link: LinkId,
         side: Side,
@@ -380,8 +394,9 @@ impl Schedule {
         }
     }
 
-    /// Records ids held here that the remote peer has not reported. Beyond `UNCOVERED_MAX` the round becomes partial.
-    pub(crate) fn uncovered(&mut self, link: LinkId, side: Side, ids: Vec<TxId>) {
+    /// Records ids held here that the remote peer has not reported. Beyond `UNCOVERED_MAX` the round becomes
+    /// partial.
+    pub(crate) fn note_uncovered(&mut self, link: LinkId, side: Side, ids: Vec<TxId>) {
         let Some(round) = self.rounds.get_mut(&(link, side)) else { return };
         if round.uncovered.len() + ids.len() > UNCOVERED_MAX {
             round.partial = true;
@@ -390,9 +405,10 @@ impl Schedule {
         }
     }
 
-    /// Records that a transaction arrived, by any path; `kept` says whether it is durable. Returns whether it was wanted.
+    /// Records that a transaction arrived, by any path; `kept` says whether it is durable. Returns whether it
+    /// was wanted.
     pub(crate) fn arrived(&mut self, id: &TxId, kept: bool, now: Time) -> bool {
-        let was_asked_for = self.by_name.remove(id);
+        let was_asked_for = self.fetched_by_id.remove(id);
         let Some(key) = self.wanted.remove(id) else { return was_asked_for };
         if let Some(round) = self.rounds.get_mut(&key) {
             round.waiting.remove(id);
@@ -421,7 +437,7 @@ impl Schedule {
     }
 
     /// Removes and returns the rounds of a closed link.
-    pub(crate) fn unlinked(&mut self, link: LinkId) -> Vec<(Side, Round)> {
+    pub(crate) fn remove_link(&mut self, link: LinkId) -> Vec<(Side, Round)> {
         let sides = [
             Side::Own,
             Side::Answer,
@@ -431,8 +447,8 @@ impl Schedule {
         sides.into_iter().filter_map(|side| Some((side, self.remove((link, side))?))).collect()
     }
 
-    /// Removes and returns the rounds that are done or have timed out. `check_wait` says when to look at a round again, or that its wait
-    /// is over.
+    /// Removes and returns the rounds that are done or have timed out. `check_wait` returns when to check a
+    /// waiting round again, or `None` if its wait has timed out.
     pub(crate) fn finished(
         &mut self,
         mut check_wait: impl FnMut(LinkId, Side, &Round) -> Option<Time>,
@@ -453,7 +469,7 @@ impl Schedule {
         let ended: Vec<_> =
             keys.into_iter().filter_map(|key| Some((key.0, key.1, self.remove(key)?))).collect();
         for (.., round) in ended.iter().filter(|(_, side, _)| *side == Side::Own) {
-            self.silences = if round.has_timed_out() { (self.silences + 1).min(TIMEOUTS_MAX) } else { 0 };
+            self.timeouts_in_a_row = if round.has_timed_out() { (self.timeouts_in_a_row + 1).min(TIMEOUTS_MAX) } else { 0 };
         }
         ended
     }

@@ -1,7 +1,9 @@
-//! Decides what a reconciliation round (one comparison of stored transactions with a linked peer) covers, and picks the peers for rounds.
+//! Decides what a reconciliation round (one comparison of stored transactions with a linked peer) covers, and
+//! picks the peers for rounds.
 //!
-//! The scope is all open registers (`Open`), the open registers that both peers hold if one holds only some (`Chosen`), or the private
-//! registers of which both are members (`Private`). A floor is the publication time before which retention keeps nothing.
+//! The scope is all open registers (`Open`), the open registers that both peers hold if one holds only some
+//! (`Chosen`), or the private registers of which both are members (`Private`). A floor is the publication
+//! time before which retention keeps nothing.
 
 use rand::seq::IndexedRandom;
 
@@ -15,15 +17,19 @@ use crate::message::{SyncContent, SyncRange};
 use crate::network::grid;
 use crate::types::{PeerId, TxId, WallTime};
 
-/// Most peers with which private registers are compared in one sync interval. If they do not cover all registers, later intervals do.
+/// Most peers with which private registers are compared in one sync interval. If they do not cover all
+/// registers, later intervals do.
 const CO_MEMBERS_MAX: usize = 16;
-/// After a change, so many periodic comparisons of a private register are not skipped. Guess: they repair a few lost frames.
+/// After a private register changes, this many periodic rounds run before any may be skipped. Guess: enough
+/// to repair a few lost frames.
 const QUIET_INTERVALS_MIN: u32 = 3;
-/// With more links than this, `random_partner` first tries one random link, which usually fits and saves a scan of all sessions. Guess.
+/// With more links than this, `random_partner` first tries one random link, which usually fits and saves a
+/// scan of all sessions. Guess.
 const LINKS_SCANNED_MAX: usize = 128;
 
-/// The scope of a round with this peer, and its registers unless it is [`Scope::Open`]. `None`: there is nothing to compare.
-pub(super) fn of(session: &Session, is_private: bool, ctx: &Context) -> Option<(Scope, Vec<RegisterId>)> {
+/// The scope of a round with this peer, and its registers unless it is [`Scope::Open`]. `None`: there is
+/// nothing to compare.
+pub(super) fn shared_with(session: &Session, is_private: bool, ctx: &Context) -> Option<(Scope, Vec<RegisterId>)> {
     let (scope, registers) = if is_private {
         (Scope::Private, session.shared_registers(ctx))
     } else if let Some(chosen) = ctx.config.holds.shared_with(&session.capabilities.holds) {
@@ -34,8 +40,8 @@ pub(super) fn of(session: &Session, is_private: bool, ctx: &Context) -> Option<(
     (session.capabilities.knows_registers && !registers.is_empty()).then_some((scope, registers))
 }
 
-/// What this peer sends as its floor in a round of this scope. For private registers that is the current time, from which each register's
-/// own floor is computed.
+/// What this peer sends as its floor in a round of this scope. For private registers that is the current
+/// time, from which each register's own floor is computed.
 pub(super) fn floor(scope: Scope, ctx: &Context) -> WallTime {
     if scope == Scope::Private { ctx.now.wall } else { ctx.store.floor }
 }
@@ -46,8 +52,8 @@ pub(super) fn is_allowed(round: &Round, ctx: &Context) -> bool {
         || round.registers.iter().all(|id| ctx.registers.may_disclose(Some(*id), &round.peer))
 }
 
-/// The registers that a round's store queries cover, each with its floor; `None` for all open registers. `floor`: the higher of the two
-/// peers' floors.
+/// The registers that a round's store queries cover, each with its floor; `None` for all open registers.
+/// `floor`: the higher of the two peers' floors.
 pub(super) fn selection(
     scope: Scope,
     registers: &[RegisterId],
@@ -62,11 +68,13 @@ pub(super) fn selection(
     (scope != Scope::Open).then(|| Selection { is_open, registers: registers.iter().map(floor_of).collect() })
 }
 
-/// Takes erased transactions out of the store's `views` if the remote peer lacks them and cannot store their headers, because of its version
-/// or because it refuses the erasure. It would ask for them in every round, they would fill the lists, and a drain would wait for it to
-/// hold them.
+/// Removes erased transactions from the store's `views` if the remote peer lacks them and cannot store their
+/// headers. That is the case if its version does not know erasures, or if it refuses the erasure. Otherwise,
+/// it would request those transactions in every round, they would fill the lists, and a drain would wait for
+/// it to hold them.
 ///
-/// Returns whether the store must be asked again: a range that begins with a whole list of them now begins after that list.
+/// Returns whether the store must be queried again. That is needed if a range began with a whole list of such
+/// transactions, because the range is then moved to begin after that list.
 pub(super) fn hide_erased(
     ranges: &mut [SyncRange],
     views: &mut [RangeView],
@@ -79,8 +87,9 @@ pub(super) fn hide_erased(
     }
     let mut has_skipped = false;
     for (SyncRange { lower, upper, content }, view) in ranges.iter_mut().zip(views) {
-        // An erasure counts only in its own register, and a list does not say which one an id is of. So in a range of several registers
-        // an id is hidden only after it was asked for once.
+        // An erasure applies only in its own register, and a list does not say which register an id belongs
+        // to. If the range spans several registers, an id is therefore hidden only after a peer has requested
+        // it once.
         let mut covered = round.registers.iter().filter(|id| (lower.register..=upper.register).contains(*id));
         let only = covered.next().copied().filter(|_| covered.next().is_none());
         let is_erased = |id: &TxId| {
@@ -111,18 +120,20 @@ pub(super) fn hide_erased(
     has_skipped
 }
 
-/// Whether the remote peer of this link is as good a partner as any: it holds all open registers, or no linked peer does.
+/// Whether the remote peer of this link is as good a partner as any: it holds all open registers, or no
+/// linked peer does.
 pub(super) fn is_best_partner(session: &Session, links: &Links) -> bool {
     !session.capabilities.holds.is_partial()
         || links.active().all(|other| other.capabilities.holds.is_partial())
 }
 
-/// A random linked peer to compare open registers with. If possible it holds them all, and is of another site or not, as wanted.
+/// A random linked peer to compare open registers with. Prefers peers that hold all open registers. Among
+/// those, prefers peers of another site if `is_foreign`, and of this site otherwise.
 pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context) -> Option<PeerId> {
     if links.linked() > LINKS_SCANNED_MAX
         && let Some(session) =
             links.active_links().choose(&mut ctx.rng).and_then(|(_, link)| links.get(*link))
-        && of(session, false, ctx).is_some()
+        && shared_with(session, false, ctx).is_some()
         && !session.capabilities.holds.is_partial()
         && ctx.sites.is_foreign(session.location) == is_foreign
     {
@@ -130,7 +141,7 @@ pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context)
     }
     let (partial, full): (Vec<&Session>, Vec<&Session>) = links
         .active()
-        .filter(|session| of(session, false, ctx).is_some())
+        .filter(|session| shared_with(session, false, ctx).is_some())
         .partition(|session| session.capabilities.holds.is_partial());
     let (wanted, others): (Vec<&Session>, Vec<&Session>) = if full.is_empty() { partial } else { full }
         .into_iter()
@@ -138,8 +149,8 @@ pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context)
     if wanted.is_empty() { others } else { wanted }.choose(&mut ctx.rng).map(|session| session.peer.id)
 }
 
-/// Whether the periodic comparison of private registers with this peer can be skipped: a recent one found nothing missing, and the
-/// registers have been quiet.
+/// Whether the periodic comparison of private registers with this peer can be skipped: a recent one found
+/// nothing missing, and the registers have been quiet.
 pub(super) fn is_settled(session: &Session, ctx: &Context) -> bool {
     let is_recent = |at| ctx.now.time.since(at) < ctx.config.sync_interval * SKIPPED_MAX;
     let is_quiet = |id| {
@@ -154,8 +165,9 @@ pub(super) fn is_settled(session: &Session, ctx: &Context) -> bool {
         && session.shared_registers(ctx).into_iter().all(is_quiet)
 }
 
-/// Chooses linked peers so that they include a member of each private register, as far as `CO_MEMBERS_MAX` allows. The peer that has waited
-/// longest is always among them, because it may be the only one that has a transaction or a declaration.
+/// Chooses linked peers so that they include a member of each private register, as far as `CO_MEMBERS_MAX`
+/// allows. The peer that has waited longest is always among them, because it may be the only one that has a
+/// transaction or a declaration.
 pub(super) fn next_co_members(links: &mut Links, ctx: &Context) -> Vec<PeerId> {
     let turn = |peer: &PeerId| {
         let session = links.active_link_to(peer).filter(|session| session.capabilities.knows_registers)?;

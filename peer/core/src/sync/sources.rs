@@ -1,8 +1,13 @@
-//! Keeps a peer from downloading the same backlog from two peers, while it downloads different backlogs side by side.
+//! Keeps a peer from downloading the same backlog (a large number of missed transactions) from two peers,
+//! while it still downloads different backlogs in parallel.
 //!
-//! A shop that catches up finds the same transactions at two offices. An office finds different ones at each shop. During a download,
-//! a round with another peer therefore requests just one transaction, as a *sample*. If the download has brought others of the same
-//! origin and register, that peer is taken to offer the same backlog.
+//! For example, a shop that was offline finds the same missing transactions at two offices, and should
+//! download them once. An office finds different transactions at each shop, and should download from all
+//! shops.
+//!
+//! During a download, a *round* (one comparison of stored transactions) with another peer therefore requests
+//! just one transaction, as a *sample*. If the download has brought transactions of the same *series* (origin
+//! and register), the other peer is assumed to offer the same backlog.
 
 use std::time::Duration;
 
@@ -12,12 +17,15 @@ use crate::data::register::Scope;
 use crate::links::{Links, Session};
 use crate::types::{LinkId, Time};
 
-/// A round that meets a backlog on its way is followed by a pause of so many times its duration, within these bounds. Guesses.
+/// After a round that could not list all differences, rounds on its link pause for this many times the
+/// round's duration, between `PAUSE_MIN` and `PAUSE_MAX`. The pause applies only while a backlog is in
+/// transit. All three values are guesses.
 const PAUSE_FACTOR: u32 = 30;
 const PAUSE_MIN: Duration = Duration::from_secs(3);
 const PAUSE_MAX: Duration = Duration::from_secs(120);
 
-/// The download that brings what the remote peer of this link last supplied, and the link of that download.
+/// Finds a download that runs on the link of `session`, or that brings the series which the peer of `session`
+/// supplied last. Returns the download with its link.
 fn find_same_backlog<'a>(
     schedule: &'a Schedule,
     session: &Session,
@@ -30,7 +38,7 @@ fn find_same_backlog<'a>(
     })
 }
 
-/// Whether pages are being downloaded from any register of a round.
+/// Whether a download is fetching from any register that `round` compares.
 pub(super) fn overlaps_download(schedule: &Schedule, round: &Round) -> bool {
     schedule.downloads().any(|(_, download)| {
         download.is_exchanging
@@ -40,7 +48,8 @@ pub(super) fn overlaps_download(schedule: &Schedule, round: &Round) -> bool {
     })
 }
 
-/// Whether a round that has found so many transactions missing requests only a sample.
+/// Whether a round that has found `missing` transactions should request only a sample. It does so during a
+/// download, if its peer offers the same backlog, or offers a backlog whose series is not known yet.
 pub(super) fn takes_sample(schedule: &Schedule, round: &Round, missing: usize, session: &Session) -> bool {
     let is_unknown = session.downloads.last_series[usize::from(round.is_private())].is_none();
     overlaps_download(schedule, round)
@@ -49,26 +58,28 @@ pub(super) fn takes_sample(schedule: &Schedule, round: &Round, missing: usize, s
 }
 
 /// Whether a download brings the same series as this round.
-pub(super) fn has_rival(schedule: &Schedule, link: LinkId, side: Side) -> bool {
+pub(super) fn duplicates_download(schedule: &Schedule, link: LinkId, side: Side) -> bool {
     schedule.get(link, side).is_some_and(|round| {
         schedule.downloads().any(|(_, download)| !download.series.is_disjoint(&round.series))
     })
 }
 
-/// Whether a backlog is on its way that a round on this link would find.
+/// Whether a round on this link would find a backlog that is already in transit, to the remote peer or to
+/// this peer.
 pub(super) fn meets_backlog(schedule: &Schedule, session: &Session, is_private: bool) -> bool {
     !session.bulk.backlog.is_empty() || find_same_backlog(schedule, session, is_private).is_some()
 }
 
-/// Whether to open and answer no round on this link now.
+/// Whether rounds on this link are paused: this peer then neither opens nor answers one.
 pub(super) fn is_paused(schedule: &Schedule, session: &Session, is_private: bool, now: Time) -> bool {
     now < session.downloads.paused_until[usize::from(is_private)]
         && meets_backlog(schedule, session, is_private)
 }
 
-/// Handles the end of a round that could not list all differences. If its remote peer offers the backlog of a slow download and may be
-/// faster, that download is given up.
-pub(super) fn review(schedule: &mut Schedule, link: LinkId, round: &Round, links: &mut Links, now: Time) {
+/// Handles the end of a round that could not list all differences, and sets the pause for its link. If the
+/// round's peer offers the same backlog as a slow download and may be faster, abandons that download and
+/// queues a round with this peer.
+pub(super) fn review_truncated_round(schedule: &mut Schedule, link: LinkId, round: &Round, links: &mut Links, now: Time) {
     let is_private = round.is_private();
     if let Some(session) = links.get_mut(link) {
         let pause = (now.since(round.began) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
@@ -76,13 +87,13 @@ pub(super) fn review(schedule: &mut Schedule, link: LinkId, round: &Round, links
     }
     let Some(session) = links.get(link).filter(|_| round.has_found_missing) else { return };
     let Some((source, download)) = find_same_backlog(schedule, session, is_private) else { return };
-    let lasts = now.since(download.began);
+    let elapsed = now.since(download.began);
     let source_rtt = links.get(source).and_then(|source| source.line.idle_rtt());
     let is_nearer = session.line.idle_rtt().is_some_and(|rtt| Some(rtt * 2) < source_rtt);
     let may_be_faster =
-        session.downloads.rate.map_or(is_nearer || lasts > ROUND_MAX, |rate| rate > 2.0 * download.rate(now));
+        session.downloads.rate.map_or(is_nearer || elapsed > ROUND_MAX, |rate| rate > 2.0 * download.rate(now));
     if source != link
-        && lasts > GAP_RATE_CHECKED_AFTER
+        && elapsed > GAP_RATE_CHECKED_AFTER
         && download.rate(now) < GAP_RATE_MIN
         && may_be_faster
         && let Some(download) = schedule.get_mut(source, Side::Download { is_private })

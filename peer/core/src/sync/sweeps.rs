@@ -1,13 +1,16 @@
 //! Keeps reconciliation working when one of two peers refuses many of the other's transactions
 //! (docs/internals/reconciliation.md).
 //!
-//! A *round* is one comparison of stored transactions with a linked peer. It handles as many differences as fit into its
-//! messages, and leaves the rest to the next round. But refused transactions remain differences for ever. If they fill the
-//! messages, no round gets past them.
+//! A *round* is one comparison of stored transactions with a linked peer. It handles as many differences as
+//! fit into its messages, and leaves the rest to the next round. But refused transactions remain differences
+//! for ever. If they fill the messages, no round gets past them.
 //!
-//! A *sweep* solves this by comparing all ranges of the store in order. Each step looks like an ordinary round with one question
-//! and one answer, so the remote peer needs no support for sweeps. `Tiles` decides what to ask. This file decides when, and
-//! requests the missing transactions.
+//! A *sweep* solves this by comparing all ranges of the store in order. Each step looks like an ordinary
+//! round with one question and one answer, so the remote peer needs no support for sweeps. `Tiles` decides
+//! what to ask. This file decides when, and requests the missing transactions.
+//!
+//! A *tile* is one of the ranges that a sweep compares. A remote transaction is *settled* once this peer
+//! holds it or has refused it. A *floor* is the publication time before which retention keeps nothing.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -31,21 +34,30 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, PeerId, Time, TxId, WallTime};
 use crate::view::Size;
 
-/// Sweeps that run or are remembered, about 40 KB each. Beyond it the one that has rested longest is forgotten.
+/// Most sweeps that run or are remembered, at about 40 KB each. A further one replaces the sweep that has
+/// been idle longest.
 const SWEEPS_MAX: usize = 32;
-/// Sweeps of the same registers at a time. A further one begins only after `HEAD_START`, in case the others are with slow or lying peers.
+/// Most sweeps of the same registers at a time. More than one is allowed in case a remote peer is slow or
+/// lies.
 const PARALLEL_MAX: usize = 3;
+/// How long a sweep runs before another sweep of the same registers may begin.
 const HEAD_START: Duration = Duration::from_secs(30);
-/// After a round, steps go before further rounds for this long. Guess: many steps, and little delay for a drain.
-const TURN: Duration = Duration::from_secs(1);
-/// Unanswered steps in a row after which a sweep is abandoned. If a fifth of all frames is lost, that happens once in 3,500 steps.
+/// After an ordinary round, the steps of sweeps have priority over queued rounds for this long. Guess: time
+/// for many steps, and little delay for a drain.
+const PRIORITY_PERIOD: Duration = Duration::from_secs(1);
+/// Unanswered steps in a row after which a sweep is abandoned. If a fifth of all frames is lost, that happens
+/// once in 3,500 steps.
 const FAILURES_MAX: u32 = 8;
-/// Each refused transaction lets the tiles be remembered this much longer, so that at most ten a second are fetched again.
+/// Each refused transaction keeps a sweep's results valid for this much longer, so that at most ten refused
+/// transactions a second are fetched again.
 const MEMORY_PER_REFUSAL: Duration = Duration::from_millis(100);
-/// Each transaction that a sweep leaves unsettled delays the next one with that peer, which will meet it again. Guesses.
+/// Each transaction that a sweep leaves unsettled delays the next sweep with that peer by this much, because
+/// the next sweep will find it again. Guess.
 const PAUSE_PER_UNSETTLED: Duration = Duration::from_millis(3);
+/// Longest pause between two sweeps with one peer. Guess.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
-/// The share of obstructed rounds that lead to a sweep while the remote peer requests transactions. It is probably just catching up.
+/// The probability that a round which ran out of room starts a sweep, if the remote peer requested
+/// transactions in it. That peer is probably just catching up.
 const SHARE_WHILE_SERVING: f64 = 0.25;
 
 /// What earlier sweeps have found.
@@ -53,7 +65,8 @@ const SHARE_WHILE_SERVING: f64 = 0.25;
 struct SweepMemory {
     tiles: Tiles,
     expires: Time,
-    /// This peer's floor at the last sweep. If the floor falls, transactions that were settled may be missing again.
+    /// This peer's floor at the last sweep. If the floor falls, transactions that were settled may be missing
+    /// again.
     own_floor: WallTime,
 }
 
@@ -65,12 +78,13 @@ struct SweepProgress {
     floor: WallTime,
     /// Steps that were opened since the last answer.
     unanswered: u32,
-    /// What the present step has found missing.
+    /// The transactions that the current step has found missing.
     missing: Vec<TxId>,
+    /// How many of the missing transactions this peer has refused.
     refused: u32,
-    /// Transactions that are dated ahead.
+    /// How many are held back because they are dated in the future.
     held_back: u32,
-    /// Transactions that did not arrive, or were dropped for a reason that may pass.
+    /// How many did not arrive, or were dropped for a reason that may be temporary.
     missed: u32,
 }
 
@@ -81,7 +95,9 @@ struct Sweep {
     scope: Scope,
     registers: Vec<RegisterId>,
     memory: SweepMemory,
+    /// `None` while the sweep is not running.
     progress: Option<SweepProgress>,
+    /// The next sweep with this peer does not begin before this time.
     paused_until: Time,
 }
 
@@ -90,16 +106,18 @@ impl Sweep {
         self.scope == round.scope && self.registers == round.registers
     }
 
-    fn is_of(&self, round: &Round) -> bool {
+    fn matches_round(&self, round: &Round) -> bool {
         self.peer == round.peer && self.has_registers_of(round)
     }
 }
 
-/// All sweeps, the one with the latest step last.
+/// All running and remembered sweeps.
 #[derive(Debug, Default)]
 pub(crate) struct Sweeps {
+    /// The sweep that took the latest step is at the back.
     all: VecDeque<Sweep>,
-    turn_until: Time,
+    /// Until this time, steps have priority over queued rounds.
+    priority_until: Time,
 }
 
 impl Sweeps {
@@ -107,19 +125,20 @@ impl Sweeps {
         Size { name: "sweeps", len: self.all.len(), max: SWEEPS_MAX }
     }
 
-    /// Forgets what was settled, because refused transactions may be acceptable now, or held ones are lost.
+    /// Forgets the results of all sweeps. Called when refused transactions may have become acceptable, or
+    /// stored ones were lost.
     pub(crate) fn forget_all(&mut self) {
         self.all.clear();
     }
 
-    /// The same for one private register.
+    /// Forgets the results of the sweeps that cover this private register.
     pub(crate) fn forget_register(&mut self, id: RegisterId) {
         self.all.retain(|sweep| !sweep.registers.contains(&id));
     }
 
     /// Stops the sweep of a step whose link has ended. The next sweep skips what this one has settled.
     pub(super) fn abandon(&mut self, step: &Round) {
-        if let Some(sweep) = self.all.back_mut().filter(|sweep| sweep.is_of(step)) {
+        if let Some(sweep) = self.all.back_mut().filter(|sweep| sweep.matches_round(step)) {
             sweep.progress = None;
         }
     }
@@ -129,12 +148,14 @@ impl Sweeps {
         self.all.iter().any(|sweep| sweep.has_registers_of(round))
     }
 
-    /// Whether a step goes before the queued rounds.
-    pub(super) fn have_turn(&self, now: Time) -> bool {
-        now < self.turn_until
+    /// Whether steps have priority over queued rounds now.
+    pub(super) fn have_priority(&self, now: Time) -> bool {
+        now < self.priority_until
     }
 
-    /// Handles the end of a round that this peer has opened. Returns whether it was a step that has settled transactions.
+    /// Handles the end of a round that this peer has opened. If the round could not get past its differences,
+    /// begins a sweep, provided that `may_begin`. Returns whether the round was a step that has requested and
+    /// settled transactions.
     pub(super) fn round_ended(
         &mut self,
         round: &mut Round,
@@ -145,7 +166,7 @@ impl Sweeps {
         if round.is_sweep {
             return self.end_step(round, transactions, ctx);
         }
-        self.turn_until = ctx.now.time + TURN;
+        self.priority_until = ctx.now.time + PRIORITY_PERIOD;
         if may_begin && round.is_obstructed() && (round.sent == 0 || ctx.rng.random_bool(SHARE_WHILE_SERVING))
         {
             self.begin(round, ctx);
@@ -153,6 +174,8 @@ impl Sweeps {
         false
     }
 
+    /// Begins a sweep with the peer of `round`, unless a pause or a limit forbids it. Reuses the results of
+    /// an earlier sweep if they are still valid.
     fn begin(&mut self, round: &Round, ctx: &Context) {
         let now = ctx.now.time;
         let own_floor = ctx.store.floor;
@@ -167,7 +190,8 @@ impl Sweeps {
         }
         // A peer that leaves must learn what the remote peer lacks, so it can skip no tile.
         let is_leaving = ctx.lifecycle.is_draining || ctx.copy_checks.awaits_any(&round.registers);
-        // Other peers mostly hold the same.
+        // Prefer the last sweep with this peer. A sweep with another peer is useful too, because peers mostly
+        // hold the same transactions.
         let remembered = last
             .into_iter()
             .chain(alike().rev())
@@ -203,7 +227,7 @@ impl Sweeps {
             let number = ctx.rng.random();
             let now = ctx.now.time;
             if let Some(session @ &Session { link, .. }) = links.active_link_to(&sweep.peer)
-                && scope::of(session, sweep.scope == Scope::Private, ctx).as_ref() == Some(&compared)
+                && scope::shared_with(session, sweep.scope == Scope::Private, ctx).as_ref() == Some(&compared)
                 && let Some(progress) = &mut sweep.progress
                 && progress.unanswered < FAILURES_MAX
                 && !sweep.memory.tiles.is_overgrown()
@@ -228,7 +252,7 @@ impl Sweeps {
     /// The store queries for the answer to a step. `None`: the answer is of no use, and the step times out.
     pub(super) fn queries(&self, round: &Round, answer: &mut Sync) -> Option<Vec<RangeQuery>> {
         let is_busy = answer.partial && answer.ranges.is_empty();
-        let sweep = self.all.back().filter(|sweep| sweep.is_of(round) && !is_busy)?;
+        let sweep = self.all.back().filter(|sweep| sweep.matches_round(round) && !is_busy)?;
         sweep.memory.tiles.queries(&mut answer.ranges)
     }
 
@@ -241,7 +265,7 @@ impl Sweeps {
         session: &Session,
         ctx: &Context,
     ) -> Vec<TxId> {
-        let sweep = self.all.back_mut().filter(|sweep| sweep.is_of(round));
+        let sweep = self.all.back_mut().filter(|sweep| sweep.matches_round(round));
         let Some(Sweep { memory, progress: Some(progress), .. }) = sweep else { return Vec::new() };
         if memory.tiles.is_list(&answer.ranges) {
             scope::hide_erased(&mut answer.ranges, &mut views, round, session, ctx);
@@ -252,9 +276,11 @@ impl Sweeps {
         progress.missing.clone()
     }
 
-    /// Notes what has become of the transactions that a step has found. The last step gets the result of the sweep.
+    /// Records whether the transactions that a step found missing were stored, refused or missed. After the
+    /// last step, writes the result of the whole sweep into `round`. Returns whether the step has requested
+    /// and settled transactions.
     fn end_step(&mut self, round: &mut Round, transactions: &Dissemination, ctx: &Context) -> bool {
-        let Some(sweep) = self.all.back_mut().filter(|sweep| sweep.is_of(round)) else { return false };
+        let Some(sweep) = self.all.back_mut().filter(|sweep| sweep.matches_round(round)) else { return false };
         let Some(mut progress) = sweep.progress.take().filter(|_| !round.is_deferred) else { return false };
         let memory = &mut sweep.memory;
         let now = ctx.now.time;
@@ -292,9 +318,9 @@ impl Sweeps {
 
 /// What a step does about the transactions that it has found missing.
 pub(super) struct StepRequests {
-    /// To be requested.
+    /// The transactions to request.
     pub(super) want: Vec<TxId>,
-    /// On their way already.
+    /// The transactions that are already arriving, which the step only waits for.
     arriving: Vec<TxId>,
 }
 
@@ -318,7 +344,7 @@ impl StepRequests {
     pub(super) fn send(self, link: LinkId, schedule: &mut Schedule, links: &mut Links, ctx: &mut Context) {
         let Some(&mut Round { peer, scope, .. }) = schedule.get_mut(link, Side::Own) else { return };
         schedule.want(link, Side::Own, &self.want);
-        schedule.lack(link, Side::Own, &self.arriving, |_| true);
+        schedule.note_missing(link, Side::Own, &self.arriving, |_| true);
         ctx.signal(Signal::HeldBy { peer, ids: self.arriving });
         for want in self.want.chunks(IDS_PER_FRAME_MAX) {
             request(link, scope, want.to_vec(), links, ctx);

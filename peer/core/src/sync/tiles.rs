@@ -1,9 +1,14 @@
-//! Tracks the progress of a *sweep*, which compares this peer's whole store with a remote peer's. The transactions are divided
-//! into adjacent ranges, called *tiles*, which are compared from first to last.
+//! Tracks the progress of a *sweep*, which compares this peer's whole store with a remote peer's. The
+//! transactions are divided into adjacent ranges, called *tiles*, which are compared from first to last.
 //!
-//! A tile that differs is split until the remote peer can list its ids in one message. Each tile then stores a fingerprint (a
-//! count and a sum of ids) of the remote transactions that this peer already holds or has refused. The next sweep skips the tile
-//! if the remote peer still has that fingerprint. So memory and traffic do not grow with the number of refused transactions.
+//! A tile that differs is split until the remote peer can list its ids in one message. Each tile then stores
+//! a fingerprint (a count and a sum of ids) of the remote transactions that this peer already holds or has
+//! refused. The next sweep skips the tile if the remote peer still has that fingerprint. So memory and
+//! traffic do not grow with the number of refused transactions.
+//!
+//! In each step, `ask` makes the *question* for the remote peer, `queries` reads the store for the ranges of
+//! its answer, and `apply` updates the tiles. A *floor* is the publication time before which a peer keeps
+//! nothing.
 
 use super::ranges::without;
 use super::round::UNCOVERED_MAX;
@@ -12,20 +17,24 @@ use crate::message::{Fingerprint, SyncBound, SyncContent, SyncRange};
 use crate::types::TxId;
 use crate::types::bounds::{SYNC_IDS_MAX, SYNC_RANGES_MAX};
 
-/// Compared tiles that are kept; beyond it neighbours are merged. Four messages check them all.
+/// Most compared tiles that are kept. Beyond it, adjacent tiles are merged, so that four messages can check
+/// them all.
 const COMPARED_MAX: usize = 4 * SYNC_RANGES_MAX;
-/// All tiles; beyond it the sweep is abandoned. Each level of splitting adds at most `SYNC_RANGES_MAX`, so only a lying peer gets there.
+/// Most tiles of any state. Beyond it, the sweep is abandoned. Each level of splitting adds at most
+/// `SYNC_RANGES_MAX` tiles, so only a lying peer can cause that.
 const TILES_MAX: usize = 8 * COMPARED_MAX;
-/// Transactions in a tile that is listed.
+/// Most transactions in a tile that the remote peer is asked to list.
 const LISTED_MAX: u64 = SYNC_IDS_MAX as u64;
-/// Parts that a listed tile is split into if this peer holds too much of it.
+/// If this peer holds too many transactions in a listed tile to compare the ids, the tile is split into this
+/// many parts.
 const PARTS_PER_TILE: u32 = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TileState {
-    /// The remote peer is to be sent its fingerprint.
+    /// The tile's fingerprint has yet to be sent to the remote peer.
     Unchecked,
-    /// The remote peer is to list it. The larger of the two peers' numbers of transactions.
+    /// The peers differ, so the remote peer will be asked to list the tile. Holds the larger of the two
+    /// peers' transaction counts.
     Differs(u64),
     Compared,
 }
@@ -34,7 +43,7 @@ enum TileState {
 #[derive(Debug, Clone, Copy)]
 struct Tile {
     upper: SyncBound,
-    /// The remote peer's transactions that this peer holds or refuses.
+    /// The fingerprint of the remote peer's transactions that this peer holds or refuses.
     settled: Fingerprint,
     state: TileState,
 }
@@ -74,7 +83,7 @@ pub(super) struct Tiles {
     all: Vec<Tile>,
     /// The first tile of the last question. All before it are compared.
     next: usize,
-    /// The number of tiles in the last question.
+    /// The number of tiles in the last question. After `apply`, the number of tiles that replaced them.
     asked: usize,
     /// Transactions in the compared tiles that the remote peer lacks; `None` if they are not all known.
     pub(super) uncovered: Option<Vec<TxId>>,
@@ -111,7 +120,8 @@ impl Tiles {
         index.checked_sub(1).map_or(SyncBound::MIN, |previous| self.all[previous].upper)
     }
 
-    /// Merges the smallest neighbours. The last tile of a register stays apart if possible, because new transactions keep changing it.
+    /// Merges the smallest adjacent tiles until at most `COMPARED_MAX` compared ones are left. The last tile
+    /// of a register stays separate if possible, because new transactions keep changing it.
     fn merge_compared(&mut self) {
         while self.next > COMPARED_MAX {
             let cost = |index: &usize| {
@@ -126,11 +136,13 @@ impl Tiles {
         }
     }
 
-    /// The ranges of the next message: fingerprints, or one request for a list. The sweep must not be finished.
+    /// The ranges of the next message: fingerprints, or one request for a list. The sweep must not be
+    /// finished.
     pub(super) fn ask(&mut self) -> Vec<SyncRange> {
         self.next +=
             self.all[self.next..].iter().take_while(|tile| tile.state == TileState::Compared).count();
         self.merge_compared();
+        // Join adjacent tiles that differ, as long as one list has room for them.
         while let [one, other, ..] = &mut self.all[self.next..]
             && let (TileState::Differs(first), TileState::Differs(second)) = (one.state, other.state)
             && first + second <= LISTED_MAX
@@ -158,15 +170,17 @@ impl Tiles {
         matches!(self.all[self.next].state, TileState::Differs(_))
     }
 
-    /// Whether the answer is the requested list. A peer whose floor lies within the tile may answer with fingerprints instead.
+    /// Whether the answer is the requested list. A peer whose floor lies within the tile may answer with
+    /// fingerprints instead.
     pub(super) fn is_list(&self, answer: &[SyncRange]) -> bool {
         self.has_asked_for_list() && matches!(answer, [SyncRange { content: SyncContent::Ids(_), .. }])
     }
 
-    /// The store queries for the remote peer's answer. `None`: its ranges are not in order, or not within single tiles of the question.
+    /// The store queries for the remote peer's answer. `None`: its ranges are not in order, or not within
+    /// single tiles of the question.
     pub(super) fn queries(&self, answer: &mut Vec<SyncRange>) -> Option<Vec<RangeQuery>> {
         if answer.is_empty() && self.has_asked_for_list() {
-            // An empty list is not sent.
+            // The remote peer does not send an empty list, so supply it here.
             answer.push(self.question(self.next));
         }
         let (ids_max, parts) =
@@ -182,7 +196,8 @@ impl Tiles {
         answer.iter().map(query).collect()
     }
 
-    /// Replaces the tiles of the question by what the answer and the store's `views` of it show. Returns the ids that this peer lacks.
+    /// Replaces the tiles of the question by what the answer and the store's `views` of it show. Returns the
+    /// ids that this peer lacks.
     pub(super) fn apply(
         &mut self,
         answer: &[SyncRange],
@@ -199,7 +214,9 @@ impl Tiles {
             let mut from = self.lower(index);
             while let Some((range, view)) = parts.next_if(|(range, _)| range.upper <= tile.upper) {
                 if from < range.lower {
-                    // This part lies below a floor. In a private register it has only erased transactions there, and may have others here.
+                    // The remote peer has skipped this part because it lies below a floor. In a private
+                    // register, the remote peer has only erased transactions there, while this peer may have
+                    // others, so `uncovered` is no longer complete.
                     self.uncovered.take_if(|_| range.lower.register != SyncBound::MIN.register);
                     new.push(Tile::new(range.lower, TileState::Compared));
                 }
@@ -214,11 +231,14 @@ impl Tiles {
             if from > self.lower(index) {
                 new.extend((from < tile.upper).then(|| Tile::new(tile.upper, TileState::Unchecked)));
             } else if is_partial && answer.first().is_none_or(|first| first.lower < tile.upper) {
-                // The first difference always fits into an answer, and later ones may have been left out.
+                // The answer is partial, so the remote peer may have left this tile out: ask again. Only
+                // tiles before the first difference are known to be equal, because that difference always
+                // fits.
                 new.push(tile);
             } else {
                 new.push(Tile { state: TileState::Compared, ..tile });
-                // This peer's own transactions in the tile were not looked at.
+                // The remote peer has the expected fingerprint. This peer's own transactions in the tile were
+                // not examined, so `uncovered` may be incomplete.
                 self.uncovered.take_if(|_| tile.settled.count > 0);
             }
         }
