@@ -1,21 +1,27 @@
-//! Decides how far the wall clock can be trusted with something that cannot be undone, such as deleting a transaction or ending a ban.
+//! Decides how far the wall clock can be trusted with something that cannot be undone, such as deleting a
+//! transaction or ending a ban.
 //!
-//! The monotonic clock shows when the wall clock jumps, and linked peers show when it stays wrong. See docs/internals/clocks.md.
+//! The monotonic clock shows when the wall clock jumps, and linked peers show when it stays wrong. See
+//! docs/internals/clocks.md.
+//!
+//! The linked peers *outvote* the local clock if most of them agree that it is wrong.
 
 use std::time::Duration;
 
 use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use crate::types::{Now, Time, WallTime};
 
-/// The wall clock is steady once it has run without a jump for this long. A clock that is briefly a year ahead must not delete
-/// everything. Guess: a wrong clock after a boot or resume is corrected by then.
+/// The wall clock is steady once it has run without a jump for this long. A clock that is briefly a year
+/// ahead must not delete everything. Guess: a wrong clock after a boot or resume is corrected by then.
 pub(crate) const STEADY_AFTER: Duration = Duration::from_secs(600);
-/// Largest drift of the wall clock between two readings that does not count as a jump: more than any gradual correction.
+/// Largest drift of the wall clock between two readings that does not count as a jump: more than any gradual
+/// correction.
 const DRIFT_MS_MAX: u64 = 10_000;
-/// Linked peers that it takes to outvote the local clock. A single one may have the wrong clock itself, or be a stolen machine.
+/// It takes at least this many linked peers to outvote the local clock. A single peer may have a wrong clock
+/// itself, or be a stolen machine.
 pub const OUTVOTING_PEERS_MIN: usize = 2;
 
-/// What time it may really be. Both bounds equal the wall clock while nothing contradicts it.
+/// Bounds on the true time. Both equal the wall clock while nothing contradicts it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TimeBounds {
     /// The wall clock without a recent jump forward, and no later than the time of most linked peers.
@@ -27,7 +33,8 @@ pub struct TimeBounds {
 }
 
 impl TimeBounds {
-    /// The time for a final action that can wait until the clock is steady.
+    /// The time to use for an irreversible action, or `None` if the action should wait because the clock is
+    /// not steady.
     pub fn trusted(self) -> Option<WallTime> {
         self.is_steady.then_some(self.earliest)
     }
@@ -37,7 +44,7 @@ impl TimeBounds {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ClockTrust {
     last_reading: Now,
-    /// The last jump, or the start.
+    /// When the wall clock last jumped, or when the peer started.
     jumped_at: Time,
     /// The last reading before the recent jumps, until the clock is steady again.
     before_jumps: Option<Now>,
@@ -65,12 +72,14 @@ impl ClockTrust {
         is_jump
     }
 
-    /// Takes the median lead over the linked peers, and the size of the majority that finds this clock wrong, if there is one.
+    /// Records a comparison with the linked peers' clocks. `lead_ms` is the median of how far the local clock
+    /// is ahead of theirs. `majority` is the size of the majority that finds the local clock wrong, or 0 if
+    /// there is none.
     pub(crate) fn record_comparison(&mut self, lead_ms: i64, majority: usize) {
         match majority {
             0 => self.lead_ms = 0,
             OUTVOTING_PEERS_MIN.. => self.lead_ms = lead_ms,
-            // Too few peers decide nothing, so the earlier result stands.
+            // A single peer cannot outvote the clock, so the earlier result stands.
             _ => {}
         }
     }
@@ -102,8 +111,8 @@ impl ClockTrust {
     }
 }
 
-/// What the wall clocks of the linked peers show at one moment. Unlike the last comparison in [`ClockTrust`], they contradict a jump of
-/// the local clock at once.
+/// What the wall clocks of the linked peers show at one moment. Unlike the last comparison in [`ClockTrust`],
+/// they contradict a jump of the local clock at once.
 pub(crate) struct LinkedClocks {
     /// `None`: that peer has not sent its time.
     times: Vec<Option<WallTime>>,
@@ -122,7 +131,8 @@ impl LinkedClocks {
         if count < OUTVOTING_PEERS_MIN { None } else { *self.times.select_nth_unstable((count - 1) / 2).1 }
     }
 
-    /// Whether every linked peer would hold back a transaction with this date; `None` unless all have sent their time.
+    /// Whether `date` is so far in the future for every linked peer that each would hold back a transaction
+    /// with that date. `None` if there is no link, or a peer has not sent its time.
     pub(crate) fn is_too_far_ahead(&self, date: WallTime) -> Option<bool> {
         let lead_ms = |time: WallTime| date.as_unix_ms().saturating_sub(time.as_unix_ms());
         let least_ms = self.times.iter().map(|time| time.map(lead_ms)).min().flatten()?;

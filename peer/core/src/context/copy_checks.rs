@@ -1,24 +1,26 @@
 //! Before this peer leaves a private register, finds the transactions of which it holds the only known copy.
 //!
-//! Each comparison of stores with another member (a round of reconciliation) shows which transactions that member lacks. A
-//! transaction that all of these members lack has no other known copy.
+//! Each comparison of stores with another member (a round of reconciliation) shows which transactions that
+//! member lacks. A transaction that all of these members lack has no other known copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::data::register::RegisterId;
 use crate::types::{Time, TxId};
 
-/// Checks that are remembered; a further one replaces the oldest. Guess: more than an administrator runs at a time.
+/// Most checks that are remembered. A further one replaces the oldest. Guess: more than an administrator runs
+/// at a time.
 const CHECKS_MAX: usize = 16;
 
 #[derive(Debug)]
 struct CopyCheck {
     since: Time,
-    /// `None` until a round has ended. One round bounds it.
+    /// The transactions that every member compared so far lacks. `None` until a round has ended. The set only
+    /// shrinks, so the limit of one round bounds its size.
     uncovered: Option<BTreeSet<TxId>>,
 }
 
-/// The latest check of some registers.
+/// The latest check of each register that was checked.
 #[derive(Debug, Default)]
 pub(crate) struct CopyChecks(BTreeMap<RegisterId, CopyCheck>);
 
@@ -32,7 +34,8 @@ impl CopyChecks {
         self.0.insert(register, CopyCheck { since: now, uncovered: None });
     }
 
-    /// Records that a member holds all that was stored here of these sorted registers when a round `began`, except `uncovered`.
+    /// Records the result of a round that started at `began`: a member holds everything that this peer then
+    /// stored of `registers`, except `uncovered`. `registers` must be sorted.
     pub(crate) fn note_round(&mut self, began: Time, registers: &[RegisterId], uncovered: &[TxId]) {
         for (id, check) in &mut self.0 {
             if began >= check.since && registers.binary_search(id).is_ok() {
@@ -48,7 +51,8 @@ impl CopyChecks {
         self.0.iter().any(|(id, check)| check.uncovered.is_none() && registers.binary_search(id).is_ok())
     }
 
-    /// See [`RegisterView::uncovered`](crate::view::RegisterView::uncovered).
+    /// The transactions without another known copy, or `None` if no member has been compared
+    /// ([`RegisterView::uncovered`](crate::view::RegisterView::uncovered)).
     pub(crate) fn uncovered(&self, register: &RegisterId) -> Option<Vec<TxId>> {
         Some(self.0.get(register)?.uncovered.as_ref()?.iter().copied().collect())
     }

@@ -1,7 +1,11 @@
-//! The erasures that this peer has verified and accepted. An *erasure* is an owner's signed order to remove transaction bodies
-//! from a private register.
+//! The erasures that this peer has verified and accepted. An *erasure* is an owner's signed order to remove
+//! transaction bodies from a private register.
 //!
 //! Every subsystem checks this table before it sends or stores the body of a private transaction.
+//!
+//! An erasure's *mark* is a short hash that identifies it. A member's *confirmation* has the count and the
+//! sum of the marks of the erasures that it has carried out on its disk. A *trust domain* is the organisation
+//! that a register belongs to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,13 +20,15 @@ use crate::data::register::RegisterId;
 use crate::types::{PeerId, TxId};
 use crate::view::Size;
 
-/// What an owner may erase in one register. An erasure takes about 1 KB of memory and of each snapshot of the store, and an id 200 bytes.
+/// What an owner may erase in one register. An erasure takes about 1 KB of memory and of each snapshot of the
+/// store, and an id 200 bytes.
 const REGISTER_MAX: ErasureCount = ErasureCount { erasures: 20_000, ids: 250_000 };
-/// Each trust domain has room for three full registers. The roots that this peer trusts bound the number of trust domains.
+/// Each trust domain has room for three full registers. The roots that this peer trusts bound the number of
+/// trust domains.
 const DOMAIN_MAX: ErasureCount =
     ErasureCount { erasures: 3 * REGISTER_MAX.erasures, ids: 3 * REGISTER_MAX.ids };
 
-/// Some erasures, and the ids that they name, repeated ones included.
+/// A number of erasures, and the number of transaction ids in them. An id counts each time that it is named.
 #[derive(Debug, Clone, Copy, Default)]
 struct ErasureCount {
     erasures: usize,
@@ -48,14 +54,15 @@ impl ErasureCount {
 #[derive(Debug, Default)]
 pub(crate) struct RegisterErasures {
     pub(crate) by_mark: BTreeMap<u64, Arc<SignedErasure>>,
+    /// The transactions that these erasures name.
     ids: BTreeSet<TxId>,
     count: ErasureCount,
-    /// The last statement of each member, and of this peer.
+    /// The latest confirmation of each member, including this peer.
     pub(crate) confirmations: BTreeMap<PeerId, Confirmation>,
 }
 
 impl RegisterErasures {
-    /// What a member states that has purged all these erasures.
+    /// The confirmation of a member that has carried out all these erasures.
     pub(crate) fn full_confirmation(&self, version: u64) -> Confirmation {
         let sum = self.by_mark.keys().fold(0_u64, |sum, mark| sum.wrapping_add(*mark));
         Confirmation { version, count: self.by_mark.len() as u64, sum }
@@ -68,7 +75,8 @@ impl RegisterErasures {
         marks
     }
 
-    /// How many of the first marks a member has confirmed. A statement about other erasures than these counts for nothing.
+    /// How many erasures at the start of `marks_in_order` a member has confirmed. Returns 0 if the sum in its
+    /// confirmation shows that it covers other erasures.
     pub(crate) fn count_confirmed(&self, peer: &PeerId, marks_in_order: &[u64]) -> usize {
         let Some(stated) = self.confirmations.get(peer) else { return 0 };
         if stated.has_left() {
@@ -86,7 +94,8 @@ impl RegisterErasures {
 pub(crate) struct ErasureTable {
     registers: BTreeMap<RegisterId, RegisterErasures>,
     by_domain: BTreeMap<String, ErasureCount>,
-    /// The register of each erased transaction that a peer has asked for and could not store. The erased ids bound it.
+    /// The register of each erased transaction that a remote peer has requested and could not store. The
+    /// number of erased ids bounds its size.
     pub(crate) undeliverable: BTreeMap<TxId, RegisterId>,
 }
 
@@ -110,7 +119,7 @@ impl ErasureTable {
         Size { name: "erasures", len, max: limits.max(1) * DOMAIN_MAX.erasures }
     }
 
-    /// The last statement of a member, or an empty one.
+    /// The latest confirmation of a member, or an empty one.
     pub(crate) fn confirmation_of(&self, register: &RegisterId, peer: &PeerId) -> Confirmation {
         self.get(register).and_then(|known| known.confirmations.get(peer)).copied().unwrap_or_default()
     }
@@ -131,16 +140,18 @@ impl ErasureTable {
         self.get(register).is_some_and(|known| known.by_mark.contains_key(&mark))
     }
 
-    /// `private`: the id of the transaction's register, if that is private.
+    /// Whether a transaction is erased. `private`: the id of the transaction's register, if that is private.
     pub(crate) fn is_erased(&self, private: Option<RegisterId>, id: &TxId) -> bool {
         private.and_then(|register| self.get(&register)).is_some_and(|known| known.ids.contains(id))
     }
 
-    /// Whether an erasure of any register names this id. The transaction is erased only if it belongs to that register.
+    /// Whether an erasure of any register names this id. The transaction is erased only if it belongs to that
+    /// register.
     pub(crate) fn names(&self, id: &TxId) -> bool {
         self.registers.values().any(|known| known.ids.contains(id))
     }
 
+    /// Whether the transaction in this envelope is erased.
     pub(crate) fn covers(&self, envelope: &Envelope) -> bool {
         self.is_erased(envelope.header().private, &envelope.id())
     }
@@ -149,8 +160,9 @@ impl ErasureTable {
         self.get(register).map(|known| known.count).unwrap_or_default()
     }
 
-    /// Fails with a sentence if the register has no room for a new erasure. Only the peer at which it is ordered checks this: two owners
-    /// may take the last room at the same time, and the members must follow both.
+    /// Returns a message for the user if the register has no room for a new erasure. Only the peer at which
+    /// the erasure is ordered checks this: two owners may take the last room at the same time, and the
+    /// members must apply both erasures.
     pub(crate) fn check_register_room(&self, signed: &SignedErasure) -> Result<(), String> {
         if self.count_of(&signed.erasure.register).has_room(signed, REGISTER_MAX) {
             return Ok(());
@@ -162,7 +174,9 @@ impl ErasureTable {
         ))
     }
 
-    /// Fails with a sentence if the register's trust domain has no room for a further erasure.
+    /// Returns a message for the user if the register's trust domain has no room for a further erasure.
+    /// Registers that the administrator has left or resumed do not count towards the domain. A resumed
+    /// register has a limit of the same size to itself.
     pub(crate) fn check_domain_room(
         &self,
         signed: &SignedErasure,

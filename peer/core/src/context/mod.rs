@@ -1,8 +1,9 @@
-//! `Context`: the state that `Peer` passes to every subsystem. It holds the configuration, the identity, the time of the current input, the
-//! timers, and the queues of outputs, evidence and signals to other subsystems.
+//! `Context`: the state that `Peer` passes to every subsystem. It holds the configuration, the identity, the
+//! time of the current input, the timers, and the queues of outputs, evidence and signals to other
+//! subsystems.
 //!
-//! An *effect* is an output, such as a store write, that the driver (the code that does the I/O) carries out and answers with a later
-//! input. `Operations` tracks a subsystem's unanswered effects by token.
+//! An *effect* is an output, such as a store write, that the driver (the code that does the I/O) carries out
+//! and answers with a later input. `Operations` tracks a subsystem's unanswered effects by token.
 
 pub mod clock_trust;
 pub(crate) mod copy_checks;
@@ -56,36 +57,41 @@ pub(crate) struct Lifecycle {
     pub(crate) phase: Phase,
     /// Submissions are refused: stored transactions are being handed over, or have been.
     pub(crate) is_draining: bool,
-    /// Everything was handed over, and the members are told that this peer leaves.
+    /// All transactions were handed over, and the network's members are told that this peer leaves.
     pub(crate) has_left: bool,
-    /// The process ends.
+    /// The process is shutting down.
     pub(crate) is_stopping: bool,
 }
 
-/// A store with less room than this counts as full when a body does not fit. With more, it still takes most transactions (guess).
+/// If a body does not fit and the store has less room than this, the store counts as full. With more room, it
+/// still takes most transactions. Guess.
 const USABLE_ROOM_BYTES_MIN: u64 = 1024 * 1024;
 
 /// What is known of the store.
 #[derive(Debug)]
 pub(crate) struct StoreStatus {
-    /// Number of stored transactions: the store's count when the last round of reconciliation opened, plus arrivals since.
+    /// Number of stored transactions: the store's count when the last round of reconciliation opened, plus
+    /// arrivals since.
     pub(crate) held: u64,
-    /// Transactions of open registers that were written since the start, and losses by damage. Private ones do not count, because
-    /// every linked peer can see when this number changes.
+    /// Counts the transactions of open registers that were written since the start, and losses through
+    /// damage. Private transactions do not count, because every linked peer can see when this number changes.
     pub(crate) open_changes: u64,
-    /// Transactions published before this are not accepted. They are kept only if they are in the outbox, that is, if they were submitted
-    /// at this peer and no other peer is known to hold them.
+    /// Transactions published before this are not accepted. They are kept only if they are in the outbox,
+    /// that is, if they were submitted at this peer and no other peer is known to hold them.
     pub(crate) floor: WallTime,
-    /// The floor that earlier runs have left, perhaps with other settings. A higher floor is the work of the present retention.
+    /// The value of `floor` at the start, which earlier runs may have set under other retention settings. If
+    /// `floor` is higher, the current retention has raised it.
     pub(crate) inherited_floor: WallTime,
-    /// The highest floor of any register since the start. A floor falls when the clock is set back or a declaration retains for longer,
-    /// so a transaction published before this may be acceptable and yet have been removed.
+    /// The highest floor of any register since the start. A floor falls when the clock is set back or a
+    /// register's retention is lengthened. A transaction published before this time may therefore be
+    /// acceptable now, although retention has already removed it once.
     pub(crate) removed_before: WallTime,
-    /// Why nothing can be written.
+    /// Why the store cannot write; `None` while it works.
     pub(crate) fault: Option<StoreFault>,
     /// The size of the largest body that the disk has room for.
     room_bytes: u64,
-    /// The size of the smallest body that was left at other peers for lack of room, until there is room for it.
+    /// The size of the smallest body that was left at other peers for lack of room, until there is room for
+    /// it.
     pub(crate) unfetched_bytes: Option<u64>,
 }
 
@@ -125,7 +131,7 @@ pub(crate) enum Signal {
     Arrived { id: TxId, is_kept: bool },
     /// A transaction that reconciliation waits for has come by a push; [`Signal::Arrived`] follows.
     Pushed { id: TxId },
-    /// A part of a transaction has come in.
+    /// A part of a transaction has arrived.
     Progressed { id: TxId },
     /// Reconciliation has found that `peer` holds these transactions, which are arriving here.
     HeldBy { peer: PeerId, ids: Vec<TxId> },
@@ -133,14 +139,16 @@ pub(crate) enum Signal {
     UnknownCertificate { link: LinkId, from: PeerId },
     /// A transaction from `from` has an untrusted signer and is to be quarantined.
     Untrusted { push: Push, from: PeerId, reason: String },
-    /// Rounds of reconciliation are due: they confirm a changed outbox with fewer queries, and bring restored transactions to other peers.
+    /// Requests rounds of reconciliation. They confirm a changed outbox with fewer queries, bring restored
+    /// transactions to other peers, and fetch transactions for which the disk has room again.
     Compare,
-    /// Pushes to `peer` were dropped because its line had no room, so reconciliation has to bring their transactions.
+    /// Pushes to `peer` were dropped because its line had no room, so reconciliation has to bring their
+    /// transactions.
     PushesDropped { peer: PeerId },
     /// An erasure was admitted.
     Erased(Arc<SignedErasure>),
-    /// The members, writers or retention of a private register have changed, or it is new or gone. `removed`: the peers that a
-    /// declaration has just removed.
+    /// The members, writers or retention of a private register have changed, or it is new or gone. `removed`:
+    /// the peers that a declaration has just removed.
     RegisterChanged { id: RegisterId, removed: Vec<PeerId> },
 }
 
@@ -151,8 +159,9 @@ pub(crate) struct Context {
     /// SPIFFE URI of this peer.
     pub(crate) uri: String,
     pub(crate) me: PeerId,
+    /// The number that identifies this start of the peer.
     pub(crate) incarnation: u64,
-    /// When this peer began.
+    /// When this peer started.
     pub(crate) began: Now,
     /// When the current input arrived.
     pub(crate) now: Now,
@@ -243,7 +252,8 @@ impl Context {
         self.event(Event::Evidence { peer, kind, detail });
     }
 
-    /// The retention floor of a transaction's register: transactions published before this time are not accepted.
+    /// The retention floor of a transaction's register: transactions published before this time are not
+    /// accepted.
     pub(crate) fn floor_of(&self, header: &Header) -> WallTime {
         let private = header.private.and_then(|id| self.registers.get(&id));
         private.map_or(self.store.floor, |register| register.floor(self.now.wall))
@@ -260,7 +270,8 @@ impl Context {
         }
     }
 
-    /// Notes the room on the store's disk, and looks for the bodies that fit now.
+    /// Records the size of the largest body that the disk has room for. If a full store is usable again, or a
+    /// skipped body fits now, requests reconciliation to fetch what is missing.
     pub(crate) fn note_room(&mut self, body_bytes: u64) {
         let has_grown = std::mem::replace(&mut self.store.room_bytes, body_bytes) < body_bytes;
         if has_grown
@@ -280,7 +291,8 @@ impl Context {
         self.store.room_bytes < USABLE_ROOM_BYTES_MIN && matches!(self.store.fault, Some(StoreFault::Full(_)))
     }
 
-    /// Whether the store has room for a body that is about to be downloaded. If it has not, the status reports that.
+    /// Whether the store has room for a body that is about to be downloaded. If it has not, the status
+    /// reports that.
     pub(crate) fn check_room(&mut self, body_bytes: u64) -> bool {
         if body_bytes <= self.store.room_bytes {
             return true;
@@ -293,7 +305,7 @@ impl Context {
         false
     }
 
-    /// The timer fires at the earlier of `at` and what it was set to.
+    /// Sets the timer to `at`, unless it is already set to an earlier time. `None` changes nothing.
     pub(crate) fn wake_at(&mut self, timer: Timer, at: impl Into<Option<Time>>) {
         if let Some(at) = at.into() {
             self.timers.set(timer, at);
@@ -318,7 +330,8 @@ impl Context {
     }
 }
 
-/// Effects that a subsystem waits for, each with its purpose.
+/// The effects that a subsystem waits for. Each has a *purpose* `P`: what the subsystem needs to handle the
+/// answer.
 #[derive(Debug)]
 pub(crate) struct Operations<P>(BTreeMap<OpId, P>);
 
@@ -329,7 +342,7 @@ impl<P> Default for Operations<P> {
 }
 
 impl<P> Operations<P> {
-    /// Starts an effect and returns its token.
+    /// Registers an effect and returns its token, which the caller puts into the `Output`.
     pub(crate) fn begin(&mut self, purpose: P, ctx: &mut Context) -> OpId {
         let op = ctx.next_op();
         self.0.insert(op, purpose);

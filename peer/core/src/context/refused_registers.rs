@@ -1,5 +1,6 @@
-//! Remembers the private registers whose declarations (the signed lists of their members) this peer refuses, so that its status can name
-//! them. Other members offer a refused declaration again and again, so a refusal that is not repeated is forgotten.
+//! Remembers the private registers whose declarations (the signed lists of their members) this peer refuses,
+//! so that its status can name them. Other members offer a refused declaration again and again, so a refusal
+//! that is not repeated is forgotten.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,15 +13,19 @@ use crate::event::Event;
 use crate::types::Time;
 use crate::view::RefusedRegister;
 
-/// Registers that are remembered; a further one replaces the oldest refusal of the trust domain that has the most.
+/// Most registers that are remembered. A further one replaces the oldest refusal of the trust domain
+/// (organisation) that has the most refusals.
 const REGISTERS_MAX: usize = 32;
-/// Characters of a reason, which may quote the remote peer.
+/// A reason is cut to this length, because it may quote the remote peer.
 const REASON_CHARS_MAX: usize = 500;
-/// More than twice the time after which a member offers a refused register again.
+/// A refusal is forgotten unless it is repeated within this time. That is more than twice the time after
+/// which a member offers a refused register again.
 const REFUSAL_TTL: Duration = Duration::from_secs(180);
-/// A member refuses outdated declarations whenever a change spreads. Only refusals that last this long, two exchanges, are a fault.
+/// Refusals in a register that this peer holds are reported only once they have recurred for this long, which
+/// is two exchanges. Brief refusals of outdated declarations are normal while a change spreads.
 const FAULT_AFTER: Duration = Duration::from_secs(20);
-/// Part of the reason for a refusal that is no fault: the register is not for this peer.
+/// A refusal whose reason contains this text is not recorded: the register is simply not meant for this peer.
+/// The text comes from `RegisterTable::admit_first`.
 const NOT_LISTED: &str = "does not list this peer";
 
 #[derive(Debug)]
@@ -35,7 +40,8 @@ struct Refusal {
 pub(crate) struct RefusedRegisters(BTreeMap<String, Refusal>);
 
 impl RefusedRegisters {
-    /// Records a refused declaration, and forgets the refusals of a register when one of its declarations is admitted.
+    /// Records a refused declaration, and forgets the refusals of a register when one of its declarations is
+    /// admitted.
     pub(crate) fn observe(&mut self, event: &Event, now: Time) {
         match event {
             Event::RegisterChanged { register, .. } | Event::ParticipationChanged { register, .. } => {
@@ -67,7 +73,8 @@ impl RefusedRegisters {
         self.0.insert(register.to_owned(), Refusal { reason, first, last: now });
     }
 
-    /// Why this peer refuses declarations of the register, if that needs attention. A name conflict is reported by the register itself.
+    /// Why this peer refuses declarations of the register, if that needs attention. A name conflict is
+    /// reported by the register itself.
     pub(crate) fn reason(&self, name: &str, table: &RegisterTable, now: Time) -> Option<String> {
         let refusal = self.0.get(name).filter(|refusal| now.since(refusal.last) < REFUSAL_TTL)?;
         let is_fault = table.named(name).is_none_or(|(_, register)| {

@@ -1,5 +1,5 @@
-//! Penalty points for misbehaving peers. A bad signature, body or frame adds points, which decay over time; other evidence adds none. A
-//! peer with many points is first graylisted, then banned temporarily.
+//! Penalty points for misbehaving peers. A bad signature, body or frame adds points, which decay over time;
+//! other evidence adds none. A peer with many points is first graylisted, then banned temporarily.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,19 +14,22 @@ pub(crate) const GRAYLISTED: f64 = 50.0;
 pub(crate) const BANNED: f64 = 100.0;
 /// Half-life of penalty points. Guess: a peer that has been fixed is trusted again within an hour.
 const HALF_LIFE: Duration = Duration::from_secs(10 * 60);
-/// Points deducted for each transaction that the peer delivers first. Guess: a thousand deliveries offset one bad signature. Scores
-/// never go below zero.
+/// Points deducted for each transaction that the peer delivers first. Guess: a thousand deliveries offset one
+/// bad signature. Scores never go below zero.
 const FIRST_DELIVERY: f64 = 0.04;
-/// Length of the first evidence ban; each further one doubles, up to [`BAN_MAX`]. Guess: longer than a restart takes.
+/// Length of the first evidence ban; each further one doubles, up to [`BAN_MAX`]. Guess: longer than a
+/// restart takes.
 pub(crate) const BAN_MIN: Duration = Duration::from_secs(5 * 60);
 /// Length of the longest ban. Guess: an administrator has investigated by then.
 pub(crate) const BAN_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Bans older than this do not lengthen the next one.
 const BAN_HISTORY_TTL: Duration = Duration::from_secs(48 * 3600);
-/// Maximum number of scored peers; beyond it the lowest score is dropped. Guess: the number of certificates that one attacker holds.
+/// Maximum number of scored peers; beyond it the lowest score is dropped. Guess: the number of certificates
+/// that one attacker holds.
 const SCORED_MAX: usize = 1024;
 
-/// Points that one piece of evidence costs: what an honest peer never does costs most. Documented in docs/operating/remove-access.md.
+/// The penalty points for one piece of evidence. Faults that an honest peer never commits cost most.
+/// Documented in docs/operating/remove-access.md.
 pub(crate) const fn points(kind: EvidenceKind) -> f64 {
     match kind {
         EvidenceKind::BadSignature => 40.0,
@@ -41,15 +44,18 @@ pub(crate) const fn points(kind: EvidenceKind) -> f64 {
 
 #[derive(Debug, Default)]
 struct Score {
+    /// The points at the time `at`. They have decayed since.
     points: f64,
     at: Time,
+    /// How many bans count towards the length of the next one.
     bans: u32,
     banned_at: Time,
     banned_until: Time,
 }
 
 impl Score {
-    fn now(&self, now: Time) -> f64 {
+    /// The points after their decay until `now`.
+    fn decayed_points(&self, now: Time) -> f64 {
         let halves = now.since(self.at).as_secs_f64() / HALF_LIFE.as_secs_f64();
         self.points * (-halves).exp2()
     }
@@ -68,7 +74,7 @@ impl Reputation {
 
     /// Points against a peer now.
     pub(crate) fn of(&self, peer: &PeerId, now: Time) -> f64 {
-        self.scores.get(peer).map_or(0.0, |score| score.now(now))
+        self.scores.get(peer).map_or(0.0, |score| score.decayed_points(now))
     }
 
     /// Whether the peer gets bodies only on request.
@@ -76,7 +82,8 @@ impl Reputation {
         !self.scores.is_empty() && self.of(peer, now) >= GRAYLISTED
     }
 
-    /// Adds the points for one piece of evidence. Returns the length of the ban if the score reaches the threshold.
+    /// Adds the points for one piece of evidence. Returns the length of the ban if the score reaches the
+    /// threshold.
     pub(crate) fn charge(&mut self, peer: PeerId, kind: EvidenceKind, now: Time) -> Option<Duration> {
         if points(kind) <= 0.0 {
             return None;
@@ -84,10 +91,11 @@ impl Reputation {
         self.make_room(&peer, now);
         let score = self.scores.entry(peer).or_default();
         if now < score.banned_until {
-            // The evidence was in flight when the ban began, or was relayed by other peers. It does not extend the ban.
+            // The evidence was in flight when the ban began, or was relayed by other peers. It does not
+            // extend the ban.
             return None;
         }
-        score.points = score.now(now) + points(kind);
+        score.points = score.decayed_points(now) + points(kind);
         score.at = now;
         if score.points < BANNED {
             return None;
@@ -96,7 +104,8 @@ impl Reputation {
             score.bans = 0;
         }
         let length = BAN_MIN.saturating_mul(2_u32.saturating_pow(score.bans)).min(BAN_MAX);
-        // The peer returns graylisted, so that further misbehaviour is caught quickly.
+        // The peer keeps these points, which decay during the ban too, so that further misbehaviour is caught
+        // sooner.
         score.points = GRAYLISTED;
         score.bans = score.bans.saturating_add(1);
         score.banned_at = now;
@@ -116,11 +125,12 @@ impl Reputation {
         self.scores.remove(peer);
     }
 
+    /// If the table is full and has no entry for `peer`, drops the lowest score.
     fn make_room(&mut self, peer: &PeerId, now: Time) {
         if self.scores.len() < SCORED_MAX || self.scores.contains_key(peer) {
             return;
         }
-        let least = self.scores.iter().min_by(|(_, one), (_, other)| one.now(now).total_cmp(&other.now(now)));
+        let least = self.scores.iter().min_by(|(_, one), (_, other)| one.decayed_points(now).total_cmp(&other.decayed_points(now)));
         if let Some(least) = least.map(|(peer, _)| *peer) {
             self.scores.remove(&least);
         }

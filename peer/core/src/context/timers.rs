@@ -1,47 +1,65 @@
-//! The deadlines of all subsystems, at most one for each `Timer`. Subsystems set them through `Context`. `Peer` reports the earliest to its
-//! driver, and on `Input::Tick` runs the handler of each timer that is due.
+//! The deadlines of all subsystems, at most one for each `Timer`. Subsystems set them through `Context`.
+//! `Peer` reports the earliest to its driver, and on `Input::Tick` runs the handler of each timer that is
+//! due.
 
 use litemap::LiteMap;
 
 use crate::event::Wake;
 use crate::types::Time;
 
-/// What a deadline is for. Timers that are due together fire in this order.
+/// What a deadline is for. Timers that are due together fire in this order. `peer.rs` has the handler of
+/// each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     Dial,
     Liveness,
+    /// Forwards a batch of membership changes.
     News,
+    /// Compares the records of the network's peers with a linked peer.
     Exchange,
     Acks,
     Resend,
     Announce,
     Fetch,
+    /// Requests chunks of large bodies.
     Bodies,
     Offers,
+    /// Releases transactions that were held back because they are dated in the future.
     HeldBack,
+    /// Starts the periodic rounds of reconciliation.
     SyncPeriodic,
+    /// Ends the rounds of reconciliation that are over, and opens queued ones.
     SyncRound,
+    /// Asks other peers whether they hold the transactions in this peer's outbox.
     Outbox,
     Delivered,
     Drain,
+    /// Asks other peers whether they hold given transactions.
     Holders,
     Quarantine,
+    /// Forgets peers that have been unreachable for too long.
     Forget,
     Retention,
     Bans,
     Registers,
+    /// Answers other peers' questions about which transactions this peer stores.
     Holds,
+    /// Starts submissions that flow control has delayed.
     FlowControl,
+    /// Continues submissions that have waited to learn whether their register is open.
     Undecided,
     Erasures,
+    /// Removes erased bodies from the disk.
     Purge,
+    /// Sends `Observe` on the links that leave through this peer's NAT.
     Observe,
     Neighbours,
+    /// Checks the attempts at NAT hole punching.
     Punches,
 }
 
 impl Timer {
+    /// The reason that the driver is given for this timer's deadline.
     fn wake(self) -> Wake {
         match self {
             Self::Dial | Self::Observe | Self::Neighbours | Self::Punches => Wake::Dial,

@@ -1,12 +1,12 @@
-//! Synchronises erasures between two linked members of a private register, together with the members' confirmations that they
-//! have carried them out. An *erasure* is an owner's signed order to remove transaction bodies, and its *mark* is a short hash of
-//! it.
+//! Synchronises erasures between two linked members of a private register, together with the members'
+//! confirmations that they have carried them out. An *erasure* is an owner's signed order to remove
+//! transaction bodies, and its *mark* is a short hash of it.
 //!
-//! Peer A sends checksums of its erasures. Where B's checksums differ, B replies with its marks. A then sends the erasures that B
-//! lacks, and requests those that it lacks itself.
+//! Peer A sends checksums of its erasures. Where B's checksums differ, B replies with its marks. A then sends
+//! the erasures that B lacks, and requests those that it lacks itself.
 //!
-//! The steps are stateless and limited in size. A peer that has accepted a new erasure sends its checksums again, so a large
-//! difference is resolved over several passes.
+//! The steps are stateless and limited in size. A peer that has accepted a new erasure sends its checksums
+//! again, so a large difference is resolved over several passes.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -29,34 +29,37 @@ use crate::message::Message;
 use crate::message::digests::{count_parts, find_differing, split_into_frames, sum_parts};
 use crate::types::{LinkId, PeerId, TxId};
 
-/// Erasures in one part of a summary, as long as `ERASURE_SUMS_MAX` allows: their list takes 1 KB.
+/// The marks are split so that each checksum of a summary covers about this many erasures, as far as
+/// `ERASURE_SUMS_MAX` allows. Listing that many takes 1 KB.
 const ERASURES_PER_SUM: usize = 128;
-/// Erasures that are sent or asked for in answer to one frame.
+/// Most erasures that are sent or requested in answer to one frame.
 const ANSWER_ERASURES_MAX: usize = 256;
-/// Frames of erasures in answer to one frame, well within a link's queue.
+/// Most frames of erasures in answer to one frame, well within a link's queue.
 const ANSWER_FRAMES_MAX: usize = 4;
-/// Registers that are listed in answer to one frame.
+/// Most registers that are answered for one frame of summaries.
 const ANSWER_LISTS_MAX: usize = 16;
 
-/// Whether the remote peer of a link reads erasures, and may learn of this register's.
-pub(super) fn shares(link: LinkId, register: RegisterId, links: &Links, ctx: &Context) -> bool {
+/// Whether the remote peer of a link supports erasures, and may learn about this register.
+pub(super) fn may_exchange(link: LinkId, register: RegisterId, links: &Links, ctx: &Context) -> bool {
     links
         .get(link)
         .is_some_and(|session| session.capabilities.reads_erasures && session.may_know(Some(register), ctx))
 }
 
-/// The links to the members of a register that read erasures.
+/// The links to those members of a register that support erasures.
 pub(super) fn member_links(register: RegisterId, links: &Links, ctx: &Context) -> Vec<LinkId> {
     let members = ctx.registers.get(&register).into_iter().flat_map(|register| register.members.iter());
     let linked = members.filter_map(|peer| links.active_link_to(peer)).map(|session| session.link);
-    linked.filter(|link| shares(*link, register, links, ctx)).collect()
+    linked.filter(|link| may_exchange(*link, register, links, ctx)).collect()
 }
 
 pub(super) fn send(link: LinkId, message: ErasureMessage, links: &mut Links, ctx: &mut Context) {
-    // In the queue of declarations, so that an erasure arrives after the declaration that makes its signer an owner.
+    // Use the same queue as declarations (the signed lists of members), so that an erasure arrives after the
+    // declaration that makes its signer an owner.
     links.send(link, SendPriority::Push, Message::Erasures(message), ctx);
 }
 
+/// Splits the marks into `parts` by their first byte, and returns the checksum of each part.
 fn sum_marks(known: Option<&RegisterErasures>, parts: usize) -> Vec<u64> {
     let marks = known.into_iter().flat_map(|known| known.by_mark.keys());
     sum_parts(marks.map(|mark| (mark.to_be_bytes()[0], *mark)), parts)
@@ -81,7 +84,7 @@ pub(crate) fn send_summaries(link: LinkId, links: &mut Links, ctx: &mut Context)
         let confirmations = digest_confirmations(&confirmations_of(*register, ctx));
         ErasureSummary { register: *register, sums: sum_marks(Some(known), parts), confirmations }
     };
-    let shared = ctx.erasures.iter().filter(|(register, _)| shares(link, **register, links, ctx));
+    let shared = ctx.erasures.iter().filter(|(register, _)| may_exchange(link, **register, links, ctx));
     for summaries in split_into_frames(shared.map(summarize), |summary| 8 * summary.sums.len()) {
         send(link, ErasureMessage::Summaries(summaries), links, ctx);
     }
@@ -94,8 +97,9 @@ pub(super) fn answer_summaries(
     links: &mut Links,
     ctx: &mut Context,
 ) {
-    summaries.retain(|summary| shares(link, summary.register, links, ctx));
-    // At random, so that differences that remain do not hide others.
+    summaries.retain(|summary| may_exchange(link, summary.register, links, ctx));
+    // Only `ANSWER_LISTS_MAX` registers are answered. A random order keeps permanent differences from hiding
+    // the others.
     summaries.shuffle(&mut ctx.rng);
     let mut answered = 0;
     for theirs in summaries {
@@ -114,14 +118,16 @@ pub(super) fn answer_summaries(
     }
 }
 
-/// This peer's marks from the first to the last part that differs, or a random stretch of them that fits into a frame.
+/// This peer's marks from the first to the last part that differs, or a random stretch of them that fits into
+/// a frame.
 fn list_differing(theirs: &ErasureSummary, ctx: &mut Context) -> Option<ErasureMessage> {
     let known = ctx.erasures.get(&theirs.register);
     let differing = find_differing(&sum_marks(known, theirs.sums.len()), &theirs.sums);
+    // The parts are ranges of a mark's first byte.
     let mut lowest = u64::from(*differing.first()?.start()) << 56;
     let mut highest = u64::from(*differing.last()?.end()) << 56 | u64::MAX >> 8;
     let all: Vec<u64> =
-        known.into_iter().flat_map(|it| it.by_mark.range(lowest..=highest)).map(|(mark, _)| *mark).collect();
+        known.into_iter().flat_map(|erasures| erasures.by_mark.range(lowest..=highest)).map(|(mark, _)| *mark).collect();
     let start = ctx.rng.random_range(0..all.len().div_ceil(MARKS_PER_FRAME_MAX).max(1)) * MARKS_PER_FRAME_MAX;
     let end = all.len().min(start + MARKS_PER_FRAME_MAX);
     if start > 0 {
@@ -146,7 +152,7 @@ pub(super) fn answer_list(
     links: &mut Links,
     ctx: &mut Context,
 ) {
-    if !shares(link, register, links, ctx) || range.is_empty() {
+    if !may_exchange(link, register, links, ctx) || range.is_empty() {
         return;
     }
     theirs.sort_unstable();
@@ -155,7 +161,8 @@ pub(super) fn answer_list(
         ours.map(|(mark, _)| *mark).filter(|mark| theirs.binary_search(mark).is_err()).collect();
     let entries = confirmations_of(register, ctx);
     if !lacked.is_empty() && !entries.is_empty() {
-        // A peer with a new disk may refuse all of them. It must still withdraw what it had confirmed.
+        // A remote peer with a new disk may refuse all these erasures. Send it the confirmations anyway, so
+        // that it withdraws the one that it made with its old disk.
         send(link, ErasureMessage::Confirmations(Confirmations { register, entries }), links, ctx);
     }
     send_erasures(link, register, lacked, links, ctx);
@@ -176,26 +183,27 @@ pub(super) fn send_erasures(
     ctx: &mut Context,
 ) {
     marks.shuffle(&mut ctx.rng);
-    let Some(known) = ctx.erasures.get(&register).filter(|_| shares(link, register, links, ctx)) else {
+    let Some(known) = ctx.erasures.get(&register).filter(|_| may_exchange(link, register, links, ctx)) else {
         return;
     };
     if let Some(session) = links.get_mut(link) {
         session.registers.set_refused_headers(
             register,
-            find_refused(register, known, &marks, ctx),
+            find_refused_headers(register, known, &marks, ctx),
             ctx.now.time,
         );
     }
     let found = marks.iter().filter_map(|mark| known.by_mark.get(mark)).take(ANSWER_ERASURES_MAX);
-    let bytes_of = |one: &Arc<SignedErasure>| one.signed.len() + one.signature.len() + one.certificate.len();
+    let bytes_of = |signed: &Arc<SignedErasure>| signed.signed.len() + signed.signature.len() + signed.certificate.len();
     for records in split_into_frames(found.cloned(), bytes_of).into_iter().take(ANSWER_FRAMES_MAX) {
         send(link, ErasureMessage::Records(records), links, ctx);
     }
 }
 
-/// The transactions that a member cannot store if it lacks these erasures: only those name them that this peer has signed, and it is no
-/// owner any more.
-fn find_refused(
+/// The erased transactions whose headers a member cannot store, given that it lacks the erasures `lacked`. A
+/// member refuses an erasure that it gets from the signer itself once the signer is no longer an owner. The
+/// result has the transactions that only such erasures, signed by this peer, name.
+fn find_refused_headers(
     register: RegisterId,
     known: &RegisterErasures,
     lacked: &[u64],
@@ -205,13 +213,13 @@ fn find_refused(
         return BTreeSet::new();
     };
     let is_refused =
-        |one: &SignedErasure| one.erasure.signer == ctx.uri && !one.erasure.is_of_owner(&declaration);
+        |signed: &SignedErasure| signed.erasure.signer == ctx.uri && !signed.erasure.is_of_owner(&declaration);
     let refused: BTreeSet<&u64> =
-        lacked.iter().filter(|mark| known.by_mark.get(mark).is_some_and(|one| is_refused(one))).collect();
+        lacked.iter().filter(|mark| known.by_mark.get(mark).is_some_and(|signed| is_refused(signed))).collect();
     let mut ids: BTreeSet<TxId> = refused.iter().flat_map(|mark| erased_ids(&known.by_mark[mark])).collect();
     if !ids.is_empty() {
         let others = known.by_mark.iter().filter(|(mark, _)| !refused.contains(mark));
-        for id in others.flat_map(|(_, one)| erased_ids(one)) {
+        for id in others.flat_map(|(_, signed)| erased_ids(signed)) {
             ids.remove(&id);
         }
     }

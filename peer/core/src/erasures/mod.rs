@@ -1,8 +1,12 @@
-//! Verifies, admits and saves erasures: the signed orders of a private register's owner to remove the bodies of transactions. Owns
-//! `Timer::Erasures`.
+//! Verifies, admits and saves erasures: the signed orders of a private register's owner to remove the bodies
+//! of transactions. Owns `Timer::Erasures`.
 //!
-//! The `ErasureTable` itself is in `Context`, because every subsystem asks it. `exchange` repairs what a member has missed, and `purge`
-//! removes the bytes from the disk and confirms that.
+//! The `ErasureTable` itself is in `Context`, because every subsystem asks it. `exchange` repairs what a
+//! member has missed, and `purge` removes the bytes from the disk and confirms that.
+//!
+//! An erasure passes through `verify`, `verified` and `saved`. To *admit* it is to accept it into the table.
+//! Its *mark* is a short hash that identifies it. A *summary* has checksums of a register's marks, by which
+//! two members find out whether they differ.
 
 mod exchange;
 mod purge;
@@ -22,15 +26,19 @@ use crate::links::Links;
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
 
-/// Erasures being verified or saved; further ones from other peers are dropped, and the next exchange brings them again.
+/// Most erasures that are being verified or saved. Further ones from other peers are dropped, and the next
+/// exchange brings them again.
 const PENDING_MAX: usize = 1024;
-/// Erasures that are saved again at a time, after a start or a failed write.
-const SAVES_AGAIN_MAX: usize = 64;
-/// From an admission until the summaries go to the members, so that a burst costs one exchange. Guess: a WAN round trip.
+/// After a start or a failed write, erasures are saved again only while fewer than this many operations are
+/// pending.
+const SAVE_RETRIES_MAX: usize = 64;
+/// Delay between saving an erasure and sending summaries to the members, so that a burst costs one exchange.
+/// Guess: a WAN round trip.
 const SUMMARY_DELAY: Duration = Duration::from_millis(200);
-/// From a failed write until the next attempt. Guess.
+/// Delay before a failed write is retried. Guess.
 const SAVE_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Refused erasures that are remembered, so that each is logged once. When the set is full it starts again empty.
+/// Most refused erasures that are remembered, so that each is logged once. The set is cleared when it is
+/// full.
 const REPORTED_MAX: usize = 1024;
 
 /// Where an erasure came from.
@@ -38,7 +46,7 @@ const REPORTED_MAX: usize = 1024;
 pub(crate) enum ErasureSource {
     /// The local API, which waits for the reply with this token.
     Caller(u64),
-    /// The same, for an erasure that a peer had admitted before it was backed up.
+    /// The local API, with its token, restores an erasure that a peer had admitted before it was backed up.
     Backup(u64),
     /// Another peer.
     Peer(PeerId),
@@ -57,7 +65,7 @@ impl ErasureSource {
 #[derive(Debug)]
 pub(crate) enum ErasureOperation {
     Verify(Arc<SignedErasure>, ErasureSource),
-    /// `token`: of the caller that waits.
+    /// Writes an erasure to the store. `token` identifies the caller that waits for the result, if any.
     Save {
         register: RegisterId,
         mark: u64,
@@ -68,10 +76,10 @@ pub(crate) enum ErasureOperation {
 /// State of the erasures subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Erasures {
-    /// Admitted erasures that the store may not have applied.
+    /// The register and mark of each admitted erasure that the store may not have applied.
     unsaved: BTreeSet<(RegisterId, u64)>,
-    /// Those of them without a write under way.
-    to_save_again: BTreeSet<(RegisterId, u64)>,
+    /// The entries of `unsaved` that have no pending write.
+    to_retry: BTreeSet<(RegisterId, u64)>,
     /// Registers whose members are sent summaries when the timer fires.
     summaries_due: BTreeSet<RegisterId>,
     /// Marks of refused erasures that were logged.
@@ -82,17 +90,18 @@ pub(crate) struct Erasures {
 
 impl Erasures {
     pub(crate) fn size(&self) -> Size {
-        Size { name: "erasures under way", len: self.operations.len(), max: PENDING_MAX + SAVES_AGAIN_MAX }
+        Size { name: "erasures under way", len: self.operations.len(), max: PENDING_MAX + SAVE_RETRIES_MAX }
     }
 
-    /// Applies the erasures again that this peer has not confirmed: a crash may have interrupted them.
+    /// Schedules another write of the erasures that this peer has not confirmed, because a crash may have
+    /// interrupted them.
     pub(crate) fn start(&mut self, ctx: &mut Context) {
         for (register, known) in ctx.erasures.iter() {
             let marks = known.marks_in_order();
             let unconfirmed = &marks[known.count_confirmed(&ctx.me, &marks)..];
-            self.to_save_again.extend(unconfirmed.iter().map(|mark| (*register, *mark)));
+            self.to_retry.extend(unconfirmed.iter().map(|mark| (*register, *mark)));
         }
-        self.unsaved.clone_from(&self.to_save_again);
+        self.unsaved.clone_from(&self.to_retry);
         ctx.wake_at(Timer::Erasures, (!self.unsaved.is_empty()).then_some(ctx.now.time));
     }
 
@@ -119,7 +128,7 @@ impl Erasures {
             ErasureMessage::Records(records) => {
                 for signed in records {
                     let register = signed.erasure.register;
-                    if exchange::shares(link, register, links, ctx)
+                    if exchange::may_exchange(link, register, links, ctx)
                         && !ctx.erasures.has(&register, signed.mark())
                         && links
                             .get(link)
@@ -141,7 +150,8 @@ impl Erasures {
         if let Err(reason) = check_authority(&signed, source, ctx) {
             return self.refuse(&signed, source, reason, ctx);
         }
-        // An erasure that another member has admitted outlives the certificate of its signer.
+        // An erasure that a member has already admitted stays valid even if its signer's certificate was
+        // revoked since.
         let check = if matches!(source, ErasureSource::Caller(_)) {
             SignerCheck::Current
         } else {
@@ -151,15 +161,19 @@ impl Erasures {
         ctx.output(Output::Verify { op, item: Verifiable::Erasure(signed, check) });
     }
 
-    /// Admits an erasure whose signature is right. It applies at once, before it is durable. Returns its register if this peer has no
-    /// room for an erasure that other members follow, and must therefore suspend the register.
+    /// Handles the result of a verification, and admits the erasure if it is valid. The erasure applies at
+    /// once, before it is durable.
+    ///
+    /// Returns the register if this peer must suspend it, because this peer has no room for an erasure that
+    /// other members apply.
     pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, ctx: &mut Context) -> Option<RegisterId> {
         let Some(ErasureOperation::Verify(signed, source)) = self.operations.end(op) else { return None };
         if let (Verdict::Forged(detail), ErasureSource::Peer(from)) = (&verdict, source) {
             ctx.report(from, EvidenceKind::BadSignature, detail.clone());
         }
         if let (Verdict::Untrusted(reason), ErasureSource::Peer(_)) = (&verdict, source) {
-            // This suspends nothing, because any member could make up such an erasure.
+            // Show the refusal in the status, but do not suspend the register: any member could forge such an
+            // erasure.
             ctx.refusals.record(
                 &signed.erasure.name,
                 &format!("an erasure cannot be verified: {reason}"),
@@ -213,12 +227,12 @@ impl Erasures {
     pub(crate) fn saved(&mut self, op: OpId, result: Result<(), StoreFault>, ctx: &mut Context) {
         let Some(ErasureOperation::Save { register, mark, token }) = self.operations.end(op) else { return };
         if result.is_ok() && self.unsaved.remove(&(register, mark)) {
-            self.to_save_again.remove(&(register, mark));
+            self.to_retry.remove(&(register, mark));
             self.purges.request(register, ctx);
         } else if self.unsaved.contains(&(register, mark)) {
-            self.to_save_again.insert((register, mark));
+            self.to_retry.insert((register, mark));
         }
-        // Also if the write has failed: the other members must not wait for this disk.
+        // Tell the other members even if the write has failed: they must not wait for this disk.
         self.summaries_due.insert(register);
         ctx.wake_in(Timer::Erasures, if result.is_ok() { SUMMARY_DELAY } else { SAVE_RETRY_DELAY });
         if let Some(token) = token {
@@ -228,15 +242,16 @@ impl Erasures {
         }
     }
 
-    /// Repeats writes, and tells the linked members what has changed.
+    /// Retries writes, and sends summaries and new confirmations to the linked members. Runs on
+    /// `Timer::Erasures`.
     pub(crate) fn follow_up(&mut self, links: &mut Links, ctx: &mut Context) {
-        while self.operations.len() < SAVES_AGAIN_MAX
-            && let Some((register, mark)) = self.to_save_again.pop_first()
+        while self.operations.len() < SAVE_RETRIES_MAX
+            && let Some((register, mark)) = self.to_retry.pop_first()
         {
             let erasure = ctx.erasures.entry(register).by_mark[&mark].clone();
             self.save(erasure, None, ctx);
         }
-        if !self.to_save_again.is_empty() {
+        if !self.to_retry.is_empty() {
             ctx.wake_in(Timer::Erasures, SAVE_RETRY_DELAY);
         }
         let due = std::mem::take(&mut self.summaries_due).into_iter();
@@ -248,7 +263,7 @@ impl Erasures {
         self.purges.forward(links, ctx);
     }
 
-    /// Has the bytes of erased bodies removed from the disk.
+    /// Starts to remove erased bodies from the disk, if a purge is due. Runs on `Timer::Purge`.
     pub(crate) fn purge(&mut self, ctx: &mut Context) {
         let is_saved = |register: &RegisterId| {
             self.unsaved.range((*register, 0)..=(*register, u64::MAX)).next().is_none()
@@ -256,6 +271,7 @@ impl Erasures {
         self.purges.start(is_saved, ctx);
     }
 
+    /// Reports a refused erasure: to the caller that waits, or once to the log if another peer sent it.
     fn refuse(&mut self, signed: &SignedErasure, source: ErasureSource, reason: String, ctx: &mut Context) {
         let register = signed.erasure.name.clone();
         match source {
@@ -275,15 +291,18 @@ impl Erasures {
     }
 }
 
-/// Fails with a sentence unless the signer is an owner. An erasure of a former owner counts if a member other than the signer has admitted
-/// it, so that a new member gets all erasures and a removed owner adds none.
+/// Checks that this peer is a member of the register and that the signer is an owner. The error is a message
+/// for the user.
+///
+/// A former owner's erasure is accepted if it comes from a backup, or from a member other than the signer. A
+/// new member thus gets all past erasures, but a removed owner cannot add new ones.
 fn check_authority(signed: &SignedErasure, source: ErasureSource, ctx: &Context) -> Result<(), String> {
     let erasure = &signed.erasure;
-    let is_named = erasure.network == ctx.config.network;
+    let is_same_network = erasure.network == ctx.config.network;
     let register = ctx
         .registers
         .get(&erasure.register)
-        .filter(|it| is_named && it.is_member && *it.name == erasure.name);
+        .filter(|known| is_same_network && known.is_member && *known.name == erasure.name);
     let register = register.ok_or("this peer is not a member of that register")?;
     let was_admitted = match source {
         ErasureSource::Caller(_) => false,

@@ -1,8 +1,12 @@
-//! Schedules *purges*, in which the store physically removes the bodies of erased transactions from the disk. Owns
-//! `Timer::Purge`.
+//! Schedules *purges*, in which the store physically removes the bodies of erased transactions from the disk.
+//! Owns `Timer::Purge`.
 //!
-//! After a purge, this peer confirms the erasures to the other members of the private register. This file also saves and forwards
-//! the confirmations of those members.
+//! After a purge, this peer confirms the erasures to the other members of the private register. This file
+//! also saves and forwards the confirmations of those members.
+//!
+//! An *erasure* is an owner's signed order to remove bodies. A *confirmation* states which erasures a member
+//! has purged, or that the member has left the register and holds no bodies. A confirmation with a higher
+//! version replaces an earlier one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,11 +21,12 @@ use crate::event::Output;
 use crate::links::Links;
 use crate::types::{LinkId, OpId, PeerId, Time};
 
-/// From an erasure until the purge, so that a series of commands costs one. Guess.
+/// Delay between an erasure and the purge, so that a series of commands costs one purge. Guess.
 const PURGE_DELAY: Duration = Duration::from_secs(2);
-/// From the end of a purge until the next: each rewrites at least the open segment of the store. Guess.
+/// Shortest pause between two purges, because each rewrites at least the open segment of the store. Guess.
 const PURGE_PAUSE: Duration = Duration::from_secs(20);
-/// From a new confirmation until it is saved and passed on, so that those of all members travel together. Guess: a WAN round trip.
+/// Delay before a new confirmation is saved and forwarded, so that the confirmations of all members travel
+/// together. Guess: a WAN round trip.
 const FORWARD_DELAY: Duration = Duration::from_millis(200);
 
 /// State of purges and confirmations.
@@ -29,6 +34,7 @@ const FORWARD_DELAY: Duration = Duration::from_millis(200);
 pub(crate) struct Purges {
     /// Registers with erasures that no purge has covered yet.
     due: BTreeSet<RegisterId>,
+    /// The next purge does not start before this time.
     not_before: Time,
     /// Members whose confirmations are neither saved nor passed on yet, by register.
     changed: BTreeMap<RegisterId, BTreeSet<PeerId>>,
@@ -43,7 +49,8 @@ impl Purges {
         ctx.wake_at(Timer::Purge, self.not_before.max(ctx.now.time + PURGE_DELAY));
     }
 
-    /// Starts a purge for the registers that are due, and of which the store has every erasure.
+    /// Starts a purge for the registers that are due. `is_saved` says whether the store has applied all
+    /// erasures of a register.
     pub(super) fn start(&mut self, is_saved: impl Fn(&RegisterId) -> bool, ctx: &mut Context) {
         if self.operations.len() > 0 || self.due.is_empty() {
             return;
@@ -51,7 +58,8 @@ impl Purges {
         if ctx.now.time < self.not_before {
             return ctx.wake_at(Timer::Purge, self.not_before);
         }
-        // The others are requested again when their last erasure is saved.
+        // A register with unsaved erasures is dropped here. It is requested again when the next of them is
+        // saved.
         let saved = std::mem::take(&mut self.due).into_iter().filter(is_saved);
         let covered: Vec<_> = saved.filter_map(|id| Some((id, next_confirmation(id, ctx)?))).collect();
         if !covered.is_empty() {
@@ -60,7 +68,8 @@ impl Purges {
         }
     }
 
-    /// Handles the store's answer to [`Output::Purge`]. Returns the registers that this peer has left, and of which its disk now has no body.
+    /// Handles the store's answer to [`Output::Purge`]; `is_done` says whether the purge succeeded. Returns
+    /// the registers that this peer has left and whose bodies are now gone from its disk.
     pub(crate) fn finish(&mut self, op: OpId, is_done: bool, ctx: &mut Context) -> Vec<RegisterId> {
         let mut left = Vec::new();
         for (register, covered) in self.operations.end(op).unwrap_or_default() {
@@ -78,7 +87,8 @@ impl Purges {
         left
     }
 
-    /// Takes back the statement that this peer has left a register, if it has made one.
+    /// If this peer has confirmed that it has left a register, retracts that confirmation and requests a
+    /// purge.
     pub(crate) fn retract_leaving(&mut self, register: RegisterId, ctx: &mut Context) {
         let stated = own_confirmation(register, ctx);
         if stated.has_left() {
@@ -98,7 +108,7 @@ impl Purges {
     ) {
         let Confirmations { register, entries } = received;
         let members = ctx.registers.get(&register).map(|declared| declared.members.clone());
-        let Some(members) = members.filter(|_| exchange::shares(link, register, links, ctx)) else { return };
+        let Some(members) = members.filter(|_| exchange::may_exchange(link, register, links, ctx)) else { return };
         for (peer, stated) in entries.into_iter().filter(|(peer, _)| members.binary_search(peer).is_ok()) {
             if ctx.erasures.get(&register).and_then(|known| known.confirmations.get(&peer)) >= Some(&stated) {
                 continue;
@@ -106,7 +116,9 @@ impl Purges {
             if peer != ctx.me {
                 self.replace(register, peer, stated, ctx);
             } else if let Some(version) = stated.version.checked_add(1) {
-                // This peer runs on an older copy of its disk, which may have the bodies again.
+                // Another member knows a newer confirmation from this peer than this peer does. So this peer
+                // runs on an older copy of its disk, which may have the bodies again. Override that
+                // confirmation with the local one, under a higher version.
                 self.replace(
                     register,
                     peer,
@@ -127,13 +139,13 @@ impl Purges {
     pub(super) fn forward(&mut self, links: &mut Links, ctx: &mut Context) {
         for (register, changed) in std::mem::take(&mut self.changed) {
             let all =
-                ctx.erasures.entry(register).confirmations.iter().map(|(peer, it)| (*peer, *it)).collect();
+                ctx.erasures.entry(register).confirmations.iter().map(|(peer, stated)| (*peer, *stated)).collect();
             ctx.output(Output::SaveConfirmations(Confirmations { register, entries: all }));
             let mut entries = exchange::confirmations_of(register, ctx);
             entries.retain(|(peer, _)| changed.contains(peer));
-            let news = ErasureMessage::Confirmations(Confirmations { register, entries });
+            let message = ErasureMessage::Confirmations(Confirmations { register, entries });
             for link in exchange::member_links(register, links, ctx) {
-                exchange::send(link, news.clone(), links, ctx);
+                exchange::send(link, message.clone(), links, ctx);
             }
         }
     }
@@ -149,7 +161,7 @@ fn is_discarded(id: RegisterId, ctx: &Context) -> bool {
         && ctx.registers.get(&id).is_some_and(|register| !register.has_transactions)
 }
 
-/// What this peer may state after a purge that starts now.
+/// The confirmation that this peer can make after a purge that starts now. `finish` sets its version.
 fn next_confirmation(id: RegisterId, ctx: &Context) -> Option<Confirmation> {
     if is_discarded(id, ctx) {
         Some(Confirmation::LEFT)

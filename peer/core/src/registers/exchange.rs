@@ -1,11 +1,12 @@
-//! Synchronises the declarations of the private registers that two linked peers share. A *declaration* is the signed list of a
-//! private register's members and their roles. This file also tells a removed member that it was removed.
+//! Synchronises the declarations of the private registers that two linked peers share. A *declaration* is the
+//! signed list of a private register's members and their roles. This file also tells a removed member that it
+//! was removed.
 //!
-//! Peer A sends digests of its declarations. B lists its registers in the part of the id space where the digests differ. A then
-//! sends the declarations that B lacks, and requests those that it lacks itself.
+//! Peer A sends digests of its declarations. B lists its registers in the part of the id space where the
+//! digests differ. A then sends the declarations that B lacks, and requests those that it lacks itself.
 //!
-//! The steps are stateless and limited in size. A peer that has accepted a new declaration sends a digest again, until both peers
-//! agree.
+//! The steps are stateless and limited in size. A peer that has accepted a new declaration sends a digest
+//! again, until both peers agree.
 
 use std::ops::RangeInclusive;
 
@@ -23,9 +24,10 @@ use crate::message::digests::{OVERHEAD_BYTES, count_parts, find_differing, split
 use crate::types::bounds::{REGISTER_SUMS_MAX, REGISTERS_PER_FRAME_MAX};
 use crate::types::{LinkId, PeerId};
 
-/// Registers in one part of a digest, as long as `REGISTER_SUMS_MAX` allows: their list takes 1.5 KB.
+/// The id space is split so that each sum of a digest covers about this many registers, as far as
+/// `REGISTER_SUMS_MAX` allows. Listing that many takes 1.5 KB.
 const REGISTERS_PER_SUM: usize = 64;
-/// Registers whose declarations are sent or asked for in answer to one frame.
+/// Most registers whose declarations are sent or requested in answer to one frame.
 const ANSWER_REGISTERS_MAX: usize = 512;
 /// Bytes of declarations sent in answer to one frame, well within a link's queue.
 const ANSWER_BYTES_MAX: usize = 512 * 1024;
@@ -34,24 +36,31 @@ const ANSWER_BYTES_MAX: usize = 512 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     pub(super) declarations: Vec<KeptDeclaration>,
+    /// Registers whose declarations this peer requests.
     pub(super) wanted: Vec<RegisterId>,
+    /// Registers whose declarations this peer has refused.
     pub(super) refused: Vec<RegisterId>,
 }
 
-/// A register whose declarations may be sent now.
+/// The register, if its declarations may be sent now. They may not while this peer's own declaration is being
+/// written, or after this peer has left or suspended the register.
 fn sendable<'a>(id: &RegisterId, ctx: &'a Context) -> Option<&'a Register> {
     ctx.registers
         .get(id)
         .filter(|register| !register.is_held_back && !ctx.registers.participation(id).is_withdrawn())
 }
 
-/// Those of `chosen` that a remote peer can use. `reads_witnessed`: the remote peer has announced that in its hello.
-pub(super) fn select(
+/// The declarations of `chosen` that a remote peer can use. `reads_witnessed`: the remote peer supports
+/// *witnessed* declarations, which a member stored before it learnt of their signer's removal.
+///
+/// A peer without that support gets no declaration with a removal that only a removed owner has signed. It
+/// would take the signer for an owner, or refuse the declaration.
+pub(super) fn select_usable(
     declarations: &Declarations,
     mut chosen: Vec<KeptDeclaration>,
     reads_witnessed: bool,
 ) -> Vec<KeptDeclaration> {
-    chosen.retain(|one| reads_witnessed || !declarations.has_late_removal(one));
+    chosen.retain(|kept| reads_witnessed || !declarations.has_late_removal(kept));
     chosen
 }
 
@@ -60,8 +69,9 @@ fn bytes_of(KeptDeclaration { signed, .. }: &KeptDeclaration) -> usize {
 }
 
 impl Outgoing {
-    /// The declarations of the registers in `ids` that are shared with the remote peer, up to the limits of one answer.
-    pub(super) fn of(ids: impl Iterator<Item = RegisterId>, session: &Session, ctx: &Context) -> Self {
+    /// The declarations of the registers in `ids` that are shared with the remote peer, up to the limits of
+    /// one answer.
+    pub(super) fn with_declarations_of(ids: impl Iterator<Item = RegisterId>, session: &Session, ctx: &Context) -> Self {
         let shared = ids
             .filter_map(|id| sendable(&id, ctx))
             .filter(|register| register.is_shared_with(&session.peer.id));
@@ -69,8 +79,8 @@ impl Outgoing {
         let mut bytes = 0;
         for register in shared.take(ANSWER_REGISTERS_MAX) {
             let all = register.declarations();
-            let current = select(&all, all.current(), session.capabilities.reads_witnessed);
-            bytes += current.iter().map(|one| bytes_of(one) + OVERHEAD_BYTES).sum::<usize>();
+            let current = select_usable(&all, all.current(), session.capabilities.reads_witnessed);
+            bytes += current.iter().map(|kept| bytes_of(kept) + OVERHEAD_BYTES).sum::<usize>();
             declarations.extend(current);
             if bytes >= ANSWER_BYTES_MAX {
                 break;
@@ -86,10 +96,10 @@ impl Outgoing {
             links.send(link, SendPriority::Control, message, ctx);
         }
         let reads_witnessed = links.get(link).is_some_and(|session| session.capabilities.reads_witnessed);
-        let is_witnessed = |one: &KeptDeclaration| reads_witnessed && one.basis == Basis::Witnessed;
-        let runs = declarations.chunk_by(|one, next| is_witnessed(one) == is_witnessed(next));
-        for frame in runs.flat_map(|run| split_into_frames(run, |one| bytes_of(one))) {
-            let declarations = frame.iter().map(|one| one.signed.clone()).collect();
+        let is_witnessed = |kept: &KeptDeclaration| reads_witnessed && kept.basis == Basis::Witnessed;
+        let runs = declarations.chunk_by(|kept, next| is_witnessed(kept) == is_witnessed(next));
+        for frame in runs.flat_map(|run| split_into_frames(run, |kept| bytes_of(kept))) {
+            let declarations = frame.iter().map(|kept| kept.signed.clone()).collect();
             let message = if is_witnessed(frame[0]) {
                 Message::WitnessedDeclarations { declarations }
             } else {
@@ -101,7 +111,8 @@ impl Outgoing {
     }
 }
 
-/// Notes the registers that the remote peer of a link has refused, and sends the declarations that it asks for.
+/// Notes the registers that the remote peer of a link has refused, and sends the declarations that it asks
+/// for.
 pub(crate) fn answer_requests(
     link: LinkId,
     wanted: &[RegisterId],
@@ -114,11 +125,12 @@ pub(crate) fn answer_requests(
     for id in refused.iter().filter(|id| ctx.registers.may_disclose(Some(**id), &peer)) {
         session.registers.note_refusal(*id, ctx.now.time);
     }
-    Outgoing::of(wanted.iter().copied(), session, ctx).send(link, links, ctx);
+    Outgoing::with_declarations_of(wanted.iter().copied(), session, ctx).send(link, links, ctx);
 }
 
-/// Sends the remote peer of a link the declarations that removed it from any of these registers. If the remote peer is still a member, it
-/// is sent all declarations of those that this peer was removed from: no other peer may know of that removal.
+/// Tells the remote peer of a link about removals from these registers. If the remote peer was removed, it
+/// gets the declarations that removed it. If this peer was removed and the remote peer is still a member, it
+/// gets all declarations, because no other peer may know of that removal.
 pub(super) fn notify_if_removed(
     link: LinkId,
     ids: impl IntoIterator<Item = RegisterId>,
@@ -137,7 +149,7 @@ pub(super) fn notify_if_removed(
             } else if register.is_member {
                 Vec::new()
             } else {
-                select(&all, all.current(), session.capabilities.reads_witnessed)
+                select_usable(&all, all.current(), session.capabilities.reads_witnessed)
             }
         });
         if let Some(notice) = notice.filter(|notice| !notice.is_empty())
@@ -170,15 +182,17 @@ pub(crate) fn send_digest(peer: &PeerId, links: &mut Links, ctx: &mut Context) {
     }
 }
 
-/// Asks the remote peer of a new link to compare declarations, and for those that prove an owner which this peer merely trusts.
+/// Asks the remote peer of a new link to compare declarations. Also requests the declarations of registers in
+/// which this peer trusts an owner without proof of its appointment.
 pub(crate) fn link_ready(link: LinkId, peer: &PeerId, links: &mut Links, ctx: &mut Context) {
     send_digest(peer, links, ctx);
     let shared = links.get(link).map(|session| session.shared_registers(ctx)).unwrap_or_default();
     request_proofs(link, shared, links, ctx);
 }
 
-/// Asks for the declarations of those of these registers that lack a proof. A new member refuses all that were signed before its grant,
-/// if they arrive first, and equal digests would not bring them again.
+/// Requests the declarations of those registers in `ids` in which this peer lacks the declaration that
+/// appointed an owner. A new member refuses declarations that were signed before it was added, if they arrive
+/// first. The digests are equal afterwards, so a comparison would not bring those declarations again.
 pub(super) fn request_proofs(
     link: LinkId,
     ids: impl IntoIterator<Item = RegisterId>,
@@ -193,7 +207,8 @@ pub(super) fn request_proofs(
     Outgoing { wanted, ..Outgoing::default() }.send(link, links, ctx);
 }
 
-/// Asks again for the declarations whose signers were not trusted, after the roots have changed. Their senders would wait a minute.
+/// After the trusted root certificates have changed, requests the declarations that were refused because of
+/// an untrusted signer. Their senders would otherwise wait a minute before offering them again.
 pub(crate) fn request_untrusted(links: &mut Links, ctx: &mut Context) {
     for link in links.ids() {
         let wanted =
@@ -202,7 +217,9 @@ pub(crate) fn request_untrusted(links: &mut Links, ctx: &mut Context) {
     }
 }
 
-/// Lists the shared registers from a random part that differs, so that a difference that remains does not hide others.
+/// Answers a digest by listing the shared registers from the first to the last part that differs. If the
+/// shared registers do not fit into one frame, the list begins at a random differing part, so that a
+/// permanent difference does not hide the others.
 pub(crate) fn answer_digest(link: LinkId, theirs: &[u64], links: &mut Links, ctx: &mut Context) {
     let mut entries = entries(link, links, ctx);
     let differing = find_differing(&sums(&entries, theirs.len()), theirs);
@@ -220,7 +237,8 @@ pub(crate) fn answer_digest(link: LinkId, theirs: &[u64], links: &mut Links, ctx
     links.send(link, SendPriority::Control, Message::RegisterList { ids: lowest..=highest, entries }, ctx);
 }
 
-/// Sends the declarations that the remote peer lacks by its list, and asks for those that this peer lacks.
+/// Answers the remote peer's list of its registers within `ids`. Sends the declarations that the remote peer
+/// lacks, and requests those that this peer lacks.
 pub(crate) fn answer_list(
     link: LinkId,
     ids: &RangeInclusive<RegisterId>,
@@ -236,7 +254,7 @@ pub(crate) fn answer_list(
     let ours = entries(link, links, ctx);
     let lacked = ours.iter().filter(|entry| ids.contains(&entry.0) && theirs.binary_search(entry).is_err());
     let Some(session) = links.get(link) else { return };
-    let mut answer = Outgoing::of(lacked.map(|(id, _)| *id), session, ctx);
+    let mut answer = Outgoing::with_declarations_of(lacked.map(|(id, _)| *id), session, ctx);
     let other: Vec<RegisterId> =
         theirs.iter().filter(|entry| ours.binary_search(entry).is_err()).map(|(id, _)| *id).collect();
     answer.wanted = other.iter().copied().take(ANSWER_REGISTERS_MAX).collect();
@@ -244,8 +262,8 @@ pub(crate) fn answer_list(
     notify_if_removed(link, other, links, ctx);
 }
 
-/// Tells the remote peer of a link that it is not a member, if the declaration `sent` by it shows that `notify_if_removed` would not convince
-/// it.
+/// Tells the remote peer of a link that it is not a member. This covers the case in which the declaration
+/// that it has `sent` shows that it would not accept the usual notice of `notify_if_removed`.
 pub(super) fn correct_membership(link: LinkId, sent: &Declaration, links: &mut Links, ctx: &mut Context) {
     let id = sent.id();
     let (Some(session), Some(register)) = (links.get_mut(link), sendable(&id, ctx)) else { return };

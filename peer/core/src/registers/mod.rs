@@ -1,9 +1,14 @@
-//! Keeps the declarations of private registers: verifies, admits and saves them, and tells the other members. A private register is a named
-//! series of transactions that only its members get. A declaration is the signed history of its members, writers and owners; it comes from
-//! another peer, the local API or the operator.
+//! Keeps the declarations of private registers: verifies, admits and saves them, and tells the other members.
+//! A private register is a named series of transactions that only its members get. A declaration is the
+//! signed history of its members, writers and owners; it comes from another peer, the local API or the
+//! operator.
 //!
-//! The `RegisterTable` itself is in `Context`, because every subsystem asks it. `exchange` repairs what a member has missed, and
-//! `reports` tells the other members what this peer holds of a removed writer.
+//! The `RegisterTable` itself is in `Context`, because every subsystem asks it. `exchange` repairs what a
+//! member has missed, and `reports` tells the other members what this peer holds of a removed writer.
+//!
+//! A declaration passes through `receive_declaration`, `verified` and `saved`. To *admit* it is to accept it
+//! into the table. A *digest* is a short hash of declarations, by which two members find out whether they
+//! differ.
 
 mod exchange;
 mod reports;
@@ -34,14 +39,16 @@ pub(crate) use self::exchange::{
 };
 pub(crate) use self::reports::send_reports;
 
-/// Declarations being verified or saved; further ones from other peers are dropped, and the next exchange brings them again.
+/// Most declarations that are being verified or saved. Further ones from other peers are dropped, and the
+/// next exchange brings them again.
 const PENDING_MAX: usize = 2048;
-/// From a change until the digests go to the members concerned, so that a burst of changes costs one exchange. Guess: a WAN
-/// round trip.
+/// Delay between a change and sending digests to the register's members, so that a burst of changes costs one
+/// exchange. Guess: a WAN round trip.
 const DIGEST_DELAY: Duration = Duration::from_millis(200);
-/// An exchange reads every shared register, so a peer with many waits longer: 2 s with 10,000.
+/// Added to `DIGEST_DELAY` for each register, because an exchange reads every shared register. That makes 2 s
+/// with 10,000 registers.
 const DIGEST_DELAY_PER_REGISTER: Duration = Duration::from_micros(200);
-/// From a failed write until the next attempt. Guess.
+/// Delay before a failed write is retried. Guess.
 const SAVE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Where a declaration came from.
@@ -49,9 +56,11 @@ const SAVE_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) enum DeclarationSource {
     /// The local API or the operator, which waits for the reply with this token.
     Caller(u64),
-    /// The same, from a backup. `is_witnessed`: by the peer that was backed up.
+    /// A caller that restores the declaration from a backup. `is_witnessed`: the peer that was backed up was
+    /// a witness of it, as described for `Link`.
     Backup { token: u64, is_witnessed: bool },
-    /// Another peer. `is_witness`: it says that it stored the declaration before it learnt of any removal of the signer.
+    /// Another peer. `is_witness`: that peer says that it stored the declaration before it learnt of any
+    /// removal of the signer.
     Link { link: LinkId, peer: PeerId, is_witness: bool },
 }
 
@@ -64,7 +73,8 @@ impl DeclarationSource {
         }
     }
 
-    /// How a declaration from here is admitted, and what its certificate must satisfy. `known`: what this peer knows of the register.
+    /// Returns the provenance under which a declaration from this source is admitted, and the check that its
+    /// signer's certificate must pass. `known`: this peer's merged declaration of the register, if any.
     fn admission_rules(
         self,
         signed: &SignedDeclaration,
@@ -74,7 +84,8 @@ impl DeclarationSource {
     ) -> (Provenance, SignerCheck) {
         let offered = &*signed.declaration;
         match self {
-            // It was verified when another peer offered it.
+            // The administrator consents to a declaration that was already verified when another peer offered
+            // it.
             Self::Caller(_) if ctx.registers.awaits_consent(signed) => {
                 (Provenance::Administrator, SignerCheck::Revoked)
             }
@@ -101,12 +112,12 @@ impl DeclarationSource {
 #[derive(Debug)]
 pub(crate) enum DeclarationOperation {
     Verify(Arc<SignedDeclaration>, DeclarationSource),
-    /// `token`: of the caller that waits.
+    /// Writes a register to the store. `token` identifies the caller that waits for the result, if any.
     Save {
         id: RegisterId,
         token: Option<u64>,
     },
-    /// Reads what the store holds of removed writers.
+    /// Reads the number of the last stored transaction of each removed writer.
     ReadLastNumbers(RegisterId),
 }
 
@@ -115,11 +126,13 @@ pub(crate) enum DeclarationOperation {
 pub(crate) struct Registers {
     /// Registers whose last change could not be written.
     unsaved: BTreeSet<RegisterId>,
-    /// The last write of each register that has one under way.
+    /// The latest pending write of each register.
     saving: BTreeMap<RegisterId, OpId>,
-    /// The read of each register that has begun since its last write. The answers to earlier reads are out of date.
+    /// The pending `ReadLastNumbers` of each register. A write removes the entry, because it makes the answer
+    /// out of date.
     reading: BTreeMap<RegisterId, OpId>,
-    /// Registers with a declaration of this peer that is sent once it is written, each with the members that it has removed.
+    /// Registers with a declaration that this peer has signed, and sends only after the write has finished.
+    /// Each has the members that the declaration has removed.
     held_back: BTreeMap<RegisterId, Vec<PeerId>>,
     /// Linked members that are sent a digest when the timer fires.
     digests_due: BTreeSet<PeerId>,
@@ -135,8 +148,9 @@ impl Registers {
         ]
     }
 
-    /// Loads the stored registers. Saves those again that have invalid transactions, so that the store sets these aside, and those in which
-    /// this peer has yet to report on a removed writer.
+    /// Loads the stored registers, and saves two kinds of them again. If a register has invalid transactions,
+    /// the write makes the store set those aside. If this peer has yet to report on a removed writer, the
+    /// write triggers the report.
     pub(crate) fn start(&mut self, stored: Vec<StoredRegister>, ctx: &mut Context) {
         let invalid = stored.iter().filter(|register| register.has_invalid);
         self.unsaved
@@ -180,7 +194,8 @@ impl Registers {
             DeclarationSource::Link { link, .. }
                 if known.is_some_and(|known| known.knows(&signed, provenance)) =>
             {
-                // A peer that sends a declaration by which both are members may not know that one was removed.
+                // The declaration is already known. If it lists both peers as members, the sender may not
+                // know that one of them has been removed since.
                 let are_members = |session: &Session| {
                     [&session.peer.uri, &ctx.uri].iter().all(|uri| declaration.has(uri, Role::Member))
                 };
@@ -211,7 +226,8 @@ impl Registers {
         }
     }
 
-    /// Admits a declaration whose signature is right. It applies at once, before it is durable, because it may remove a member.
+    /// Handles the result of a verification, and admits the declaration if it is valid. The declaration
+    /// applies at once, before it is durable, because it may remove a member.
     pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, links: &mut Links, ctx: &mut Context) {
         let Some(DeclarationOperation::Verify(signed, source)) = self.operations.end(op) else { return };
         if let (Verdict::Forged(detail), DeclarationSource::Link { peer: from, .. }) = (&verdict, source) {
@@ -233,7 +249,8 @@ impl Registers {
         let token = source.token();
         let admitted = match admitted {
             Err(reason) => return refuse(&signed, source, reason, links, ctx),
-            // The declaration is known, but an earlier write may have failed. Save again: the caller is answered only once it is durable.
+            // The declaration is known, but an earlier write may have failed. Save again: the caller is
+            // answered only once it is durable.
             Ok(None) if token.is_some() => return self.save(id, token, ctx),
             Ok(None) => return,
             Ok(Some(admitted)) => admitted,
@@ -266,8 +283,8 @@ impl Registers {
         }
     }
 
-    /// Tells linked members of a change, and removed ones of their removal. `is_urgent`: members get the declarations at once,
-    /// without comparing first.
+    /// Tells linked members of a change, and removed ones of their removal. `is_urgent`: members get the
+    /// declarations at once, without comparing first.
     pub(crate) fn spread(
         &mut self,
         id: RegisterId,
@@ -291,8 +308,9 @@ impl Registers {
             if members.binary_search(peer).is_err() {
                 exchange::notify_if_removed(link, [id], links, ctx);
             } else if is_urgent {
-                // This applies also if this peer has just removed itself: no other peer may know of that yet.
-                let declarations = exchange::select(&declarations, declarations.current(), reads_witnessed);
+                // Send the declarations even if this peer has just removed itself, because no other peer may
+                // know of that yet.
+                let declarations = exchange::select_usable(&declarations, declarations.current(), reads_witnessed);
                 Outgoing { declarations, ..Outgoing::default() }.send(link, links, ctx);
             }
             self.digests_due.insert(*peer);
@@ -300,6 +318,8 @@ impl Registers {
         plan_follow_up(ctx);
     }
 
+    /// Writes the register's current state to the store. `token` identifies the caller that waits for the
+    /// result, if any.
     pub(crate) fn save(&mut self, id: RegisterId, token: Option<u64>, ctx: &mut Context) {
         self.unsaved.remove(&id);
         self.reading.remove(&id);
@@ -308,7 +328,8 @@ impl Registers {
         ctx.output(Output::SaveRegister { op, update: Arc::new(ctx.registers.update(id, &ctx.uri)) });
     }
 
-    /// Handles the store's answer to [`Output::SaveRegister`]. Returns the register if all its changes are durable.
+    /// Handles the store's answer to [`Output::SaveRegister`]. Returns the register if all its changes are
+    /// durable.
     pub(crate) fn saved(
         &mut self,
         op: OpId,
@@ -322,7 +343,8 @@ impl Registers {
         if is_last {
             self.saving.remove(&id);
         }
-        // Also if the write has failed: a removal must not wait for a disk.
+        // Send the declaration even if the write has failed: a member's removal must not wait for a broken
+        // disk.
         if is_last && let Some(removed) = self.held_back.remove(&id) {
             if let Some(register) = ctx.registers.get_mut(&id) {
                 register.is_held_back = false;
@@ -334,7 +356,8 @@ impl Registers {
             ctx.wake_in(Timer::Registers, SAVE_RETRY_DELAY);
         }
         let saved = (is_last && result.is_ok()).then_some(id);
-        // The store of a suspended register hides its transactions, so the report waits until this peer has rejoined.
+        // The store of a suspended register hides its transactions, so the report waits until this peer has
+        // rejoined.
         if saved.is_some()
             && !ctx.registers.participation(&id).is_withdrawn()
             && ctx.registers.get(&id).is_some_and(|register| register.needs_report(&ctx.uri))
@@ -351,7 +374,8 @@ impl Registers {
         saved
     }
 
-    /// Makes this peer's reports from the store's answer to [`Output::ReadLastNumbers`].
+    /// Reports this peer's last transaction of each removed writer, from the store's answer to
+    /// [`Output::ReadLastNumbers`]. If the read has failed (`None`), it is retried after another write.
     pub(crate) fn report_last_numbers(
         &mut self,
         op: OpId,
@@ -388,7 +412,8 @@ impl Registers {
         }
     }
 
-    /// Saves the changed reports of a register. The follow-up sends them to the linked members, and fetches what has become valid.
+    /// Saves the changed reports of a register. When the timer fires, they are sent to the linked members,
+    /// and the transactions that have become valid are fetched.
     pub(crate) fn spread_reports(&mut self, id: RegisterId, links: &Links, ctx: &mut Context) {
         let Some(register) = ctx.registers.get(&id) else { return };
         self.digests_due.extend(register.members.iter().filter(|peer| links.is_linked(peer)));
@@ -398,7 +423,8 @@ impl Registers {
         plan_follow_up(ctx);
     }
 
-    /// Repeats failed writes, and sends digests and reports to the members of registers that have changed. Returns those members.
+    /// Repeats failed writes, and sends digests and reports to the members of registers that have changed.
+    /// Returns those members.
     pub(crate) fn follow_up(&mut self, links: &mut Links, ctx: &mut Context) -> BTreeSet<PeerId> {
         for id in std::mem::take(&mut self.unsaved) {
             self.save(id, None, ctx);
@@ -432,6 +458,7 @@ impl Registers {
     }
 }
 
+/// Sets the timer that runs `Registers::follow_up`.
 fn plan_follow_up(ctx: &mut Context) {
     ctx.wake_in(Timer::Registers, DIGEST_DELAY + DIGEST_DELAY_PER_REGISTER * ctx.registers.size().len as u32);
 }
@@ -452,8 +479,8 @@ fn refuse(
             ctx.output(Output::DeclareReply { token, result });
         }
         DeclarationSource::Link { link, peer: from, .. } => {
-            // The answer is the same for an unknown register and for one that is not shared with the sender, so it does not reveal which
-            // registers exist.
+            // The answer is the same for an unknown register and for one that is not shared with the sender,
+            // so it does not reveal which registers exist.
             if !ctx.registers.may_disclose(Some(id), &from) {
                 Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
                 exchange::notify_if_removed(link, [id], links, ctx);

@@ -1,7 +1,12 @@
-//! Exchanges the members' reports on pending removals. When a writer is removed from a private register, each member reports the writer's
-//! last transaction in its store. `sorcha_registers::PendingRemovals` decides what follows from the reports.
+//! Exchanges the members' reports on pending removals. When a writer is removed from a private register, each
+//! member reports the writer's last transaction in its store. `sorcha_registers::PendingRemovals` decides
+//! what follows from the reports.
 //!
-//! A peer sends all reports that it knows of a register, so they also pass between members that are never online together.
+//! A peer sends all reports that it knows of a register, so they also pass between members that are never
+//! online together.
+//!
+//! A *declaration* is the signed history of a register's members and their roles. A removal stays *pending*
+//! until an owner fixes the writer's last valid transaction.
 
 use bytes::Bytes;
 use rand::seq::SliceRandom;
@@ -17,8 +22,8 @@ use crate::message::digests::OVERHEAD_BYTES;
 use crate::types::LinkId;
 use crate::types::bounds::{FRAME_BYTES_MAX, REGISTERS_PER_FRAME_MAX};
 
-/// Sends the reports of the registers that are shared with the remote peer of a link. If they do not fit into one frame, a random part is
-/// sent, and later exchanges bring the rest.
+/// Sends the reports of the registers that are shared with the remote peer of a link. If they do not fit into
+/// one frame, a random part is sent, and later exchanges bring the rest.
 pub(crate) fn send_reports(link: LinkId, links: &mut Links, ctx: &mut Context) {
     let Some(session) = links.get(link).filter(|session| session.capabilities.reports_removals) else {
         return;
@@ -38,11 +43,13 @@ pub(crate) fn send_reports(link: LinkId, links: &mut Links, ctx: &mut Context) {
         bytes += encoded.len() + OVERHEAD_BYTES;
         bytes <= FRAME_BYTES_MAX
     });
-    // In the queue of the declarations, which must arrive first.
+    // Use the same queue as declarations, because the declaration of a removal must arrive before its
+    // reports.
     links.send(link, SendPriority::Push, Message::RemovalReports(reports), ctx);
 }
 
-/// Merges the reports that have arrived on a link. Returns the registers in which they have changed something.
+/// Merges the reports that have arrived on a link. Returns the registers in which they have changed
+/// something.
 pub(super) fn merge_reports(
     link: LinkId,
     reports: Vec<(RegisterId, Bytes)>,
@@ -65,7 +72,9 @@ pub(super) fn merge_reports(
         });
         changed.extend(has_changed.then_some(id));
     }
-    let ours = Outgoing::of(differing.iter().copied(), session, ctx);
+    // If the reports refer to other declarations than this peer has, exchange the declarations in both
+    // directions.
+    let ours = Outgoing::with_declarations_of(differing.iter().copied(), session, ctx);
     Outgoing { wanted: differing, ..ours }.send(link, links, ctx);
     changed
 }

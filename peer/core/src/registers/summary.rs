@@ -1,4 +1,5 @@
-//! Says in words what a declaration has changed in a private register.
+//! Describes in words what a declaration (the signed history of a private register's members and roles) has
+//! changed. The text goes into `Event::RegisterChanged`.
 
 use std::time::Duration;
 
@@ -6,10 +7,11 @@ use sorcha_text::{format_duration, peer_name};
 
 use crate::data::register::{Declaration, Role};
 
-/// Peers that are named for each change of a role. The register's history has all of them.
+/// Most peers that are named for each change of a role. The register's history has all of them.
 const NAMED_MAX: usize = 20;
 
-/// Such as `adds paris as member; removes rome as writer`. Empty if neither roles nor retention differ.
+/// Returns a text such as `removes rome as writer; adds paris as member`. It is empty if neither roles nor
+/// retention differ.
 pub(super) fn describe_changes(before: Option<&Declaration>, after: &Declaration, own_uri: &str) -> String {
     let mut parts = Vec::new();
     for (verb, with, without) in [("removes", before, Some(after)), ("adds", Some(after), before)] {

@@ -1,4 +1,6 @@
-//! Tells other members that this peer has left or suspended a private register. They then treat it like any peer that refuses the register.
+//! Tells the other members of a private register that this peer has withdrawn from it: the peer has left the
+//! register, or has suspended it. The message is an ordinary refusal of the register, so the members treat
+//! this peer like any peer that refuses it.
 
 use super::exchange::Outgoing;
 use crate::context::Context;
@@ -9,18 +11,20 @@ use crate::links::Links;
 use crate::message::Message;
 use crate::types::LinkId;
 
-/// Tells all linked members.
+/// Sends the refusal to all linked members of the register.
 pub(crate) fn notify_members(id: RegisterId, links: &mut Links, ctx: &mut Context) {
     let members = ctx.registers.get(&id).into_iter().flat_map(|register| register.members.iter());
     let sessions = members.filter_map(|peer| links.active_link_to(peer));
     let linked: Vec<LinkId> =
-        sessions.filter(|it| it.capabilities.knows_registers).map(|it| it.link).collect();
+        sessions.filter(|session| session.capabilities.knows_registers).map(|session| session.link).collect();
     for link in linked {
         send_refusal(link, id, links, ctx);
     }
 }
 
-/// Refuses a register on one link. A member is also told once the bodies have left this disk, so that no erasure waits for this peer.
+/// Refuses a register on one link. If this peer has left the register and its transaction bodies are gone
+/// from the disk, a member also gets a confirmation of that. Erasures (orders to delete bodies) then do not
+/// wait for this peer.
 pub(super) fn send_refusal(link: LinkId, id: RegisterId, links: &mut Links, ctx: &mut Context) {
     Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
     let confirmation = ctx.erasures.confirmation_of(&id, &ctx.me);

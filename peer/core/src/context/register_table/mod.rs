@@ -1,6 +1,11 @@
-//! The private registers that this peer is or was a member of. A private register is a named series of transactions that only its members
-//! get; signed *declarations* list its members, writers and owners. Every subsystem asks this table before it sends or accepts anything of
-//! a private register.
+//! The private registers that this peer is or was a member of. A private register is a named series of
+//! transactions that only its members get; signed *declarations* list its members, writers and owners. Every
+//! subsystem asks this table before it sends or accepts anything of a private register.
+//!
+//! To *admit* a declaration is to merge it into the table. Two kinds of declaration wait for the
+//! administrator's consent instead: a *claim*, by which a peer makes itself the new owner of a register, and
+//! the declaration of another register with the same name (a *name conflict*). A *floor* is the publication
+//! time before which retention keeps nothing.
 
 mod participation;
 
@@ -19,20 +24,22 @@ use crate::data::register::{
 };
 use crate::types::{PeerId, Time, WallTime};
 
-/// A name conflict ends when the other register was not offered for this long. Its members offer it again a minute after a refusal.
+/// A name conflict ends when the other register was not offered for this long. Its members offer it again a
+/// minute after a refusal.
 const CONFLICT_ENDS_AFTER: Duration = Duration::from_secs(600);
 
-/// Peers whose claims to one register are remembered; the earliest claim is dropped. Guess: each side of a split makes one.
+/// Most peers whose claims to one register are remembered. A further claim replaces the oldest. Guess: each
+/// side of a split makes one claim.
 const CLAIMS_MAX: usize = 4;
 
 /// The members of a register, sorted by id. Registers with the same members share one allocation.
 pub(crate) type HolderSet = Arc<[PeerId]>;
 
-/// Values that one `SharedValues` remembers. When it is full it starts again empty, which costs only duplicate copies. Guess: many more
-/// than there are holder sets.
+/// Most values in one `SharedValues`. It is cleared when it is full, which only costs duplicate copies.
+/// Guess: many more than there are distinct sets of members.
 const SHARED_MAX: usize = 1024;
 
-/// One copy of values that many registers have in common.
+/// Interns values that many registers have in common, so that they share one allocation.
 #[derive(Debug)]
 struct SharedValues<T>(BTreeSet<T>);
 
@@ -70,20 +77,25 @@ pub(crate) struct NameConflict {
     /// The declaration that was offered last.
     pub(crate) offered: Arc<SignedDeclaration>,
     pub(crate) signer: Arc<str>,
-    /// When the conflict ends. `None`: the other register was offered since the last [`RegisterTable::expire_conflicts`].
+    /// When the conflict ends. `None`: the other register was offered since the last
+    /// [`RegisterTable::expire_conflicts`].
     ends: Option<Time>,
 }
 
-/// One private register: its encoded declarations, and the facts from them that are needed for each transaction.
+/// One private register: its encoded declarations, and the facts from them that are needed for each
+/// transaction.
 #[derive(Debug)]
 pub(crate) struct Register {
     encoded: Box<[EncodedDeclaration]>,
     pub(crate) name: Arc<str>,
     pub(crate) retention_age_ms: Option<u64>,
-    /// See [`Declaration::expired_before_unix_ms`].
+    /// Transactions published before this time expired under an earlier, shorter retention
+    /// ([`Declaration::expired_before_unix_ms`]).
     pub(crate) expired_before: WallTime,
-    /// See [`RegisterUpdate::ignored_expiry`].
+    /// The value of `expired_before` when this peer was added, which this peer does not apply
+    /// ([`RegisterUpdate::ignored_expiry`]).
     ignored_expiry: WallTime,
+    /// Whether the operator declares this register.
     pub(crate) is_of_operator: bool,
     /// When this peer was last made a member, if the declaration lists other members too.
     pub(crate) shared_since_unix_ms: Option<u64>,
@@ -91,28 +103,34 @@ pub(crate) struct Register {
     pub(crate) is_owner: bool,
     /// False after owners have removed each other.
     pub(crate) has_owner: bool,
-    /// See [`Declarations::lacks_proof`].
+    /// Whether this peer trusts an owner without having the declaration that appointed it
+    /// ([`Declarations::lacks_proof`]).
     pub(crate) lacks_proof: bool,
+    /// A hash of the merged declaration, which members compare to find differences.
     pub(crate) digest: u64,
-    /// The intervals of reconciliation since anything happened that another member may have missed.
+    /// How many reconciliation intervals have passed since the last change that another member may have
+    /// missed.
     pub(crate) quiet_intervals: u32,
     pub(crate) members: HolderSet,
-    /// See [`RegisterUpdate::last_valid`].
+    /// The last valid transaction of each publishing peer, sorted by peer ([`RegisterUpdate::last_valid`]).
     last_valid: Arc<[(PeerId, TransactionNumber)]>,
-    /// See [`RegisterUpdate::reports`]. Empty if no removal is pending.
+    /// The members' encoded reports of the last transaction that they hold of each removed writer
+    /// ([`RegisterUpdate::reports`]). Empty if no removal is pending.
     pub(crate) reports: Bytes,
     /// Whether this peer is a member. A removed member keeps its transactions, and exchanges none.
     pub(crate) is_member: bool,
-    /// Since this start this peer was a writer under an earlier declaration.
+    /// Whether this peer was a writer under a declaration that has been replaced since the peer started.
     pub(crate) was_writer: bool,
     pub(crate) has_transactions: bool,
-    /// Reconciliation has shown that this peer holds what the linked members hold, and has found no backlog since.
+    /// Reconciliation has shown that this peer holds what the linked members hold, and has found no backlog
+    /// since.
     pub(crate) is_caught_up: bool,
     pub(crate) conflict: Option<Box<NameConflict>>,
-    /// Declarations by which other peers claim the register, and to which the administrator has not consented.
+    /// Declarations by which other peers claim the register, and to which the administrator has not
+    /// consented.
     pub(crate) claims: Vec<Arc<SignedDeclaration>>,
-    /// This peer has signed a declaration that the store has not written yet. No other peer gets it meanwhile: after a crash this peer
-    /// would sign another one under the same number.
+    /// This peer has signed a declaration that the store has not written yet. The declaration is not sent
+    /// meanwhile, because after a crash this peer would sign a different one under the same number.
     pub(crate) is_held_back: bool,
 }
 
@@ -130,7 +148,7 @@ impl Register {
             .expect("a register has a declaration")
     }
 
-    /// Decodes the declarations, and returns what they say together.
+    /// Decodes the declarations, and returns the result of merging them.
     pub(crate) fn declaration(&self) -> Arc<Declaration> {
         self.declarations().merged().clone()
     }
@@ -201,7 +219,8 @@ impl Register {
         self.claims.iter().chain(self.conflict.as_ref().map(|conflict| &conflict.offered))
     }
 
-    /// Remembers a claim of a present or former member, and returns why it is not followed.
+    /// Remembers a claim if its signer is or was a member. Returns the message that says why the claim is not
+    /// admitted.
     fn note_claim(&mut self, claim: Arc<SignedDeclaration>) -> String {
         let name = &self.name;
         let signer = claim.declaration.signer.clone();
@@ -221,9 +240,10 @@ impl Register {
 /// What admitting a declaration has changed.
 #[derive(Debug, Default)]
 pub(crate) struct Admitted {
-    /// Members before the change that are none any more.
+    /// The members that the declaration has removed.
     pub(crate) removed: Vec<PeerId>,
-    /// Another register of the same name that the new one has replaced: it was no longer in use here, or the new one is the operator's.
+    /// Another register of the same name that the new one has replaced: it was no longer in use here, or the
+    /// new one is the operator's.
     pub(crate) replaced: Option<RegisterId>,
 }
 
@@ -232,15 +252,19 @@ pub(crate) struct Admitted {
 pub(crate) struct RegisterTable {
     by_id: BTreeMap<RegisterId, Register>,
     by_name: BTreeMap<Arc<str>, RegisterId>,
-    /// By name, for the registers in which it is not [`Participation::Declared`].
+    /// The registers that this peer has left, suspended or resumed, by name. All others are
+    /// [`Participation::Declared`].
     participations: BTreeMap<Arc<str>, Participation>,
     certificates: SharedValues<Bytes>,
+    /// Interns `Register::last_valid`.
     writers: SharedValues<Arc<[(PeerId, TransactionNumber)]>>,
     /// The registers that this peer is a member of, by their members.
     sets: BTreeMap<HolderSet, BTreeSet<RegisterId>>,
-    /// See [`Input::Removals`](crate::Input::Removals). The roster of the network bounds it.
+    /// When the network removed each peer, in Unix milliseconds by URI
+    /// ([`Input::Removals`](crate::Input::Removals)). The roster of the network bounds its size.
     removed_at: BTreeMap<String, u64>,
-    /// See [`Start::accepts_expired_before`](crate::Start::accepts_expired_before).
+    /// A declaration's expiry time is ignored unless it is later than this
+    /// ([`Start::accepts_expired_before`](crate::Start::accepts_expired_before)).
     accepts_expired_before: WallTime,
     /// Counts changes of `sets`.
     pub(crate) version: u64,
@@ -281,7 +305,9 @@ impl RegisterTable {
         Some((id, self.get(&id)?))
     }
 
-    /// Whether a register has a name conflict, or removals from the network have ended the roles of this peer or of all other members.
+    /// Whether this peer may be cut off from the other members of a register. That is so if the register has
+    /// a name conflict, or if this peer or all other members were removed from the network after they were
+    /// added.
     pub(crate) fn may_be_isolated(&self, name: &str, me: &str) -> bool {
         let Some((_, register)) = self.named(name) else { return false };
         let is_cut_off = |granted: u64| {
@@ -318,12 +344,14 @@ impl RegisterTable {
         shared
     }
 
-    /// Whether `peer` may be sent anything about a transaction. `private`: the id of the transaction's register, if that is private.
+    /// Whether `peer` may be sent anything about a transaction. `private`: the id of the transaction's
+    /// register, if that is private.
     pub(crate) fn may_disclose(&self, private: Option<RegisterId>, peer: &PeerId) -> bool {
         private.is_none_or(|id| self.get(&id).is_some_and(|register| register.is_shared_with(peer)))
     }
 
-    /// Whether a transaction is of an open register, or its origin was allowed to publish it in a register of this peer.
+    /// Whether a transaction is of an open register, or its origin was allowed to publish it in a register of
+    /// this peer.
     pub(crate) fn is_valid(&self, header: &Header) -> bool {
         let Some(id) = &header.private else { return true };
         self.get(id).is_some_and(|register| {
@@ -337,27 +365,30 @@ impl RegisterTable {
     pub(crate) fn note_stored(&mut self, private: Option<RegisterId>) {
         if let Some(register) = private.and_then(|id| self.get_mut(&id)) {
             register.has_transactions = true;
-            // With two members, the other one has sent the transaction, or the outbox keeps it until that one has it.
+            // With two members, the other one has sent the transaction, or the outbox keeps it until that one
+            // has it.
             if register.members.len() > 2 {
                 register.quiet_intervals = 0;
             }
         }
     }
 
-    /// Counts an interval of reconciliation.
+    /// Counts one reconciliation interval in every register's `quiet_intervals`.
     pub(crate) fn note_interval(&mut self) {
         for register in self.by_id.values_mut() {
             register.quiet_intervals = register.quiet_intervals.saturating_add(1);
         }
     }
 
-    /// Whether a declaration waits for the consent of the administrator: a claim, or that of another register of the same name.
+    /// Whether a declaration waits for the consent of the administrator: a claim, or that of another register
+    /// of the same name.
     pub(crate) fn awaits_consent(&self, signed: &SignedDeclaration) -> bool {
         self.named(&signed.declaration.name)
             .is_some_and(|(_, register)| register.offers().any(|one| **one == *signed))
     }
 
-    /// Ignores from now on what declarations say has expired before this time.
+    /// From now on, ignores a declaration's expiry time unless it is later than `before`, so that
+    /// transactions which had expired are accepted again.
     pub(crate) fn accept_expired(&mut self, before: WallTime) {
         self.accepts_expired_before = before;
         for register in self.by_id.values_mut().filter(|register| register.expired_before <= before) {
@@ -365,7 +396,8 @@ impl RegisterTable {
         }
     }
 
-    /// Ends the name conflicts whose other register is no longer offered: this peer may have missed its removal from that one.
+    /// Ends the name conflicts whose other register is no longer offered: this peer may have missed its
+    /// removal from that one.
     pub(crate) fn expire_conflicts(&mut self, now: Time) {
         for register in self.by_id.values_mut() {
             register
@@ -374,7 +406,7 @@ impl RegisterTable {
         }
     }
 
-    /// What the store must know of a register now. `me` is this peer's URI.
+    /// The current state of a register, for the store to save. `me` is this peer's URI.
     pub(crate) fn update(&self, id: RegisterId, me: &str) -> RegisterUpdate {
         let participation = self.participation(&id);
         let Some(register) = self.get(&id) else {
@@ -399,7 +431,8 @@ impl RegisterTable {
         RegisterUpdate { id, participation, declarations, bases, reports, last_valid, ignored_expiry }
     }
 
-    /// Takes a verified declaration. `Ok(None)`: it was known. The error says why it is refused.
+    /// Merges a verified declaration into the table. Returns `Ok(None)` if it was already known. The error
+    /// says why it is refused.
     pub(crate) fn admit(
         &mut self,
         signed: Arc<SignedDeclaration>,
@@ -437,6 +470,8 @@ impl RegisterTable {
         Ok(Some(Admitted { removed: removed.copied().collect(), replaced: None }))
     }
 
+    /// Admits the declaration of a register that is not in the table. It may replace a register of the same
+    /// name.
     fn admit_first(
         &mut self,
         signed: Arc<SignedDeclaration>,
@@ -445,6 +480,7 @@ impl RegisterTable {
     ) -> Result<Admitted, String> {
         let declaration = &signed.declaration;
         if !declaration.has(me, Role::Member) {
+            // If this peer was removed from a register that conflicts by name, the conflict is over.
             let is_removal = !declaration.changes(me, Role::Member).is_empty();
             let namesake = self.by_name.get(declaration.name.as_str()).and_then(|id| self.by_id.get_mut(id));
             if let Some(known) = namesake {
@@ -482,7 +518,7 @@ impl RegisterTable {
         Ok(admitted)
     }
 
-    /// Notes when the network has removed peers. Returns the registers whose members change by that.
+    /// Records when the network removed which peers. Returns the registers whose members change as a result.
     pub(crate) fn set_removals(&mut self, removed_at: BTreeMap<String, u64>, me: &str) -> Vec<RegisterId> {
         if removed_at == self.removed_at {
             return Vec::new();
@@ -505,18 +541,20 @@ impl RegisterTable {
         changed.into_iter().map(|(id, _)| id).collect()
     }
 
-    /// The members of a declaration, without other peers that the network has removed since their grant.
+    /// The members that a declaration lists, except other peers that the network removed after they were
+    /// added to the register.
     fn members_of(&self, declaration: &Declaration, me: &str) -> HolderSet {
-        let counts = |peer: &&str| {
+        let is_counted = |peer: &&str| {
             let granted = declaration.changes(peer, Role::Member).last().map_or(0, |grant| grant.at_unix_ms);
             *peer == me || self.removed_at.get(*peer).is_none_or(|removed| granted > *removed)
         };
         let mut members: Vec<PeerId> =
-            declaration.with_role(Role::Member).filter(counts).map(PeerId::of_uri).collect();
+            declaration.with_role(Role::Member).filter(is_counted).map(PeerId::of_uri).collect();
         members.sort_unstable();
         self.sets.get_key_value(&members[..]).map_or_else(|| members.into(), |(set, _)| set.clone())
     }
 
+    /// Adds a register to all indexes. State that does not come from the declarations gets its initial value.
     fn insert(&mut self, declarations: &Declarations, me: &str) -> &mut Register {
         let declaration = declarations.merged();
         let id = declaration.id();
@@ -581,7 +619,8 @@ impl RegisterTable {
     }
 }
 
-/// The declaration's expiry time if `me` was first added after the last change of the retention, and otherwise zero.
+/// The declaration's expiry time if `me` was first added after the last change of the retention, and
+/// otherwise zero.
 fn find_expiry_before_joining(declaration: &Declaration, me: &str) -> WallTime {
     let first_grant = declaration.changes(me, Role::Member).first();
     let has_joined_later = first_grant.is_some_and(|grant| grant.number >= declaration.retention.number);

@@ -1,5 +1,6 @@
-//! Tracks the private registers that this peer declines to hold even though it is listed as a member. It declines a register that
-//! it has left or suspended, and any register beyond its limit for one trust domain (organisation).
+//! Tracks the private registers that this peer declines to hold even though it is listed as a member. It
+//! declines a register that it has left or suspended, and any register beyond its limit for one trust domain
+//! (organisation).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,10 +13,12 @@ use crate::data::participation::Participation;
 use crate::data::register::{RegisterId, Role};
 use crate::view::Size;
 
-/// Registers of each other trust domain. The roots that this peer trusts bound the number of trust domains.
+/// Most registers of each trust domain other than this peer's own. The root certificates that this peer
+/// trusts bound the number of trust domains.
 pub(super) const FOREIGN_REGISTERS_MAX: usize = REGISTERS_MAX / 4 * 3;
 
-/// The entries whose full names are of this trust domain. `0` is the character after `/`.
+/// The entries whose names begin with `domain` and a slash. The range ends at `0`, which is the character
+/// after `/`.
 fn in_domain<'a, V>(
     by_name: &'a BTreeMap<Arc<str>, V>,
     domain: &str,
@@ -39,14 +42,15 @@ impl RegisterTable {
         }
     }
 
-    /// Fails with a sentence if the trust domain of this name has no room for a further register. Those that this peer has left take none.
+    /// Returns a message for the user if the trust domain of this name has no room for a further register.
+    /// Registers that this peer has left do not count.
     pub(super) fn check_room(&self, name: &str, me: &str) -> Result<(), String> {
         let domain = trust_domain_of(name);
         let max = if domain == trust_domain_of(me) { REGISTERS_MAX } else { FOREIGN_REGISTERS_MAX };
         if self.by_id.len() < max {
             return Ok(());
         }
-        let left = in_domain(&self.participations, domain).filter(|(_, it)| **it == Participation::Left);
+        let left = in_domain(&self.participations, domain).filter(|(_, state)| **state == Participation::Left);
         if in_domain(&self.by_name, domain).count() < max + left.count() {
             return Ok(());
         }
@@ -59,24 +63,27 @@ impl RegisterTable {
         self.get(id).and_then(|register| self.participations.get(&register.name)).copied().unwrap_or_default()
     }
 
-    /// Fails with a sentence if this peer has withdrawn from the register of this name. That also keeps out a new register of the name.
+    /// Returns a message for the user if this peer has left or suspended the register of this name. The check
+    /// goes by name, so it also refuses a new register with that name.
     pub(crate) fn check_takes_part(&self, name: &str) -> Result<(), String> {
-        self.participations.get(name).and_then(|it| it.describe_withdrawal(name)).map_or(Ok(()), Err)
+        self.participations.get(name).and_then(|state| state.describe_withdrawal(name)).map_or(Ok(()), Err)
     }
 
     /// The names of the suspended registers.
     pub(crate) fn suspended(&self) -> impl Iterator<Item = &str> {
-        self.participations.iter().filter(|(_, it)| **it == Participation::Suspended).map(|(name, _)| &**name)
+        self.participations.iter().filter(|(_, state)| **state == Participation::Suspended).map(|(name, _)| &**name)
     }
 
-    /// The registers of a trust domain whose erasures the administrator has taken out of its limit, by leaving or resuming them.
+    /// The registers whose erasures do not count towards the limit of their trust domain, because the
+    /// administrator has left or resumed them.
     pub(crate) fn counted_apart(&self, domain: &str) -> impl Iterator<Item = &RegisterId> {
         let apart =
-            in_domain(&self.participations, domain).filter(|(_, it)| **it != Participation::Suspended);
+            in_domain(&self.participations, domain).filter(|(_, state)| **state != Participation::Suspended);
         apart.filter_map(|(name, _)| self.by_name.get(name))
     }
 
-    /// A peer that has withdrawn is neither a member nor an owner for the other subsystems.
+    /// Sets whether this peer takes part in a register. After it has left or suspended the register, the
+    /// other subsystems see it as neither a member nor an owner.
     pub(crate) fn set_participation(&mut self, id: RegisterId, participation: Participation, me: &str) {
         if participation == self.participation(&id) {
             return;
